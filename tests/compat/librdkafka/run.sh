@@ -18,6 +18,9 @@ build() {
   cp -r "$(dirname "$manifest")/librdkafka" source
   # Several tests share a number, so the variable TESTS is compared with whole names.
   sed -i 's/!strstr(tests_to_run, testnum)/strcmp(tests_to_run, test->name)/' source/tests/test.c
+  # The test 0098 needs RapidJSON, for which CMake does not look.
+  echo 'set_property(SOURCE 0098-consumer-txn.cpp PROPERTY COMPILE_DEFINITIONS WITH_RAPIDJSON=1)' \
+    >>source/tests/CMakeLists.txt
   # Some tests name a topic after their file, so __FILE__ must have no folder.
   export CFLAGS=-fmacro-prefix-map=$cache/source/tests/=
   CXXFLAGS=$CFLAGS cmake -S source -B . -DWITH_CURL=OFF -DWITH_SASL=OFF -DRDKAFKA_BUILD_EXAMPLES=OFF
@@ -26,6 +29,12 @@ build() {
 [ -x "$cache/tests/test-runner" ] || (build) >&2
 mkdir "$work/bin"
 cc -o "$work/bin/kafka-topics.sh" "$here/kafka-topics.c" -I"$cache/source/src" -L"$cache/src" -Wl,-rpath,"$cache/src" -lrdkafka
+# The test 0098 also runs a producer in Java, which needs the jars of Kafka's client.
+jars=$(cat "$(dirname "$("$here/../../clients/build.sh" kafka-java@4.3.1)")/classpath")
+mkdir "$work/java"
+javac -proc:none -nowarn -cp "$jars" -d "$work/java" "$cache/source/tests/java/TransactionProducerCli.java"
+printf '#!/bin/sh\nexec java -cp "%s" "$@"\n' "$work/java:$jars" >"$work/java/run-class.sh"
+chmod +x "$work/java/run-class.sh"
 
 # The tests expect that a topic is created with four partitions when they ask for it.
 if [ -z "${KAFKA_SERVERS:-}" ]; then
@@ -49,9 +58,9 @@ list() {
     grep '^0' | grep -v 'TEST_F_LOCAL\|TEST_F_MANUAL' | while IFS=, read -r test flags; do
     scenario=$(grep -o noautocreate <<<"$flags" || echo default)
     awk -v test="$test" -v scenario="$scenario" '
-      BEGIN { is_divided = test ~ /^(0081|0113|0137)/; if (!is_divided) tests[name = test] }
+      BEGIN { is_divided = test ~ /^(0081|0103|0113|0137)/; if (!is_divided) tests[name = test] }
       is_divided && /^[a-z].*\(/ { name = $0; sub(/\(.*/, "", name); sub(/.* /, "", name); name = test "/" name }
-      /^ *SUB_TEST(_QUICK)?\(/ { tests[name] }
+      /^ *SUB_TEST(_QUICK|0)?\(/ { tests[name] }
       /subscribe|consume_msgs_easy/ { subscribes[name] }
       END {
         for (name in tests) {

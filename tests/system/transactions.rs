@@ -176,28 +176,49 @@ async fn audit(client: &Client, outcomes: &Outcomes) {
     }
 }
 
+/// What precedes the next kill.
+#[derive(Clone, Copy, PartialEq)]
+enum Pace {
+    /// The killed broker is ready again, and more transfers are committed.
+    Recovery,
+    /// [`KILL_EVERY`] has passed, which suffices only for optimized programs on an idle machine.
+    Clock,
+}
+
 /// Lets workers transfer amounts between accounts while one broker after the other is killed.
-async fn transfer_through_kills(kills: u64) {
+async fn transfer_through_kills(kills: usize, pace: Pace) {
     let (cluster, client) = empty(3);
     open_accounts(&client).await;
     let progress = Arc::new(Progress::default());
     let id = |worker: usize| format!("teller-{worker}");
     let mut workers = Vec::new();
     for worker in 0..WORKERS {
-        let client = Client::new(&cluster.servers).unwrap();
         let producer = client.transactional(&id(worker)).await.unwrap();
         let balances = open_balances(&client).await;
         workers.push(tokio::spawn(work(worker, producer, balances, progress.clone())));
     }
     let committed = || progress.committed.load(Relaxed);
-    eventually("transfers are committed", async || committed() >= 20).await;
+    let continues = async || {
+        let wanted = committed() + 20;
+        eventually("transfers are committed", async || committed() >= wanted).await;
+    };
+    continues().await;
     let before = committed();
-    for kill in 0..kills {
-        cluster.kill(&format!("weir-{}", kill % 3));
-        tokio::time::sleep(KILL_EVERY).await;
+    for at in (0..3).cycle().take(kills) {
+        let name = format!("weir-{at}");
+        let killed = cluster.process(&name);
+        cluster.kill(&name);
+        if pace == Pace::Clock {
+            tokio::time::sleep(KILL_EVERY).await;
+        } else {
+            cluster.started_again(&name, killed).await;
+            cluster.ready(at).await;
+            continues().await;
+        }
     }
     let after = committed();
-    eventually("transfers continue", async || committed() >= after + 20).await;
+    assert!(after - before >= kills as u64, "only {} transfers between kills", after - before);
+    continues().await;
     progress.must_stop.store(true, Relaxed);
 
     let mut outcomes = Outcomes::new();
@@ -219,13 +240,14 @@ async fn transfer_through_kills(kills: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn transfers_keep_the_sum_although_brokers_are_killed() {
-    transfer_through_kills(6).await;
+    transfer_through_kills(6, Pace::Recovery).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes MINUTES, by default 10"]
 async fn transfers_keep_the_sum_for_minutes_of_kills() {
-    transfer_through_kills(setting("MINUTES", 10) * 60 / KILL_EVERY.as_secs()).await;
+    let kills = setting("MINUTES", 10) * 60 / KILL_EVERY.as_secs();
+    transfer_through_kills(kills as usize, Pace::Clock).await;
 }
 
 /// Returns the keys of a topic with one partition, sorted.

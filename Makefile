@@ -97,7 +97,7 @@ kafka-clients: build ## test Kafka's clients and applications with Weir and with
 kfake: build ## run the behaviour tests of franz-go against Weir, and print the share that passes; ONLY=PATTERN selects
 	./tests/compat/kfake/run.sh '$(ONLY)'
 
-librdkafka: PACKAGES += libssl-dev libzstd-dev zlib1g-dev
+librdkafka: PACKAGES += libssl-dev libzstd-dev zlib1g-dev rapidjson-dev default-jdk-headless maven
 librdkafka: build ## run the tests of librdkafka against Weir, and print the share that passes; ONLY=PATTERN selects
 	./tests/compat/librdkafka/run.sh '$(ONLY)'
 

@@ -11,7 +11,7 @@ from typing import Any, Self
 
 import grpc
 import pubsub_pb2_grpc
-from weir.v1 import security_pb2_grpc, weir_pb2_grpc
+from weir.v1 import security_pb2_grpc, transactions_pb2_grpc, weir_pb2_grpc
 
 HERE = Path(__file__).parent
 # The folders store the addresses of their brokers. No test listens at this one.
@@ -47,6 +47,7 @@ class Brokers:
         self.publisher = weir_pb2_grpc.PublisherStub(channel)
         self.subscriber = weir_pb2_grpc.SubscriberStub(channel)
         self.security = security_pb2_grpc.SecurityStub(channel)
+        self.transactions = transactions_pb2_grpc.TransactionsStub(channel)
         self.pubsub_topics = pubsub_pb2_grpc.PublisherStub(channel)
         self.pubsub_subscriptions = pubsub_pb2_grpc.SubscriberStub(channel)
 

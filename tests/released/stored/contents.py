@@ -12,6 +12,7 @@ from brokers import HOST, PATIENCE_SECONDS, Brokers, until
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from weir.v1 import security_pb2 as security
+from weir.v1 import transactions_pb2 as transactions
 from weir.v1 import weir_pb2 as v1
 
 YEAR_MS = 365 * 86_400_000
@@ -104,6 +105,7 @@ class Contents:
         self.store_dead_letters()
         self.store_losses()
         self.store_groups()
+        self.store_transactions()
         self.store_pubsub()
         self.store_security()
         self.store_brokers()
@@ -386,6 +388,42 @@ class Contents:
             self.reads.append(f"weir group describe {group} -o json")
         resume = f'kcat -b "$KAFKA" -G {self.named("classic")} -e -q -J {topic}'
         self.uses.append(f"{resume} | jq -sc 'map([.partition, .offset]) | sort'")
+
+    def store_transactions(self) -> None:
+        """A commit with an acknowledgement, a parked half message, and both ends of Kafka's."""
+        name, stub = self.named("till"), self.brokers.transactions
+        topic = self.topic(self.named("ledger"))
+        booking = self.subscription(self.named("booking"), topic, mode=v1.SHARED)
+        self.publish(topic, numbered(2))
+        publishes = [transactions.TransactionPublish(topic=topic, messages=numbered(2))]
+        started = stub.InitTransactions(transactions.InitTransactionsRequest(transactional_id=name))
+        commit = transactions.CommitRequest(
+            transactional_id=name, epoch=started.epoch, sequence=1, publishes=publishes
+        )
+        commit.acks.add(subscription=booking, ack_ids=self.pull(booking, 1))
+        commit.wait_applied = True
+        stub.Commit(commit)
+
+        producer = Producer({"bootstrap.servers": self.brokers.kafka, "transactional.id": topic})
+        producer.init_transactions(PATIENCE_SECONDS)
+        ends = {"aborted": producer.abort_transaction, "committed": producer.commit_transaction}
+        for value, end in ends.items():
+            producer.begin_transaction()
+            producer.produce(topic, value)
+            assert producer.flush(PATIENCE_SECONDS) == 0
+            end(PATIENCE_SECONDS)
+        self.wait_for_count(topic, 5)
+
+        half = {"group": name, "id": "parked"}
+        stub.Prepare(
+            transactions.PrepareRequest(**half, publishes=publishes, check_after_ms=0, checks_max=1)
+        )
+        stub.Decide(transactions.DecideRequest(**half, decision=transactions.DECISION_UNKNOWN))
+        self.reads.append(f"weir transaction describe {name} parked -o json | jq .state")
+        decide = transactions.DecideRequest(
+            **half, decision=transactions.DECISION_COMMIT, wait_applied=True
+        )
+        self.uses += [call("weir.v1.Transactions/Decide", decide), backlog(booking)]
 
     def store_pubsub(self) -> None:
         """Labels, and a subscription that has outlived its topic."""

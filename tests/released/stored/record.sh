@@ -13,5 +13,6 @@ tools=$HOME/.cache/weir/recorder
 stubs=$(mktemp -d)
 trap 'rm -r "$stubs"' EXIT
 "$tools/bin/python" -m grpc_tools.protoc -I "$root/proto/proto" -I "$root/broker/listeners/pubsub/proto" \
-  --python_out="$stubs" --grpc_python_out="$stubs" weir/v1/weir.proto weir/v1/security.proto pubsub.proto
+  --python_out="$stubs" --grpc_python_out="$stubs" weir/v1/weir.proto weir/v1/security.proto \
+  weir/v1/transactions.proto pubsub.proto
 PATH=$programs:$here:$PATH PYTHONPATH=$stubs "$tools/bin/python" -B "$here/record.py" "$name"

@@ -65,7 +65,7 @@ system: examples nextest ## run the tests with clusters of broker processes, the
 	./packaging/test.sh
 	ADAPTERS=kcat,franz $(NEXTEST) --test system --run-ignored only $(QUICK_KAFKA)
 
-examples: build ## run five examples of typical uses of a message queue against a local cluster
+examples: build ## run six examples of typical uses of a message queue against a local cluster
 	cargo build --profile test --locked --workspace --bins --test system
 	STORIES_DIR=$(TARGET_DIR)/debug ./examples/stories/run.sh
 

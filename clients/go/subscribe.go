@@ -57,7 +57,8 @@ func LeaseMax(duration time.Duration) SubscribeOption {
 // becomes a dead letter if that is from Reject. Its lease is extended while the handler runs. A
 // message that the handler has not seen costs no delivery attempt.
 //
-// Transient errors are logged, and the stream is reopened. Others are returned.
+// Transient errors are logged, and the stream is reopened. Others are returned, and so is an
+// ErrFenced of the handler.
 func (c *Client) Subscribe(ctx context.Context, subscription string, handler Handler, options ...SubscribeOption) error {
 	host, _ := os.Hostname()
 	consumer := &consumer{
@@ -168,6 +169,7 @@ func (c *consumer) handle(ctx context.Context, got *ReceivedMessage, leaseMs uin
 	}
 
 	var err error
+	isFenced := errors.Is(failure, ErrFenced)
 	if failure == nil {
 		ack := &weirv1.AcknowledgeIdsRequest{Subscription: subscription, AckIds: ids}
 		err = settle(lasting, c.client, weirv1.SubscriberClient.AcknowledgeIds, ack)
@@ -175,12 +177,15 @@ func (c *consumer) handle(ctx context.Context, got *ReceivedMessage, leaseMs uin
 		nack := &weirv1.NackIdsRequest{Subscription: subscription, AckIds: ids}
 		if reason, ok := errors.AsType[rejection](failure); ok {
 			nack.Reject = new(strings.ToValidUTF8(string(reason), "?"))
-		} else if ctx.Err() != nil {
-			nack.Uncounted = true // the handler was interrupted
+		} else if ctx.Err() != nil || isFenced {
+			nack.Uncounted = true // the message has not caused the failure
 		} else {
 			log.Error("the handler has failed", "error", failure)
 		}
 		err = settle(lasting, c.client, weirv1.SubscriberClient.NackIds, nack)
+	}
+	if isFenced { // every further message would fail, too
+		return failure
 	}
 	if err == ErrLeaseEnded {
 		log.Warn("the lease has ended; the message may be redelivered")

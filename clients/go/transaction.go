@@ -53,7 +53,7 @@ func (p *TransactionalProducer) Begin() *Transaction {
 // Commit, so one that is not committed needs no call.
 type Transaction struct {
 	publishes
-	// WaitApplied makes Commit return only once readers see the messages.
+	// WaitApplied makes Commit return only once the messages are in their partitions.
 	WaitApplied bool
 	producer    *TransactionalProducer
 	acks        []*weirv1.TransactionAck
@@ -119,7 +119,7 @@ func outcome(err error, wasRepeated bool) error {
 type publishes struct{ topics []*weirv1.TransactionPublish }
 
 // Publish adds messages, which must not change until they are sent. It calls no broker. Those
-// without a key accompany the first message of the topic.
+// without a key accompany the first message of the topic. Those added after a commit are never sent.
 func (p *publishes) Publish(topic string, messages ...*Message) {
 	at := slices.IndexFunc(p.topics, func(of *weirv1.TransactionPublish) bool { return of.Topic == topic })
 	if at >= 0 {

@@ -98,7 +98,8 @@ class Client:
         handler runs. After `lease_max` seconds, all messages are returned to the subscription. The
         consumer holds up to `prefetch`; one that the handler has not seen costs no attempt.
 
-        Transient errors are logged, and the stream is reopened. Others are raised as Error.
+        Transient errors are logged, and the stream is reopened. Others are raised as Error, and
+        so is a Fenced of the handler.
         """
         stop = stop or threading.Event()
         Consumer(self._brokers, self._handled, subscription, handler, stop, prefetch, lease_max).run()

@@ -18,7 +18,7 @@ import grpc
 from . import v1
 from ._brokers import Brokers, backoff
 from ._channel import ReloadingChannel
-from ._errors import Error, Reject, check_settled
+from ._errors import Error, Fenced, Reject, check_settled
 from ._settings import log
 
 # Seconds for which a call about a lease is repeated. A longer failure has ended the lease.
@@ -125,6 +125,11 @@ class Consumer:
             result = self._handler(got)
         except Reject as rejection:
             nack = v1.NackIdsRequest(**ids, reject=str(rejection)[:255])
+        except Fenced:  # every further message would fail, too
+            release = v1.NackIdsRequest(**ids, uncounted=True)
+            with contextlib.suppress(Error):
+                self._settle(lambda stub, left: stub.NackIds(release, timeout=left))
+            raise
         except Exception:  # noqa: BLE001
             log.exception("the handler has failed for %s", place)
             nack = v1.NackIdsRequest(**ids)

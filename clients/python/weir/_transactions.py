@@ -33,6 +33,11 @@ def _outcome(error: Error, was_repeated: bool) -> type[Error]:
 class _Publishes:
     def __init__(self) -> None:
         self._topics: dict[str, v1.TransactionPublish] = {}
+        self._has_ended = False
+
+    def _check_open(self) -> None:
+        if self._has_ended:
+            raise RuntimeError("the transaction has ended; begin another one")
 
     def publish(
         self,
@@ -47,6 +52,7 @@ class _Publishes:
 
     def publish_all(self, topic: str, messages: Iterable[v1.Message]) -> None:
         """Adds messages. Those without a key accompany the first message of the topic."""
+        self._check_open()
         added = v1.TransactionPublish(topic=topic, messages=messages)
         _trace.add_current(added.messages)
         if topic in self._topics:
@@ -65,19 +71,18 @@ class Transaction(_Publishes):
         super().__init__()
         self._send = send
         self._acks: dict[str, list[str]] = {}
-        self._has_ended = False
 
     def ack(self, subscription: str, got: v1.ReceivedMessage) -> None:
         """Adds the acknowledgement of a message. Its lease must last until the commit."""
+        self._check_open()
         self._acks.setdefault(subscription, []).append(got.ack_id)
 
     def commit(self, *, wait_applied: bool = False) -> None:
         """Publishes and acknowledges, all or nothing. Raises Aborted, OutcomeUnknown or Fenced.
 
-        With `wait_applied` it returns only once readers see the messages.
+        With `wait_applied` it returns only once the messages are in their partitions.
         """
-        if self._has_ended:
-            raise RuntimeError("the transaction has ended; begin another one")
+        self._check_open()
         self._has_ended = True
         acks = [v1.TransactionAck(subscription=name, ack_ids=ids) for name, ids in self._acks.items()]
         self._send(v1.CommitRequest(publishes=self._topics.values(), acks=acks, wait_applied=wait_applied))

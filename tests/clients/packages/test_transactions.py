@@ -85,6 +85,18 @@ def test_a_handler_acknowledges_its_message_with_its_results(
     assert "lease" not in capfd.readouterr().err
 
 
+def test_a_fenced_handler_ends_its_subscription_and_costs_no_attempt(serve: Serve, drive: Drive) -> None:
+    cluster = shop(serve)
+    cluster.subscription("mailer")
+    cluster.publish("a", "b")
+    older = drive(cluster.variables, "--transact=worker", "--subscribe=mailer")
+    assert older.read() == "got a 1"
+    assert drive(cluster.variables, "--transact=worker").ask("payments") == "committed"
+    assert older.ask("payments") == "fenced FENCED"
+    assert "FENCED" in older.read()
+    assert drive(cluster.variables, "--transact=worker", "--subscribe=mailer").read() == "got a 1"
+
+
 def test_half_messages_are_decided_by_their_producer_or_by_checks(serve: Serve, drive: Drive) -> None:
     cluster = shop(serve)
     producer = drive(cluster.variables, "--group=shop")
@@ -119,5 +131,7 @@ def test_a_with_block_commits_unless_it_raises(serve: Serve) -> None:
             transaction.publish("orders", "kept")
         with pytest.raises(RuntimeError, match="has ended"):
             transaction.commit()
+        with pytest.raises(RuntimeError, match="has ended"):
+            transaction.publish("orders", "late")
     cluster.subscription("mailer")
     assert [got.message.value for got in cluster.pull("mailer")] == [b"kept"]

@@ -1,6 +1,7 @@
 """Lets a test control the Python client through lines of text. conftest.py describes them."""
 
 import argparse
+import contextlib
 import os
 import select
 import signal
@@ -59,7 +60,7 @@ def handle(got: weir.v1.ReceivedMessage) -> None:
         raise RuntimeError("the handler fails")
 
 
-def commit(transaction: weir.Transaction, topics: str) -> bool:
+def commit(transaction: weir.Transaction, topics: str) -> None:
     for topic in topics.split():
         transaction.publish(topic, "x")
     try:
@@ -67,9 +68,8 @@ def commit(transaction: weir.Transaction, topics: str) -> bool:
     except weir.Error as error:
         outcomes = {weir.Aborted: "aborted", weir.OutcomeUnknown: "unknown", weir.Fenced: "fenced"}
         print(outcomes[type(error)], error.reason, flush=True)
-        return False
+        raise
     print("committed", flush=True)
-    return True
 
 
 def transact(client: weir.Client) -> None:
@@ -79,13 +79,13 @@ def transact(client: weir.Client) -> None:
         print("got", got.message.value.decode(), got.delivery_attempt, flush=True)
         transaction = producer.begin()
         transaction.ack(flags.subscribe, got)
-        if not commit(transaction, read_answer()):
-            raise RuntimeError("the handler fails")
+        commit(transaction, read_answer())
 
     if flags.subscribe:
         client.subscribe(flags.subscribe, process)
     for line in sys.stdin:
-        commit(producer.begin(), line)
+        with contextlib.suppress(weir.Error):  # it has printed the outcome
+            commit(producer.begin(), line)
 
 
 def answer_check(question: weir.v1.CheckQuestion) -> bool | None:

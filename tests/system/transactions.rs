@@ -244,7 +244,7 @@ async fn transfers_keep_the_sum_although_brokers_are_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes MINUTES, by default 10"]
+#[ignore = "takes ten minutes: make transactions"]
 async fn transfers_keep_the_sum_for_minutes_of_kills() {
     let kills = setting("MINUTES", 10) * 60 / KILL_EVERY.as_secs();
     transfer_through_kills(kills as usize, Pace::Clock).await;

@@ -75,6 +75,7 @@ mod tests {
             let expected = match (service.name(), method.name()) {
                 ("Peer", _) => None,
                 ("Session", "Authenticate") => Some(Needs::Nothing),
+                ("Transactions", "Check") => Some(Needs::SessionThroughout),
                 (_, name) if method.server_streaming() || ["Pull", "Fetch"].contains(&name) => {
                     Some(Needs::SessionThroughout)
                 }

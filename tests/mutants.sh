@@ -232,7 +232,7 @@ mutate "transaction: steps are sent before their decision is committed" seeds/a_
 mutate "transaction: a decision is answered before it is committed" seeds/a_transaction $core/replica/coordinator.rs 'self.answer_after(self.last_index(), transaction_replies(answers));' 'self.answer_after(0, transaction_replies(answers));'
 mutate "transaction: a decision overwrites an earlier one" core/transactions:: $txn/leader/halves.rs 'Some(commits) if head.is_undecided() =>' 'Some(commits) if true =>'
 mutate "transaction: a new producer starts before its predecessor is aborted" core/transactions:: $txn/leader.rs 'TransactionCall::Init(_) | TransactionCall::Enlist(_) |' 'TransactionCall::Enlist(_) |'
-mutate "transaction: the epoch is not raised between transactions" core/transactions:: $txn/leader/kafka.rs 'if bumps { bumped(producer, spare_id) }' 'if false { bumped(producer, spare_id) }'
+mutate "transaction: the epoch is not raised between transactions" core/transactions:: $txn/leader/kafka.rs 'if bumps { producer.bumped(spare_id) }' 'if false { producer.bumped(spare_id) }'
 mutate "transaction: a reservation ignores the others" core/reserved:: $core/delivery/reserved.rs 'if self.reserved.contains(&offset) {' 'if self.reserved.contains(&offset) { continue; } if false {'
 mutate "transaction: a checkpoint restores no open transaction" seeds/a_transaction $core/machine/partition/transactions.rs 'open: enlisted.values().filter_map' 'open: enlisted.values().take(0).filter_map'
 mutate "transaction: partitions never ask about reservations" seeds/a_transaction $core/node/maintenance.rs 'self.doubt_reservations();' ''
@@ -242,7 +242,7 @@ mutate "transaction: a partition forgets which steps it has taken" seeds/a_trans
 mutate "transaction: a deadline follows a clock that went back" core/transactions:: $txn/leader.rs 'self.limit_waits();' ''
 mutate "transaction: a receipt is sent before its steps are committed" seeds/a_transaction $core/replica/participant.rs 'self.waiters.add(self.last_index(), Waiter::Receipt' 'self.waiters.add(0, Waiter::Receipt'
 mutate "transaction: a new leader commits the attempt of an earlier one" core/transactions:: $txn/leader/native.rs '} else if known.is_none() {' '} else if false {'
-mutate "transaction: its entries are not synced with quorumMemory" scenarios/transactions:: $core/replica/mod.rs 'entries.iter().any(participant::is_of_transaction)' 'entries.iter().take(0).any(participant::is_of_transaction)'
+mutate "transaction: its entries are not synced with quorumMemory" scenarios/transactions:: $core/replica/mod.rs 'entries.iter().any(is_of_transaction)' 'entries.iter().take(0).any(is_of_transaction)'
 mutate "transaction: an aborted record supersedes a committed one" scenarios/transactions:: $core/compaction/pass.rs 'if self.is_aborted(entry, &context) {' 'if false {'
 
 store=broker/store/src

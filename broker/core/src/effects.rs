@@ -1,9 +1,9 @@
 //! Values that cross the boundary of the core: messages between brokers, replies to requests, and
 //! [`Effects`], which state when each output may take effect.
 
-use crate::channel::ChannelMessage;
 use crate::features::Unsupported;
 use crate::ids::{BrokerId, Incarnation, RaftGroupId, ReplicaId, Ticket};
+use crate::machine::channel::ChannelMessage;
 use crate::machine::coordinator::requests::GroupOutcome;
 use crate::machine::coordinator::transactions::requests::{TransactionEvent, TransactionOutcome};
 use crate::machine::metadata::command::{Answer, MetadataError};

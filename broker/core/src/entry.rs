@@ -10,11 +10,11 @@
 //! | 9..13 | record count |
 //! | 13..21 | append time, ms since the epoch by the leader's clock |
 
-use crate::channel::TakenStep;
 use crate::features::{
     FeatureLevel, LEVEL_ADMINISTRATION, LEVEL_BASE, LEVEL_KAFKA, LEVEL_REACH, LEVEL_RESTORE,
     LEVEL_TRANSACTIONS, UnknownRecord,
 };
+use crate::machine::channel::TakenStep;
 use bytes::Bytes;
 use prost::Message as _;
 use raft::eraftpb::{Entry, EntryType};

@@ -3,7 +3,6 @@
 //! simulation runs many of them in one.
 
 pub mod batch;
-pub mod channel;
 pub mod compaction;
 pub mod delivery;
 pub mod effects;

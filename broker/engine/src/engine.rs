@@ -24,6 +24,17 @@ use weir_core::machine::metadata::state::{MetadataState, TopicSpec};
 use weir_security::settings::Settings;
 use weir_security::{Action, Resource, Session};
 
+/// A partition, as a request names it.
+#[derive(Clone, Debug)]
+pub struct TopicPartition {
+    /// Full name of the topic.
+    pub topic: String,
+    /// Expected id of the topic; 0 for any.
+    pub topic_id: u64,
+    /// Partition of the topic.
+    pub partition: u32,
+}
+
 /// Time to wait for the first committed entry of a new leader.
 const SERVES_WITHIN: Duration = Duration::from_secs(1);
 /// Time to wait until a command that another broker has applied is applied here.

@@ -2,8 +2,8 @@
 //! the [`Class`] of an [`ErrorKind`] to its own code, and lists the kinds that it names otherwise.
 
 use weir_core::batch::BatchError;
-use weir_core::channel::Pressure;
 use weir_core::effects::Refusal;
+use weir_core::machine::channel::Pressure;
 use weir_core::machine::coordinator::transactions::records::ConflictKind;
 use weir_core::machine::coordinator::transactions::requests::TransactionError;
 use weir_core::machine::metadata::command::MetadataError;

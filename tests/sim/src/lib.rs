@@ -102,7 +102,7 @@ pub struct World {
     /// `None` in a cluster without a coordinator.
     consumers: Option<Consumers>,
     /// `None` in a cluster without transactions.
-    transactors: Option<transactions::Transactors>,
+    transactors: Option<transactions::state::Transactors>,
     policies: Policies,
     /// `None` unless the topic is compacted.
     compaction: Option<Cleaners>,

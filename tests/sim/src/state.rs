@@ -44,7 +44,7 @@ pub(crate) enum Asked {
     /// Request of a member of the consumer group.
     Group(Sent),
     /// Request of a producer with transactions.
-    Transaction(Box<crate::transactions::Sent>),
+    Transaction(Box<crate::transactions::requests::Sent>),
 }
 
 /// Number of partitions that the members of the consumer group share.

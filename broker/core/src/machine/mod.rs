@@ -1,6 +1,7 @@
 //! Registry of the replicated state machines. The same entries result in the same state on every
 //! replica. Only this file and `kind.rs` list all machines.
 
+pub mod channel;
 pub mod coordinator;
 mod interface;
 mod kind;

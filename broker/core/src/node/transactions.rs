@@ -1,11 +1,11 @@
-//! Requests about transactions, and the [channels](crate::channel) between the leaders of their
+//! Requests about transactions, and the [channels](crate::machine::channel) between the leaders of their
 //! coordinators and participants.
 
-use crate::channel::{ChannelMessage, Content, Pressure, Steps};
 use crate::effects::{PeerMessage, Refusal};
 use crate::entry::ENTRY_BYTES_MORE;
 use crate::features::LEVEL_TRANSACTIONS;
 use crate::ids::{RaftGroupId, Ticket};
+use crate::machine::channel::{ChannelMessage, Content, Pressure, Steps};
 use crate::machine::coordinator::transactions::requests::{TransactionCall, TransactionCounts};
 use crate::node::Node;
 use crate::replica::Outbox;

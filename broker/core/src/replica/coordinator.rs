@@ -1,11 +1,11 @@
 //! The leader of a coordinator: proposes the records that [`Coordinator`] decides, and holds its
 //! answers until they are committed.
 
-use crate::channel::{ChannelMessage, Content, Receipt, Step, Steps};
 use crate::effects::{Now, Refusal, Reply};
 use crate::entry::{Control, EntryKind};
 use crate::hash::mix;
 use crate::ids::Ticket;
+use crate::machine::channel::{ChannelMessage, Content, Receipt, Step, Steps};
 use crate::machine::coordinator::leader::{Coordinator, GroupSummary, Output};
 use crate::machine::coordinator::records::{Change, Record};
 use crate::machine::coordinator::requests::{GroupAnswer, GroupError, GroupOutcome, GroupRequest};

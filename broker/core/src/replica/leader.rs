@@ -1,11 +1,11 @@
 //! Leadership of one replica, whatever its state machine. A leader accepts proposals, assigns their
 //! append times, and answers each request once its entry is applied.
 
-use crate::channel::{ChannelMessage, Content};
 use crate::effects::{Effects, Fetch, LeaderAnnouncement, Refusal, Reply};
 use crate::entry::{Control, EntryContext, EntryKind};
 use crate::features::Unsupported;
 use crate::ids::Ticket;
+use crate::machine::channel::{ChannelMessage, Content};
 use crate::machine::metadata::command::Command;
 use crate::replica::Replica;
 use crate::replica::leader_state::{LeaderState, Waiter};

@@ -1,9 +1,9 @@
 //! What only a leader knows: the end of its log, and the requests that wait for their entries.
 
-use crate::channel::Receipt;
 use crate::effects::{Effects, Reply};
 use crate::entry::{EntryContext, EntryKind};
 use crate::ids::Ticket;
+use crate::machine::channel::Receipt;
 use crate::machine::coordinator::leader::Coordinator;
 use crate::machine::partition::producer::ProducerTable;
 use crate::machine::partition::transactions::PartitionTransactions;

@@ -33,13 +33,14 @@ pub mod retention;
 pub mod tail;
 pub(crate) mod timers;
 
-use crate::channel::ChannelMessage;
 use crate::effects::{Effects, Envelope, Reply};
 use crate::entry::disk_bytes;
 use crate::features::{UnknownRecord, Unsupported};
 use crate::ids::{BrokerId, RaftGroupId, ReplicaId};
 use crate::limits::Limits;
+use crate::machine::channel::ChannelMessage;
 use crate::machine::coordinator::transactions::requests::TransactionEvent;
+use crate::machine::partition::transactions::is_of_transaction;
 use crate::machine::{Machine, MachineProfile};
 use crate::replica::applied::AppliedState;
 use crate::replica::leader_state::{LeaderState, Waiters};
@@ -430,7 +431,7 @@ impl Replica {
                 ops.push(WriteOp::SetHardState { group: self.id, hard });
                 let vote = (hard.term, hard.vote);
                 sync |= !self.ack_on_write || vote != self.vote_written;
-                sync = sync || entries.iter().any(participant::is_of_transaction);
+                sync = sync || entries.iter().any(is_of_transaction);
                 self.vote_written = vote;
             }
             if !entries.is_empty() {

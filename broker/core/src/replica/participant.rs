@@ -1,39 +1,22 @@
 //! The leader of a partition as a participant of transactions: takes the steps of coordinators, and
 //! asks them about reservations that remain.
 
-use crate::batch::{
-    BatchHeader, HEADER_BYTES, ProducerStamp, is_transactional, with_append_time, with_producer,
-};
-use crate::channel::{ChannelMessage, Content, Pressure, Receipt, Step, StepKind, TakenStep};
+use crate::batch::{BatchHeader, ProducerStamp, with_append_time, with_producer};
 use crate::effects::Refusal;
-use crate::entry::{Control, EntryContext, EntryKind};
+use crate::entry::{Control, EntryKind};
 use crate::ids::Ticket;
+use crate::machine::channel::{
+    ChannelMessage, Content, Pressure, Receipt, Step, StepKind, TakenStep,
+};
 use crate::machine::coordinator::transactions::requests::TransactionEvent;
 use crate::machine::partition::cursor::Cursors;
 use crate::replica::Replica;
 use crate::replica::leader_state::Waiter;
-use prost::Message as _;
-use raft::eraftpb::Entry;
 use std::collections::BTreeSet;
 
 /// Size of the uncommitted batches of coordinators from which a partition takes no further one,
 /// bytes. Raft's limit must leave space for the window of the publishers.
 const IN_FLIGHT_BYTES: usize = 8 << 20;
-
-/// Returns true if an entry must be synced whatever the topic asks for. The other participants of
-/// its transaction keep their parts, and a coordinator does not repeat a step that is confirmed.
-pub(super) fn is_of_transaction(entry: &Entry) -> bool {
-    match EntryContext::of(entry).map(|context| context.kind) {
-        Some(EntryKind::Batch) => {
-            let stamp =
-                entry.data.get(..HEADER_BYTES).and_then(|h| BatchHeader::producer(h).ok()?);
-            is_transactional(&entry.data) || stamp.is_some_and(|stamp| stamp.step().is_some())
-        }
-        Some(EntryKind::Control) => Control::decode(&entry.data[..])
-            .is_ok_and(|control| control.step.is_some() || control.reserve.is_some()),
-        _ => false,
-    }
-}
 
 impl Replica {
     /// Takes the steps that are new, as far as it can. A batch also needs `has_space`. The receipt

@@ -1,6 +1,7 @@
 //! Reading by offset and by key.
 
 use super::broker::Broker;
+pub use crate::engine::TopicPartition;
 use crate::engine::{Found, check_range};
 use crate::error::{Error, ErrorKind};
 use crate::memory::budget::{Answers, Held};
@@ -15,17 +16,6 @@ use weir_security::{Action, Resource, Session};
 
 /// Bytes of an answer beside its batches.
 const ENVELOPE_BYTES: usize = 64;
-
-/// A partition, as a request names it.
-#[derive(Clone, Debug)]
-pub struct TopicPartition {
-    /// Full name of the topic.
-    pub topic: String,
-    /// Expected id of the topic; 0 for any.
-    pub topic_id: u64,
-    /// Partition of the topic.
-    pub partition: u32,
-}
 
 /// An offset in a partition.
 #[derive(Clone, Debug)]

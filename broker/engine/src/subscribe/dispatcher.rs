@@ -19,10 +19,10 @@ mod scope;
 mod settle;
 mod unreadable;
 
+pub(crate) use command::ToReserve;
 pub use command::{AckOutcome, PullLease, Pulled, Release, ToPublish, Update};
 pub(crate) use command::{ConsumerCommand, Probe, Running, SeekTo};
 pub use read_ahead::priority;
-pub(crate) use reservations::ToReserve;
 pub(crate) use scope::{Resolved, has_limits};
 pub(super) use settle::check_rejections;
 pub use settle::{Settle, SettleRange, Settlement};

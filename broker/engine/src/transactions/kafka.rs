@@ -1,13 +1,13 @@
 //! Transactions of Kafka's producers, whose batches are in their partitions before the decision.
 
 use super::{TransactionName, Transactions};
+use crate::engine::TopicPartition;
 use crate::error::{Error, ErrorKind};
-use crate::facade::fetch::TopicPartition;
 use crate::groups::GroupName;
 use crate::names::check_not_internal;
 use futures::future::BoxFuture;
-use weir_core::channel::Step;
 use weir_core::ids::BrokerId;
+use weir_core::machine::channel::Step;
 use weir_core::machine::coordinator::transactions::records::ProducerEpoch;
 use weir_core::machine::coordinator::transactions::requests::*;
 use weir_core::node::Node;

@@ -32,10 +32,10 @@ use crate::groups::Groups;
 use crate::names::check_not_internal;
 use crate::quota::{Charge, Usage};
 use crate::subscribe::Subscriptions;
-use route::Errand;
 use weir_core::effects::Refusal;
 use weir_core::features::LEVEL_TRANSACTIONS;
 use weir_core::ids::RaftGroupId;
+use weir_core::machine::coordinator::transactions::errand::Errand;
 use weir_core::machine::coordinator::transactions::requests::{
     TransactionAnswer, TransactionCall, scope_of,
 };

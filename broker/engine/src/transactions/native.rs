@@ -1,6 +1,5 @@
 //! Transactions whose messages wait at their coordinator: commits of `weir.v1`, and half messages.
 
-use super::route::{Errand, Wanted};
 use super::stage::{StagedPublish, over_limit};
 use super::{TransactionName, Transactions};
 use crate::error::{Error, ErrorKind};
@@ -10,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_core::ids::RaftGroupId;
+use weir_core::machine::coordinator::transactions::errand::{Errand, Wanted};
 use weir_core::machine::coordinator::transactions::records::{CheckPolicy, TransactionPhase};
 use weir_core::machine::coordinator::transactions::requests::*;
 use weir_core::machine::partition::cursor::OffsetRange;

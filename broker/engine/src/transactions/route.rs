@@ -6,16 +6,15 @@ use crate::error::{Error, ErrorKind};
 use crate::subscribe::dispatcher::ToReserve;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
-use prost::Message as _;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use weir_core::ids::{RaftGroupId, SubscriptionId};
+use weir_core::machine::coordinator::transactions::errand::{Errand, Wanted};
 use weir_core::machine::coordinator::transactions::records::{ConflictKind, ReserveConflict};
 use weir_core::machine::coordinator::transactions::requests::{
     Commit, TransactionAnswer, TransactionCall,
 };
-use weir_core::machine::partition::cursor::OffsetRange;
 
 /// Time for which a request is repeated while its coordinator has no leader.
 const REPEATED_FOR: Duration = Duration::from_secs(3);
@@ -28,47 +27,7 @@ const RESERVED_WITHIN: Duration = Duration::from_secs(5);
 /// Longest wait for an answer. It covers the reservations and the wait for participants.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(15);
 
-/// Messages of one subscription in one partition that a commit acknowledges.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Wanted {
-    /// Raft group of the partition.
-    #[prost(uint64, tag = "1")]
-    pub(super) partition: u64,
-    #[prost(uint64, tag = "2")]
-    pub(super) subscription: u64,
-    #[prost(message, repeated, tag = "3")]
-    pub(super) offsets: Vec<OffsetRange>,
-    /// Leases of further messages, by their offsets.
-    #[prost(btree_map = "uint64, fixed64", tag = "4")]
-    pub(super) leases: BTreeMap<u64, u64>,
-}
-
-/// A request for the leader of a Raft group.
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Errand {
-    #[prost(uint64, tag = "1")]
-    pub(super) group: u64,
-    #[prost(string, tag = "2")]
-    pub(super) name: String,
-    /// For a coordinator. Without it, a partition reserves `wanted`.
-    #[prost(oneof = "TransactionCall", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15")]
-    pub(super) call: Option<TransactionCall>,
-    #[prost(message, repeated, tag = "50")]
-    pub(super) wanted: Vec<Wanted>,
-    /// Position among the coordinators of the one that reserves.
-    #[prost(uint32, tag = "51")]
-    pub(super) source: u32,
-    #[prost(fixed64, tag = "52")]
-    pub(super) attempt: u64,
-}
-
-impl Errand {
-    pub(super) fn new(coordinator: RaftGroupId, name: String, call: TransactionCall) -> Self {
-        Self { group: coordinator.0, name, call: Some(call), ..Default::default() }
-    }
-}
-
-fn undecodable(error: prost::DecodeError) -> Error {
+fn undecodable(error: impl std::error::Error) -> Error {
     Error::new(ErrorKind::InvalidCommand, error.to_string())
 }
 
@@ -114,8 +73,8 @@ impl Transactions {
                 }
                 let meta = view.metadata();
                 let to = meta.broker(leader).ok_or_else(|| view.not_leader(group))?;
-                let answer = self.engine.remote.transact(to, errand.encode_to_vec().into()).await?;
-                TransactionAnswer::decode(answer).map_err(undecodable)
+                let answer = self.engine.remote.transact(to, errand.to_bytes()).await?;
+                TransactionAnswer::from_bytes(answer).map_err(undecodable)
             };
             let replaced = async {
                 while view.leader(group) == Some(leader) {
@@ -135,9 +94,8 @@ impl Transactions {
     /// Answers the encoded request of another broker, which has authorized it.
     pub fn serve_peer(&self, errand: Bytes) -> BoxFuture<'_, Result<Bytes, Error>> {
         Box::pin(async move {
-            // Decoding from a slice copies, so the coordinator keeps no frame of a peer in memory.
-            let errand = Errand::decode(&errand[..]).map_err(undecodable)?;
-            Ok(self.serve(errand).await?.encode_to_vec().into())
+            let errand = Errand::from_bytes(&errand).map_err(undecodable)?;
+            Ok(self.serve(errand).await?.to_bytes())
         })
     }
 

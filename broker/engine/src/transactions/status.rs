@@ -1,14 +1,14 @@
 //! Lists and descriptions of transactions, and what operators do about them.
 
-use super::route::Errand;
 use super::{TransactionName, Transactions};
 use crate::error::{Error, ErrorKind};
 use crate::quota::{Charge, Usage};
 use futures::future::{BoxFuture, try_join_all};
 use std::collections::BTreeSet;
-use weir_core::channel::Step;
 use weir_core::features::LEVEL_TRANSACTIONS;
 use weir_core::ids::RaftGroupId;
+use weir_core::machine::channel::Step;
+use weir_core::machine::coordinator::transactions::errand::Errand;
 use weir_core::machine::coordinator::transactions::records::{ProducerEpoch, TransactionPhase};
 use weir_core::machine::coordinator::transactions::requests::*;
 use weir_security::{Action, Resource, Session};

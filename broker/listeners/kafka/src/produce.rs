@@ -4,7 +4,7 @@ use crate::codec::*;
 use crate::context::{Reply, RequestContext};
 use crate::limits::check_partitions;
 use crate::partition::{self, TOPIC_IDS_FROM, leader_hint, throttle_time};
-use crate::transactions::{self, Enlisted};
+use crate::transactions::{self, Enlisted, Sent};
 use bytes::Bytes;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
@@ -23,9 +23,6 @@ const OUTCOME_BYTES: usize = 1_024;
 const SUBMITTED_WITHIN: Duration = Duration::from_secs(60);
 /// Position of the magic byte in all message formats.
 const MAGIC_AT: usize = 16;
-
-/// A submitted batch with its partition, or the reason why it was not submitted.
-pub(crate) type Sent = Result<(TopicPartition, Bytes), Code>;
 
 /// Submits the batches of a request. The reply follows once all of them are committed or refused.
 pub(crate) async fn produce(

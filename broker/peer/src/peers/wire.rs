@@ -2,8 +2,8 @@
 
 use super::*;
 use prost::Message as _;
-use weir_core::channel::ChannelMessage;
 use weir_core::effects::CleanedReplica;
+use weir_core::machine::channel::ChannelMessage;
 
 pub(super) fn pulse_to_wire(pulse: Pulse) -> v1::BrokerPulse {
     let Pulse { incarnation, log_ms, sync_ms, slow } = pulse;

@@ -1,13 +1,13 @@
 //! The requests of producers, each of which waits for one answer at a time.
 
 use super::ledger::{Content, Transaction};
-use super::{GROUP, OUTPUT, PATIENCE_MS, Transactors};
+use super::requests::{GROUP, Kind, OUTPUT, PATIENCE_MS, Request, Wish};
+use super::state::{Actor, Stage, Transactors};
 use crate::{Dice, PARTITIONS};
-use bytes::Bytes;
 use weir_core::batch::{ProducerStamp, in_transaction};
-use weir_core::channel::Step;
 use weir_core::effects::{Refusal, Reply};
 use weir_core::ids::RaftGroupId;
+use weir_core::machine::channel::Step;
 use weir_core::machine::coordinator::records::Offset;
 use weir_core::machine::coordinator::requests::{Caller, GroupError, GroupRequest};
 use weir_core::machine::coordinator::transactions::records::*;
@@ -16,90 +16,6 @@ use weir_core::machine::coordinator::transactions::requests::*;
 /// Longest duration of a transaction of Kafka's protocol, ms.
 const TIMEOUT_MS: u64 = 2_500;
 const CHECKS: CheckPolicy = CheckPolicy { after_ms: 300, interval_ms: 200, checks_max: 2 };
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
-    /// Acknowledges a message of the first topic in most of its commits.
-    Native,
-    /// Commits an offset, too. With `bumps`, it speaks version 2 of the protocol.
-    Kafka { bumps: bool },
-    /// Sends half messages.
-    Half,
-    /// Answers their checks, and decides parked ones as an operator would.
-    Checker,
-}
-
-/// The next request of a producer.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Stage {
-    Init,
-    /// It has no transaction.
-    Idle,
-    Begin,
-    Reserve {
-        attempt: u64,
-    },
-    /// With an attempt but without an input, the reservation has failed.
-    Commit {
-        attempt: u64,
-        input: Option<u64>,
-    },
-    Enlist,
-    Publish {
-        partition: u32,
-    },
-    Pend,
-    End,
-    Prepare,
-    Decide,
-    /// It repeats its decision the other way, which must be refused.
-    Contradict,
-}
-
-pub(super) struct Actor {
-    kind: Kind,
-    name: &'static str,
-    stage: Stage,
-    producer: ProducerEpoch,
-    /// Number of the transactions that it has ended in its epoch.
-    sequence: u64,
-    /// Number of its transaction in the ledger.
-    number: usize,
-    pub(super) due_ms: u64,
-    /// Number of its last request. It ignores answers to earlier ones.
-    pub(super) serial: u64,
-}
-
-impl Actor {
-    pub(super) fn new(kind: Kind, name: &'static str) -> Self {
-        let has_id = matches!(kind, Kind::Native | Kind::Kafka { .. });
-        let stage = if has_id { Stage::Init } else { Stage::Idle };
-        let producer = ProducerEpoch::default();
-        Self { kind, name, stage, producer, sequence: 0, number: 0, due_ms: 0, serial: 0 }
-    }
-
-    /// Forgets its transaction, as a process that starts again.
-    fn restart(&mut self) {
-        let Self { kind, name, due_ms, serial, .. } = *self;
-        *self = Self { due_ms, serial: serial + 1, ..Self::new(kind, name) };
-    }
-}
-
-#[derive(Clone, Debug)]
-pub(super) enum Wish {
-    Call(String, TransactionCall),
-    Reserve { source: u32, attempt: u64 },
-    Publish(Bytes),
-    Pend(GroupRequest),
-}
-
-#[derive(Clone, Debug)]
-pub(super) struct Request {
-    pub(super) group: RaftGroupId,
-    pub(super) wish: Wish,
-    /// The transaction that it decides, and whether it commits.
-    pub(super) decides: Option<(usize, bool)>,
-}
 
 impl Transactors {
     /// Returns the request of a producer, if one is due.

@@ -1,6 +1,6 @@
 //! What producers and readers have learned about each transaction. No two may contradict each other.
 
-use super::actors::{Kind, Request};
+use super::requests::{Kind, Request};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use weir_core::batch::{HEADER_BYTES, ProducerStamp, synthetic};

@@ -3,18 +3,22 @@
 //!
 //! | file | owns |
 //! |---|---|
+//! | `requests.rs`, `state.rs` | the requests of producers, and what these remember |
 //! | `actors.rs` | the next request of a producer, and what it concludes from the answer |
 //! | `ledger.rs` | what is known about each transaction, and what readers may see |
 //! | `verdict.rs` | what must be true at the end |
 
 mod actors;
 mod ledger;
+pub(crate) mod requests;
+pub(crate) mod state;
 mod verdict;
 
 use crate::state::Asked;
 use crate::{Faults, PARTITIONS, TOPIC, World, first_state, placed, small_limits};
-use actors::{Actor, Kind, Request, Wish};
 use ledger::Ledger;
+use requests::{GROUP, INPUT, Kind, OUTPUT, Request, Sent, Wish};
+use state::{Actor, Transactors};
 use std::collections::BTreeSet;
 use weir_core::batch::BatchHeader;
 use weir_core::effects::Reply;
@@ -23,41 +27,9 @@ use weir_core::features::LEVEL_MAX;
 use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::machine::coordinator::transactions::requests::scope_of;
 use weir_core::machine::metadata::command::{ApplySubscription, CommandKind};
-use weir_core::machine::metadata::state::{MetadataState, Start, SubscriptionSpec, TopicSpec};
+use weir_core::machine::metadata::state::{Start, SubscriptionSpec, TopicSpec};
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_core::replica::tail::{Isolation, LogBatch};
-
-const OUTPUT: &str = "default/x";
-/// The subscription whose messages native transactions acknowledge.
-const INPUT: &str = "default/in";
-/// The consumer group whose offsets Kafka's transactions commit.
-const GROUP: &str = "default/g";
-/// Time after which a producer gives up a request, ms.
-const PATIENCE_MS: u64 = 700;
-
-/// The producers, and what they know.
-pub(crate) struct Transactors {
-    /// The first metadata, whose Raft groups never change.
-    meta: MetadataState,
-    actors: Vec<Actor>,
-    ledger: Ledger,
-    /// Earlier requests, which the network may deliver again.
-    delayed: Vec<Request>,
-    /// Term and offset of each reservation without a reply, which a dispatcher would remember.
-    reserving: BTreeSet<(u64, u64)>,
-    /// Only the checks of half messages continue.
-    is_ending: bool,
-}
-
-/// A request without a reply.
-#[derive(Clone, Debug)]
-pub(crate) struct Sent {
-    /// Index of its producer and its number there; `None` if it is a delayed copy.
-    by: Option<(usize, u64)>,
-    request: Request,
-    /// Term and offset of the message that it reserves.
-    reserves: Option<(u64, u64)>,
-}
 
 impl Transactors {
     pub(crate) fn outputs(&self) -> impl Iterator<Item = RaftGroupId> {

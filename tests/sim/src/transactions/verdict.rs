@@ -1,8 +1,7 @@
 //! Properties of the transactions of a recovered cluster.
 
-use super::actors::Kind;
 use super::ledger::Content;
-use super::{GROUP, INPUT, OUTPUT};
+use super::requests::{GROUP, INPUT, Kind, OUTPUT};
 use crate::{Faults, World};
 use std::collections::{BTreeMap, BTreeSet};
 use weir_core::ids::RaftGroupId;

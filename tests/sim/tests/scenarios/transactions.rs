@@ -2,9 +2,9 @@
 
 use super::*;
 use weir_core::batch::in_transaction;
-use weir_core::channel::Step;
 use weir_core::compaction::Pass;
 use weir_core::features::LEVEL_TRANSACTIONS;
+use weir_core::machine::channel::Step;
 use weir_core::machine::coordinator::transactions::records::ProducerEpoch;
 use weir_core::machine::coordinator::transactions::requests::*;
 use weir_core::machine::partition::cursor::OffsetRange;

@@ -33,12 +33,12 @@ pub mod transactions;
 #[cfg(test)]
 mod tests;
 
-use crate::channel::Taken;
 use crate::entry::{Control, EntryContext, EntryKind};
 use crate::features::{
     FeatureLevel, LEVEL_ASSIGNORS, LEVEL_KAFKA, LEVEL_TRANSACTIONS, UnknownRecord,
 };
 use crate::machine::StateMachine;
+use crate::machine::channel::Taken;
 use bytes::Bytes;
 use prost::Message as _;
 use raft::eraftpb::Entry;

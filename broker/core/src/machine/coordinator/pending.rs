@@ -1,10 +1,10 @@
 //! Offsets that transactions commit for consumer groups. They wait in their group until the
-//! decision arrives through its [channel](crate::channel).
+//! decision arrives through its [channel](crate::machine::channel).
 
 use super::records::{Offset, PendingOffsets, bytes_of};
 use super::transactions::records::ProducerEpoch;
 use super::{CoordinatorState, put};
-use crate::channel::{StepKind, TakenStep};
+use crate::machine::channel::{StepKind, TakenStep};
 
 impl CoordinatorState {
     /// Applies a step for the group with a full name.

@@ -2,8 +2,8 @@
 //! field needs a feature level in [`Record::level`].
 
 use super::transactions::records::{ProducerEpoch, TransactionUpdate};
-use crate::channel::TakenStep;
 use crate::features::{FeatureLevel, LEVEL_ASSIGNORS, LEVEL_BASE, LEVEL_TRANSACTIONS};
+use crate::machine::channel::TakenStep;
 use bytes::Bytes;
 use prost::Message as _;
 use std::borrow::Borrow;

@@ -2,13 +2,31 @@
 //! messages that others have reserved. Only a step of a coordinator ends either of them.
 
 use super::cursor::{CursorUpdate, Cursors, OffsetRange};
-use crate::channel::{StepKind, Taken, TakenStep};
-use crate::entry::Reservation;
+use crate::batch::{BatchHeader, HEADER_BYTES, is_transactional};
+use crate::entry::{Control, EntryContext, EntryKind, Reservation};
+use crate::machine::channel::{StepKind, Taken, TakenStep};
+use prost::Message as _;
+use raft::eraftpb::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Number of ranges of open and aborted batches from which a partition refuses transactional
 /// batches. Its checkpoint has them, and must fit into one message.
 const RANGES_MAX: usize = 1_000_000;
+
+/// Returns true if an entry must be synced whatever the topic asks for. The other participants of
+/// its transaction keep their parts, and a coordinator does not repeat a step that is confirmed.
+pub(crate) fn is_of_transaction(entry: &Entry) -> bool {
+    match EntryContext::of(entry).map(|context| context.kind) {
+        Some(EntryKind::Batch) => {
+            let stamp =
+                entry.data.get(..HEADER_BYTES).and_then(|h| BatchHeader::producer(h).ok()?);
+            is_transactional(&entry.data) || stamp.is_some_and(|stamp| stamp.step().is_some())
+        }
+        Some(EntryKind::Control) => Control::decode(&entry.data[..])
+            .is_ok_and(|control| control.step.is_some() || control.reserve.is_some()),
+        _ => false,
+    }
+}
 
 /// The offsets of aborted batches. A clone shares them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,6 +1,5 @@
 //! Commands of consumers to the dispatcher of their subscription and partition.
 
-use super::reservations::ToReserve;
 use super::settle::{Settle, SettleRange};
 use crate::auth::access::Caller;
 use crate::error::Error;
@@ -10,6 +9,7 @@ use crate::publish::forward::Published;
 use crate::runtime::tasks::Tasks;
 use crate::subscribe::outlet::Outlet;
 use crate::subscribe::response::Message;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
@@ -19,6 +19,18 @@ use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_records::{self as records, Record};
 use weir_security::Session;
+
+/// Messages that an attempt of a coordinator asks for.
+#[derive(Clone, Debug)]
+pub(crate) struct ToReserve {
+    /// See [`weir_core::entry::Reservation`].
+    pub(crate) source: u32,
+    pub(crate) attempt: u64,
+    /// Messages with any lease.
+    pub(crate) offsets: Vec<OffsetRange>,
+    /// Further messages, each with the lease that it must have.
+    pub(crate) leases: BTreeMap<u64, u64>,
+}
 
 /// Commands up to this size, in bytes, are in the queue without a part of the budget.
 const SMALL_BYTES: usize = 16 << 10;

@@ -1,29 +1,18 @@
 //! Messages that transactions have reserved. The dispatcher writes a reservation into the log, and
 //! the coordinator's decision removes it from there.
 
+use super::command::ToReserve;
 use super::results::Results;
 use super::scope::Scope;
 use crate::error::{Error, ErrorKind};
 use crate::runtime::driver::{Leadership, Promise};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use tokio::sync::oneshot;
 use weir_core::delivery::{Delivery, disjoint};
 use weir_core::entry::{Control, Reservation};
 use weir_core::machine::coordinator::transactions::records::ConflictKind;
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_core::node::Node;
-
-/// Messages that an attempt of a coordinator asks for.
-#[derive(Clone, Debug)]
-pub(crate) struct ToReserve {
-    /// See [`Reservation`].
-    pub(crate) source: u32,
-    pub(crate) attempt: u64,
-    /// Messages with any lease.
-    pub(crate) offsets: Vec<OffsetRange>,
-    /// Further messages, each with the lease that it must have.
-    pub(crate) leases: BTreeMap<u64, u64>,
-}
 
 type ReplyTo = oneshot::Sender<Result<(), Error>>;
 

@@ -2,13 +2,15 @@
 //! groups; `members.rs` has the classic protocol, `consumers.rs` the consumer protocol, and
 //! `offsets.rs` the commits of both.
 
+mod codes;
 mod consumers;
 mod members;
 mod offsets;
 
+pub(crate) use codes::{code, topic_code};
 pub(crate) use consumers::{beat, describe_consumers};
 pub(crate) use members::{heartbeat, join, leave, sync};
-pub(crate) use offsets::{commit, commit_pending, delete_offsets, fetch_offsets, topic_code};
+pub(crate) use offsets::{commit, commit_pending, delete_offsets, fetch_offsets};
 
 use crate::codec::*;
 use crate::context::RequestContext;
@@ -16,7 +18,7 @@ use crate::limits::{Close, check_elements, close};
 use crate::transactions;
 use futures::{Stream, StreamExt as _};
 use std::collections::HashSet;
-use weir_engine::error::{Error, ErrorKind, Retry};
+use weir_engine::error::{Error, ErrorKind};
 use weir_engine::groups::records::{GroupPhase, GroupType, MemberRecord, Membership};
 use weir_engine::groups::requests::{GroupAnswer, GroupError, GroupRequest};
 use weir_engine::groups::{GroupFailure, GroupName, GroupSummary};
@@ -31,53 +33,7 @@ const GROUP: i8 = 0;
 /// Value of `key_type` that asks for the coordinator of a transactional id.
 const TRANSACTION: i8 = 1;
 
-/// Returns the code of a failure, and counts it unless it is a step of the protocol.
-pub(crate) fn code(cx: &RequestContext, failure: &GroupFailure) -> Code {
-    let refusal = match failure {
-        GroupFailure::Group(refusal) => refusal,
-        GroupFailure::Broker(error) => {
-            cx.count_refusal(error.kind.reason());
-            return broker_code(error.kind);
-        }
-    };
-    match refusal {
-        GroupError::Starting => Code::COORDINATOR_LOAD_IN_PROGRESS,
-        GroupError::UnknownGroup | GroupError::ClassicMembers => Code::GROUP_ID_NOT_FOUND,
-        GroupError::UnknownMember => Code::UNKNOWN_MEMBER_ID,
-        GroupError::IllegalGeneration => Code::ILLEGAL_GENERATION,
-        GroupError::Rebalancing => Code::REBALANCE_IN_PROGRESS,
-        GroupError::MemberIdRequired(_) => Code::MEMBER_ID_REQUIRED,
-        GroupError::FencedInstance => Code::FENCED_INSTANCE_ID,
-        GroupError::OtherPrincipal => Code::GROUP_AUTHORIZATION_FAILED,
-        GroupError::InconsistentProtocol => Code::INCONSISTENT_GROUP_PROTOCOL,
-        GroupError::InvalidSessionTimeout => Code::INVALID_SESSION_TIMEOUT,
-        GroupError::TooManyMembers | GroupError::TooManyPartitions => Code::GROUP_MAX_SIZE_REACHED,
-        GroupError::TooManyOffsets => Code::INVALID_COMMIT_OFFSET_SIZE,
-        GroupError::NotEmpty => Code::NON_EMPTY_GROUP,
-        GroupError::Subscribed => Code::GROUP_SUBSCRIBED_TO_TOPIC,
-        GroupError::FencedEpoch => Code::FENCED_MEMBER_EPOCH,
-        GroupError::StaleEpoch => Code::STALE_MEMBER_EPOCH,
-        GroupError::UnreleasedInstance => Code::UNRELEASED_INSTANCE_ID,
-        GroupError::TopicDenied(_) => Code::TOPIC_AUTHORIZATION_FAILED,
-        GroupError::InvalidPattern(_) => Code::INVALID_REGULAR_EXPRESSION,
-        GroupError::NotEnlisted => Code::INVALID_PRODUCER_EPOCH,
-    }
-}
-
-fn broker_code(kind: ErrorKind) -> Code {
-    match kind {
-        ErrorKind::Denied => Code::GROUP_AUTHORIZATION_FAILED,
-        ErrorKind::InvalidName => Code::INVALID_GROUP_ID,
-        ErrorKind::InvalidRequest => Code::INVALID_REQUEST,
-        ErrorKind::NotLeader | ErrorKind::LeadershipLost | ErrorKind::Stopping => {
-            Code::NOT_COORDINATOR
-        }
-        _ if kind.retry() == Retry::Never => Code::UNKNOWN_SERVER_ERROR,
-        _ => Code::COORDINATOR_NOT_AVAILABLE,
-    }
-}
-
-pub(crate) fn name(cx: &RequestContext, id: &str) -> Result<GroupName, Error> {
+fn name(cx: &RequestContext, id: &str) -> Result<GroupName, Error> {
     GroupName::new(&cx.session.namespace, id)
 }
 

@@ -1,7 +1,7 @@
 //! OffsetCommit, TxnOffsetCommit, OffsetFetch and OffsetDelete.
 
 use super::members::caller;
-use super::{RESPONSE_BYTES_MAX, ask, code, collect, each, name_once, outcome};
+use super::{RESPONSE_BYTES_MAX, ask, code, collect, each, name_once, outcome, topic_code};
 use crate::codec::*;
 use crate::context::RequestContext;
 use crate::limits::{Close, check_elements, check_partitions};
@@ -9,23 +9,12 @@ use crate::transactions;
 use futures::StreamExt as _;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
-use weir_engine::error::{Error, ErrorKind, Retry};
 use weir_engine::groups::GroupFailure;
 use weir_engine::groups::records::{Group, Offset};
 use weir_engine::groups::requests::*;
 
 /// Bytes of an offset in a response, beside its metadata.
 const OFFSET_BYTES: usize = 64;
-
-/// Returns the code of an error about a topic in a request to a coordinator, and counts it.
-pub(crate) fn topic_code(cx: &RequestContext, error: &Error) -> Code {
-    cx.count_refusal(error.kind.reason());
-    match error.kind {
-        ErrorKind::Denied => Code::TOPIC_AUTHORIZATION_FAILED,
-        kind if kind.retry() == Retry::Never => Code::UNKNOWN_TOPIC_OR_PARTITION,
-        _ => Code::COORDINATOR_LOAD_IN_PROGRESS,
-    }
-}
 
 /// Returns the id of a topic whose offsets the caller may change, and its number of partitions.
 fn resolve(cx: &RequestContext, topic: &str) -> Result<(u64, u32), Code> {

@@ -6,7 +6,7 @@ use super::codes::at_participant;
 use crate::codec::{Code, Text};
 use crate::context::RequestContext;
 use crate::partition;
-use crate::produce::Sent;
+use bytes::Bytes;
 use std::collections::HashSet;
 use weir_engine::facade::fetch::TopicPartition;
 use weir_engine::transactions::PARTICIPANTS_MAX;
@@ -19,6 +19,9 @@ const ATTRIBUTES_AT: usize = 22;
 const TRANSACTIONAL: u8 = 0x10;
 /// Position in a batch of its producer id, which the epoch follows.
 const PRODUCER_AT: usize = 43;
+
+/// A submitted batch with its partition, or the reason why it was not submitted.
+pub(crate) type Sent = Result<(TopicPartition, Bytes), Code>;
 
 /// The partitions that a connection has added to the last transaction that it has seen. Each
 /// transaction has its own epoch, so only its first batch for a partition asks the coordinator.

@@ -8,7 +8,7 @@ mod implicit;
 mod marker;
 
 pub(crate) use admin::{describe, describe_producers, list, write_markers};
-pub(crate) use implicit::Enlisted;
+pub(crate) use implicit::{Enlisted, Sent};
 pub(crate) use marker::mark_if_emptied;
 
 use crate::codec::*;
@@ -69,7 +69,7 @@ impl<'a> Producer<'a> {
     async fn enlist_group(&self, id: &str) -> Result<(), Code> {
         let cx = self.cx;
         let check = |group| cx.broker.transactions.check_group(&cx.session, &group).map(|()| group);
-        let group = groups::name(cx, id).and_then(check);
+        let group = GroupName::new(&cx.session.namespace, id).and_then(check);
         self.enlist(&[], Some(&group.map_err(|error| groups::code(cx, &error.into()))?)).await
     }
 }

@@ -1,6 +1,7 @@
 //! The transactions at the leader of a coordinator. It decides by the state that its log will have
 //! once all its records are committed, so its answers must wait until they are.
 
+mod attempts;
 mod halves;
 mod kafka;
 mod native;
@@ -10,8 +11,8 @@ use super::links::{Links, Outgoing};
 use super::records::*;
 use super::requests::*;
 use super::table::{head_bytes, steps_bytes};
-use crate::channel::{Receipt, Step, StepKind};
 use crate::ids::{Now, Ticket};
+use crate::machine::channel::{Receipt, Step, StepKind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
@@ -58,7 +59,7 @@ pub(crate) struct TransactionLeader {
     links: Links,
     /// By the name of their transaction.
     waiting: BTreeMap<String, Vec<Waiting>>,
-    attempts: native::Attempts,
+    attempts: attempts::Attempts,
     /// Half messages that were handed out for a check, each until a time in monotonic ms.
     asked: BTreeMap<String, u64>,
     /// Log time of the last tick; `u64::MAX` before the first.
@@ -78,7 +79,7 @@ impl TransactionLeader {
             unrecorded: BTreeMap::new(),
             links: Links::default(),
             waiting: BTreeMap::new(),
-            attempts: native::Attempts::new(seed),
+            attempts: attempts::Attempts::new(seed),
             asked: BTreeMap::new(),
             ticked_ms: u64::MAX,
             sweep_ms: 0,
@@ -209,7 +210,7 @@ impl TransactionLeader {
         }
         let producer = match own {
             _ if init.spare_id == 0 => ProducerEpoch { id: 0, epoch: self.table.last_number + 1 },
-            Some(own) if own.id != 0 => kafka::bumped(own, init.spare_id),
+            Some(own) if own.id != 0 => own.bumped(init.spare_id),
             _ => ProducerEpoch { id: init.spare_id, epoch: 0 },
         };
         let Init { owner, timeout_ms, current: previous, .. } = init;
@@ -285,7 +286,7 @@ impl TransactionLeader {
             let mut limited = (head.phase() == TransactionPhase::Open).then(|| head.clone())?;
             let (time, wait_ms) = match head.policy {
                 None => (&mut limited.due_ms, head.timeout_ms),
-                Some(policy) => (&mut limited.check_ms, halves::pause_ms(policy, head.checks)),
+                Some(policy) => (&mut limited.check_ms, policy.pause_ms(head.checks)),
             };
             *time = (*time).min(self.now.log_ms + wait_ms);
             (limited != *head).then(|| (name.clone(), limited))

@@ -2,7 +2,7 @@
 //! is repeated until its receipt arrives.
 
 use super::TransactionTable;
-use crate::channel::{Pressure, Receipt, Step};
+use crate::machine::channel::{Pressure, Receipt, Step};
 use std::collections::BTreeMap;
 
 /// Limit of the batches in one message, unless its first one is larger, bytes.

@@ -1,15 +1,17 @@
 //! The transactions of a coordinator: transactional ids, half messages, and the steps that their
 //! participants have not confirmed. One record both decides a transaction and puts its steps into
-//! their [channels](crate::channel), so any later leader completes it.
+//! their [channels](crate::machine::channel), so any later leader completes it.
 //!
 //! | file | owns |
 //! |---|---|
 //! | `records.rs`, `requests.rs` | what is replicated; requests, answers and limits |
+//! | `errand.rs` | how brokers pass requests on |
 //! | `table.rs` | the replicated state |
 //! | `leader.rs` | what only the leader knows: waiting requests, deadlines and confirmations |
 //! | `leader/native.rs`, `leader/kafka.rs`, `leader/halves.rs` | the three kinds of transactions |
 //! | `links.rs` | when steps are sent, and sent again |
 
+pub mod errand;
 pub(crate) mod leader;
 mod links;
 pub mod records;

@@ -1,6 +1,6 @@
 //! What the log and the checkpoints of a coordinator contain about transactions; feature level 9.
 
-use crate::channel::Step;
+use crate::machine::channel::Step;
 use std::collections::BTreeMap;
 
 /// State of a half message, or of the last transaction of a transactional id.

@@ -4,7 +4,7 @@
 //! A transactional id is named `namespace/id`, and a half message `namespace/group/id`.
 
 use super::records::{CheckPolicy, Head, ProducerEpoch, ReserveConflict};
-use crate::channel::{Pressure, Step};
+use crate::machine::channel::{Pressure, Step};
 use thiserror::Error;
 
 /// Limit of the partitions and consumer groups of a transaction.
@@ -24,6 +24,24 @@ pub const LISTED_MAX: usize = 1_000;
 /// id, or the producer group.
 pub fn scope_of(name: &str) -> &str {
     name.match_indices('/').nth(1).map_or(name, |(at, _)| &name[..at])
+}
+
+impl ProducerEpoch {
+    /// Returns the next identity of a Kafka producer.
+    pub(super) fn bumped(self, spare_id: u64) -> Self {
+        if self.epoch >= KAFKA_EPOCH_MAX {
+            return Self { id: spare_id, epoch: 0 };
+        }
+        Self { epoch: self.epoch + 1, ..self }
+    }
+}
+
+impl CheckPolicy {
+    /// Time until the check that follows a number of them, ms.
+    pub(super) fn pause_ms(self, checks: u32) -> u64 {
+        let doubled = |times: u32| (self.interval_ms << times.min(20)).min(CHECK_INTERVAL_MS_MAX);
+        checks.checked_sub(1).map_or(self.after_ms, doubled)
+    }
 }
 
 /// A request about the transaction with a name.

@@ -2,7 +2,7 @@
 
 use super::records::{Head, Queued, Transaction, TransactionPhase, TransactionUpdate};
 use super::requests::{TransactionCounts, scope_of};
-use crate::channel::{Step, StepKind};
+use crate::machine::channel::{Step, StepKind};
 use crate::machine::coordinator::shares::Shares;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

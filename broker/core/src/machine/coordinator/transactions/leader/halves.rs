@@ -15,12 +15,6 @@ const QUESTIONS_MAX: usize = 100;
 /// Size of their batches from which a request takes no further ones, bytes.
 const QUESTIONS_BYTES: usize = 1 << 20;
 
-/// Time until the check that follows a number of them, ms.
-pub(super) fn pause_ms(policy: CheckPolicy, checks: u32) -> u64 {
-    let doubled = |times: u32| (policy.interval_ms << times.min(20)).min(CHECK_INTERVAL_MS_MAX);
-    checks.checked_sub(1).map_or(policy.after_ms, doubled)
-}
-
 impl TransactionLeader {
     fn half(&self, name: &str) -> Result<(Head, CheckPolicy), TransactionError> {
         let found = self.table.head(name).and_then(|head| Some((head.clone(), head.policy?)));
@@ -76,7 +70,7 @@ impl TransactionLeader {
         }
         self.out.events.push(TransactionEvent::Checked);
         let checks = head.checks + 1;
-        let head = Head { checks, check_ms: self.now.log_ms + pause_ms(policy, checks), ..head };
+        let head = Head { checks, check_ms: self.now.log_ms + policy.pause_ms(checks), ..head };
         if head.checks >= policy.checks_max {
             self.park(name, head);
         } else {

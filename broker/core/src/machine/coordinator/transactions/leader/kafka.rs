@@ -4,16 +4,8 @@
 use super::super::records::*;
 use super::super::requests::*;
 use super::{KEPT_MS, TransactionLeader};
-use crate::channel::{Step, StepKind};
+use crate::machine::channel::{Step, StepKind};
 use std::collections::BTreeSet;
-
-/// Returns the next identity of a producer.
-pub(super) fn bumped(producer: ProducerEpoch, spare_id: u64) -> ProducerEpoch {
-    if producer.epoch >= KAFKA_EPOCH_MAX {
-        return ProducerEpoch { id: spare_id, epoch: 0 };
-    }
-    ProducerEpoch { epoch: producer.epoch + 1, ..producer }
-}
 
 impl TransactionLeader {
     fn kafka_head(&self, name: &str) -> Result<Head, TransactionError> {
@@ -76,7 +68,7 @@ impl TransactionLeader {
             _ => {}
         }
         let is_open = head.is_undecided();
-        let next = if bumps { bumped(producer, spare_id) } else { producer };
+        let next = if bumps { producer.bumped(spare_id) } else { producer };
         let head = Head {
             phase: wanted.into(),
             due_ms: self.now.log_ms + KEPT_MS,

@@ -7,47 +7,10 @@
 use super::super::records::*;
 use super::super::requests::*;
 use super::super::table::steps_bytes;
+use super::attempts::Attempt;
 use super::{KEPT_MS, TransactionLeader};
-use crate::channel::{Step, StepKind};
-use crate::hash::mix;
 use crate::ids::Now;
-use std::collections::BTreeMap;
-
-/// Time within which an attempt must be decided, ms.
-const ATTEMPT_MS: u64 = 10_000;
-
-struct Attempt {
-    id: u64,
-    numbered: Numbered,
-    /// Size of the steps that it was admitted with.
-    bytes: usize,
-    begun: Now,
-}
-
-/// The attempts that may be committed, by their transactional ids.
-pub(super) struct Attempts {
-    by_name: BTreeMap<String, Attempt>,
-    seed: u64,
-}
-
-impl Attempts {
-    pub(super) fn new(seed: u64) -> Self {
-        Self { by_name: BTreeMap::new(), seed }
-    }
-
-    pub(super) fn bytes(&self) -> usize {
-        self.by_name.values().map(|attempt| attempt.bytes).sum()
-    }
-
-    pub(super) fn expire(&mut self, now_ms: u64) {
-        self.by_name.retain(|_, attempt| attempt.begun.mono_ms + ATTEMPT_MS > now_ms);
-    }
-
-    fn take(&mut self, name: &str, id: u64) -> Option<Attempt> {
-        self.by_name.get(name).filter(|attempt| attempt.id == id)?;
-        self.by_name.remove(name)
-    }
-}
+use crate::machine::channel::{Step, StepKind};
 
 fn release(target: u64, attempt: u64) -> Step {
     Step { target, kind: StepKind::Release.into(), key: attempt, ..Default::default() }
@@ -80,8 +43,7 @@ impl TransactionLeader {
             return Err(TransactionError::Concurrent);
         }
         self.admit(name, &commit.appends)?;
-        self.attempts.seed = self.attempts.seed.wrapping_add(1);
-        let id = mix(self.attempts.seed).max(1);
+        let id = self.attempts.next_id();
         let releases = Vec::from_iter(commit.reserved.iter().map(|target| release(*target, id)));
         let bytes = steps_bytes(name, commit.appends.iter().chain(&releases));
         let attempt = Attempt { id, numbered, bytes, begun: self.now };

@@ -14,7 +14,7 @@ use weir_core::machine::coordinator::transactions::records::{CheckPolicy, Transa
 use weir_core::machine::coordinator::transactions::requests::*;
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_records::Record;
-use weir_security::{Action, Session};
+use weir_security::{Action, Resource, Session};
 
 /// The checks of a half message whose producer asks for nothing else.
 pub const CHECKS_DEFAULT: CheckPolicy =
@@ -57,9 +57,10 @@ pub struct Question {
     pub name: TransactionName,
     /// Number of earlier checks without a decision.
     pub checks: u32,
-    /// Full name of the topic of its first message; empty if that was deleted.
+    /// Full name of the topic of its first message; empty if that was deleted, or if the member may
+    /// not publish to it.
     pub topic: String,
-    /// Its first message.
+    /// Its first message; empty like the topic.
     pub record: Record,
 }
 
@@ -209,7 +210,7 @@ impl Transactions {
                     None => Vec::new(),
                 };
                 if !due.is_empty() || Instant::now() >= deadline {
-                    let questions = due.into_iter().map(|summary| self.question(summary));
+                    let questions = due.into_iter().map(|summary| self.question(session, summary));
                     return Ok(futures::future::join_all(questions).await);
                 }
                 tokio::time::sleep_until(deadline.min(Instant::now() + CHECKS_POLLED_EVERY)).await;
@@ -218,15 +219,20 @@ impl Transactions {
         })
     }
 
-    async fn question(&self, summary: TransactionSummary) -> Question {
+    async fn question(&self, session: &Session, summary: TransactionSummary) -> Question {
         let step = summary.steps.into_iter().next().unwrap_or_default();
         let topic = self.engine.view.metadata().topic_of(RaftGroupId(step.target)).cloned();
+        let topic = topic.map(|topic| topic.name);
+        let access = &self.engine.access;
+        let topic =
+            topic.filter(|name| access.shows(session, Action::Publish, Resource::Topic(name)));
         let decoded = self.engine.unpacker.decode(&step.batch).await;
+        let record = decoded.records.iter().flatten().next().filter(|_| topic.is_some());
         Question {
             name: TransactionName(summary.name),
             checks: summary.head.checks,
-            topic: topic.map(|topic| topic.name).unwrap_or_default(),
-            record: decoded.records.iter().flatten().next().cloned().unwrap_or_default(),
+            topic: topic.unwrap_or_default(),
+            record: record.cloned().unwrap_or_default(),
         }
     }
 }

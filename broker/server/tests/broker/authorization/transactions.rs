@@ -33,3 +33,26 @@ async fn the_grant_of_a_transactional_id_reaches_no_topic_no_subscription_and_no
     }
     tenants.broker.running.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_check_shows_its_message_only_to_a_member_that_may_publish_to_its_topic() {
+    let tenants = Tenants::start(&["a/t"]).await;
+    tenants.grant("a", &[(X, Publish, "shop"), (X, Publish, "t"), (Y, Publish, "shop")]).await;
+    let [mut x, y] = [&tenants.x, &tenants.y].map(|c| TransactionsClient::new(c.0.clone()));
+    let secret = Some(bytes::Bytes::from("secret"));
+    let messages = vec![message!(Message { value: secret.clone() })];
+    let publishes = vec![message!(TransactionPublish { topic: "t".into(), messages: messages })];
+    for (mut member, topic, value) in [(x.clone(), "a/t", secret), (y, "", None)] {
+        let half = message!(PrepareRequest {
+            group: "shop".into(),
+            publishes: publishes.clone(),
+            check_after_ms: Some(0)
+        });
+        available(async || x.prepare(half.clone()).await).await.unwrap();
+        let check = message!(CheckRequest { group: "shop".into(), wait_ms: 30_000 });
+        let due = available(async || member.check(check.clone()).await).await.unwrap();
+        let question = due.questions.into_iter().next().unwrap();
+        assert_eq!((question.topic.as_str(), question.message.unwrap().value), (topic, value));
+    }
+    tenants.broker.running.stop().await;
+}

@@ -148,10 +148,14 @@ impl TransactionLeader {
         self.record(name, TransactionUpdate { head: Some(head), ..Default::default() });
     }
 
+    fn count(&mut self, outcome: TransactionPhase, of: &Head) {
+        let age_ms = self.now.log_ms.saturating_sub(of.started_ms);
+        self.out.events.push(TransactionEvent::Decided(outcome, age_ms));
+    }
+
     /// Records the decision that the phase of `head` states, with further steps.
     fn decide(&mut self, name: &str, head: Head, stage: Vec<Step>) {
-        let age_ms = self.now.log_ms.saturating_sub(head.started_ms);
-        self.out.events.push(TransactionEvent::Decided(head.phase(), age_ms));
+        self.count(head.phase(), &head);
         let decision = Some(head.phase() == TransactionPhase::Committed);
         let update = TransactionUpdate { head: Some(head), stage, decision, ..Default::default() };
         self.record(name, update);
@@ -205,9 +209,8 @@ impl TransactionLeader {
             _ => {}
         }
         let own = old.as_ref().filter(|old| old.owner == init.owner).map(|old| old.producer);
-        if let Some(open) = old.filter(Head::is_undecided) {
-            self.decide(name, Head { phase: TransactionPhase::Aborted.into(), ..open }, Vec::new());
-        }
+        let open = old.filter(Head::is_undecided);
+        open.iter().for_each(|open| self.count(TransactionPhase::Aborted, open));
         let producer = match own {
             _ if init.spare_id == 0 => ProducerEpoch { id: 0, epoch: self.table.last_number + 1 },
             Some(own) if own.id != 0 => own.bumped(init.spare_id),
@@ -216,7 +219,9 @@ impl TransactionLeader {
         let Init { owner, timeout_ms, current: previous, .. } = init;
         let due_ms = self.now.log_ms + KEPT_MS;
         let head = Head { due_ms, producer, previous, owner, timeout_ms, ..Default::default() };
-        self.set_head(name, head);
+        // One record, or a producer could commit the rest of a transaction whose start is aborted.
+        let decision = open.map(|_| false);
+        self.record(name, TransactionUpdate { head: Some(head), decision, ..Default::default() });
         Ok(producer)
     }
 }

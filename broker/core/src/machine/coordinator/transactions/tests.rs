@@ -220,6 +220,20 @@ fn a_new_producer_fences_the_old_one_and_waits_for_the_abort_of_its_transaction(
 }
 
 #[test]
+fn the_record_that_aborts_the_transaction_of_a_replaced_producer_also_fences_it() {
+    let mut shard = Shard::new();
+    let old = shard.init_kafka(None).unwrap().producer;
+    shard.enlist(old, &[1]).unwrap();
+    let init = Init { spare_id: 500, timeout_ms: TIMEOUT_MS, ..Default::default() };
+    shard.leader.handle(Ticket(99), ID, TransactionCall::Init(init), shard.now);
+    let (name, first) = shard.leader.take_output().updates.remove(0);
+    shard.follower.apply(&name, &first, shard.now.log_ms);
+    shard.fail_over();
+    assert_eq!(shard.enlist(old, &[2]), Err(TransactionError::Fenced));
+    assert_eq!(shard.steps(1), [(StepKind::Join, false), (StepKind::End, false)]);
+}
+
+#[test]
 fn a_delayed_request_of_one_transaction_does_not_act_on_the_next() {
     let mut shard = Shard::new();
     let first = shard.init_kafka(None).unwrap().producer;

@@ -264,11 +264,12 @@ lint: deps ## run clippy, and the linters and type checkers of the other languag
 	cargo clippy --locked --workspace --all-targets -- -D warnings
 	cargo clippy --locked -p weir-cli --no-default-features -- -D warnings
 
-# Installs those of Debian's packages that are missing.
+# Installs those of Debian's packages that are missing. An interrupted installation is finished first, or apt would refuse.
 define install
-@missing=""; for p in $1; do dpkg -s $$p >/dev/null 2>&1 || missing="$$missing $$p"; done; \
+@missing=""; for p in $1; do dpkg -s $$p 2>/dev/null | grep -q '^Status: .* ok installed' || missing="$$missing $$p"; done; \
 if [ -n "$$missing" ]; then \
-  if [ "$$(id -u)" = 0 ]; then apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq $$missing; \
+  if [ "$$(id -u)" = 0 ]; then export DEBIAN_FRONTEND=noninteractive; \
+    dpkg --configure --pending; apt-get update -qq && apt-get install -y -qq --fix-broken $$missing; \
   else echo "please install these packages first:$$missing"; exit 1; fi; fi
 endef
 

@@ -4,11 +4,13 @@ use crate::cluster::{backlog, empty, make_topic, next, publish_all, read_all, sp
 use futures::StreamExt as _;
 use futures::stream::{BoxStream, select_all, unfold};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::timeout;
+use weir_checker::transactions::{TransactionEvent, TransactionHistory};
+use weir_checker::{LeaseKey, Log, RecordPosition};
 use weir_client::subscriber::{Delivered, Options, Subscriber};
 use weir_client::transaction::{Checks, CommitError, Decision, HalfMessage, TransactionalProducer};
 use weir_client::{Client, Record, proto as v1};
@@ -28,8 +30,21 @@ fn topic_of(account: usize) -> String {
     format!("accounts-{}", account % TOPICS)
 }
 
+/// Numbers the partitions of all topics, because the checker knows no topics.
+fn partition_number(topic: usize, partition: u32) -> u32 {
+    topic as u32 * PARTITIONS + partition
+}
+
+/// Returns a delivered balance and its position.
+fn received(delivered: &Delivered) -> (Balance, RecordPosition) {
+    let message = &delivered.message;
+    let balance = Balance::of(&message.record);
+    let partition = partition_number(balance.account % TOPICS, message.partition);
+    (balance, RecordPosition { partition, offset: message.offset })
+}
+
 /// One version of an account. Only its latest one is not acknowledged.
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Balance {
     account: usize,
     version: usize,
@@ -60,11 +75,21 @@ fn keyed(key: &str, value: &str) -> Record {
 #[derive(Default)]
 struct Progress {
     committed: AtomicU64,
+    unanswered: AtomicU64,
     must_stop: AtomicBool,
+    history: Mutex<TransactionHistory<Balance>>,
 }
 
-/// What a worker was told about each of its transfers.
-type Outcomes = Vec<(String, Result<(), CommitError>)>;
+impl Progress {
+    fn observe(&self, worker: usize, event: TransactionEvent<Balance>) {
+        self.history.lock().unwrap().push(worker as u64, event);
+    }
+
+    fn observe_read(&self, worker: usize, delivered: &Delivered) {
+        let (value, at) = received(delivered);
+        self.observe(worker, TransactionEvent::Read { at, value });
+    }
+}
 
 async fn open_balances(client: &Client) -> BoxStream<'static, Delivered> {
     let mut streams = Vec::new();
@@ -80,89 +105,109 @@ async fn open_balances(client: &Client) -> BoxStream<'static, Delivered> {
     select_all(streams).boxed()
 }
 
+/// Transfers amounts until it must stop, and returns the number of its transfers.
 async fn work(
     worker: usize,
     mut producer: TransactionalProducer,
     mut balances: BoxStream<'static, Delivered>,
     progress: Arc<Progress>,
-) -> Outcomes {
-    let mut outcomes = Outcomes::new();
+) -> usize {
+    let mut transfers = 0;
     while !progress.must_stop.load(Relaxed) {
         let Ok(Some(from)) = timeout(HOLD_MAX, balances.next()).await else { continue };
+        progress.observe_read(worker, &from);
         let Ok(Some(to)) = timeout(HOLD_MAX, balances.next()).await else {
             from.release(); // the others may wait for it
             continue;
         };
+        progress.observe_read(worker, &to);
         if from.message.record.key == to.message.record.key {
             // One of them was delivered before a failover.
             from.release();
             to.release();
             continue;
         }
-        let transfer = format!("{worker}-{}", outcomes.len());
+        let transfer = format!("{worker}-{transfers}");
+        transfers += 1;
         let amount = fastrand::i64(1..100);
         let mut transaction = producer.begin();
+        progress.observe(worker, TransactionEvent::Begun);
         for (delivered, change) in [(from, -amount), (to, amount)] {
-            let mut balance = Balance::of(&delivered.message.record);
+            let (mut balance, at) = received(&delivered);
             balance.version += 1;
             balance.amount += change;
             balance.transfer.clone_from(&transfer);
             transaction.publish(&topic_of(balance.account), balance.record());
+            progress.observe(worker, TransactionEvent::Published { value: balance });
             transaction.ack(delivered);
+            let message = LeaseKey { subscription: 0, at };
+            progress.observe(worker, TransactionEvent::Acknowledged { message });
         }
-        let outcome = transaction.commit().await;
-        assert!(!matches!(outcome, Err(CommitError::Fenced(_))), "{transfer}: {outcome:?}");
-        progress.committed.fetch_add(outcome.is_ok().into(), Relaxed);
-        outcomes.push((transfer, outcome));
+        progress.observe(worker, TransactionEvent::Committing);
+        match transaction.commit().await {
+            Ok(()) => {
+                progress.observe(worker, TransactionEvent::Committed);
+                progress.committed.fetch_add(1, Relaxed);
+            }
+            Err(CommitError::Aborted(_)) => progress.observe(worker, TransactionEvent::Aborted),
+            Err(CommitError::Unknown(_)) => {
+                progress.unanswered.fetch_add(1, Relaxed);
+            }
+            Err(error @ CommitError::Fenced(_)) => panic!("{transfer}: {error}"),
+        }
     }
-    outcomes
+    transfers
 }
 
-async fn open_accounts(client: &Client) {
+async fn open_accounts(client: &Client, progress: &Progress) {
     for topic in (0..TOPICS).map(topic_of) {
         make_topic(client, &topic, PARTITIONS, 3).await;
         subscribe(client, &topic, spec(&topic, v1::SubscriptionMode::Shared)).await.unwrap();
     }
+    // To the checker, the opening balances are one transaction of a further worker.
+    progress.observe(WORKERS, TransactionEvent::Begun);
     for account in 0..ACCOUNTS {
         let first = Balance { account, version: 0, amount: OPENING_AMOUNT, transfer: "".into() };
         publish_all(client, &topic_of(account), [first.record()]).await.unwrap();
+        progress.observe(WORKERS, TransactionEvent::Published { value: first });
     }
+    progress.observe(WORKERS, TransactionEvent::Committing);
+    progress.observe(WORKERS, TransactionEvent::Committed);
 }
 
-/// Compares the logs and the backlogs with what the workers were told.
-async fn audit(client: &Client, outcomes: &Outcomes) {
-    let mut accounts = BTreeMap::<usize, Vec<Balance>>::new();
-    for topic in (0..TOPICS).map(topic_of) {
-        for message in read_all(client, &topic, PARTITIONS).await {
-            let balance = Balance::of(&message.record);
-            accounts.entry(balance.account).or_default().push(balance);
+/// Reads all partitions of all topics.
+async fn read_logs(client: &Client) -> Vec<Log<Balance>> {
+    let mut logs = Vec::new();
+    for (at, topic) in (0..TOPICS).map(topic_of).enumerate() {
+        let messages = read_all(client, &topic, PARTITIONS).await;
+        for partition in 0..PARTITIONS {
+            let own = messages.iter().filter(|message| message.partition == partition);
+            let records = own.map(|m| (m.offset, Balance::of(&m.record))).collect();
+            let partition = partition_number(at, partition);
+            logs.push(Log { of: topic.clone(), partition, start: 0, records });
         }
     }
-    let mut changes = BTreeMap::<&str, Vec<i64>>::new();
-    for versions in accounts.values() {
-        for (at, balance) in versions.iter().enumerate() {
-            assert_eq!(balance.version, at, "each version is consumed once: {balance:?}");
-        }
-        for pair in versions.windows(2) {
-            changes.entry(&pair[1].transfer).or_default().push(pair[1].amount - pair[0].amount);
-        }
+    logs
+}
+
+/// Compares the logs and the backlogs with what the workers have observed.
+async fn audit(client: &Client, progress: &Progress) {
+    let logs = read_logs(client).await;
+    let report = progress.history.lock().unwrap().check(&logs);
+    report.assert_clean();
+
+    // An account lies in one partition, so its latest version comes last.
+    let mut accounts = BTreeMap::new();
+    for (_, balance) in logs.iter().flat_map(|log| &log.records) {
+        accounts.insert(balance.account, balance);
     }
-    for (transfer, changes) in &changes {
-        assert!(matches!(changes[..], [a, b] if a == -b), "{transfer} has {changes:?}");
-    }
-    for (transfer, outcome) in outcomes {
-        if !matches!(outcome, Err(CommitError::Unknown(_))) {
-            let is_stored = changes.contains_key(transfer.as_str());
-            assert_eq!(is_stored, outcome.is_ok(), "{transfer}: {outcome:?}");
-        }
-    }
-    let sum: i64 = accounts.values().map(|versions| versions.last().unwrap().amount).sum();
+    let sum: i64 = accounts.values().map(|balance| balance.amount).sum();
     assert_eq!((accounts.len(), sum), (ACCOUNTS, ACCOUNTS as i64 * OPENING_AMOUNT));
 
     // The latest version of each account is neither acknowledged nor reserved, and no other is left.
     for (at, topic) in (0..TOPICS).map(topic_of).enumerate() {
         let own = (at..ACCOUNTS).step_by(TOPICS);
-        let latest = BTreeSet::from_iter(own.map(|of| (of, accounts[&of].len() - 1)));
+        let latest = BTreeSet::from_iter(own.map(|of| (of, accounts[&of].version)));
         let left = async || backlog(client, &topic, &[&topic]).await;
         eventually_is("the backlog has one balance of each account", latest.len() as u64, left)
             .await;
@@ -188,8 +233,8 @@ enum Pace {
 /// Lets workers transfer amounts between accounts while one broker after the other is killed.
 async fn transfer_through_kills(kills: usize, pace: Pace) {
     let (cluster, client) = empty(3);
-    open_accounts(&client).await;
     let progress = Arc::new(Progress::default());
+    open_accounts(&client, &progress).await;
     let id = |worker: usize| format!("teller-{worker}");
     let mut workers = Vec::new();
     for worker in 0..WORKERS {
@@ -221,20 +266,19 @@ async fn transfer_through_kills(kills: usize, pace: Pace) {
     continues().await;
     progress.must_stop.store(true, Relaxed);
 
-    let mut outcomes = Outcomes::new();
+    let mut transfers = 0;
     for (worker, task) in workers.into_iter().enumerate() {
-        outcomes.extend(task.await.unwrap());
+        transfers += task.await.unwrap();
         // A successor fences what is still under way, and waits for what is committed.
         client.transactional(&id(worker)).await.unwrap();
     }
-    audit(&client, &outcomes).await;
-    let unknown = outcomes.iter().filter(|(_, told)| matches!(told, Err(CommitError::Unknown(_))));
+    audit(&client, &progress).await;
     println!(
         "{} transfers, {} committed, {} of them during {kills} kills, {} without an answer",
-        outcomes.len(),
+        transfers,
         committed(),
         after - before,
-        unknown.count()
+        progress.unanswered.load(Relaxed)
     );
 }
 

@@ -7,9 +7,11 @@
 
 mod deliveries;
 mod keys;
+pub mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 use std::fmt::{self, Debug, Display};
+use transactions::TransactionId;
 
 /// Position of a record in a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -118,6 +120,20 @@ pub enum Verdict<V> {
     LostKey { of: String, value: V, at: RecordPosition },
     /// A compacted log has a record of a deleted key, and lacks the tombstone.
     Risen { of: String, value: V, at: RecordPosition },
+    /// The final logs have only some records of a committed transaction.
+    Torn { transaction: TransactionId, missing: Vec<V> },
+    /// A record of a transaction that is not committed was read.
+    AbortedRead { value: V, at: RecordPosition },
+    /// A record of a committed transaction was read at a position where it did not stay.
+    IntermediateRead { value: V, at: RecordPosition },
+    /// Each transaction follows the next one in a promised order, and the last follows the first.
+    Cycle { transactions: Vec<TransactionId> },
+    /// Two committed transactions acknowledge the same message.
+    DoubleAck { message: LeaseKey, transactions: (TransactionId, TransactionId) },
+    /// A record of an aborted transaction is in the final log.
+    Resurrected { value: V, at: RecordPosition },
+    /// A record was visible before its producer asked for the commit.
+    UndecidedSeen { value: V, at: RecordPosition },
 }
 
 impl<V> Verdict<V> {
@@ -137,6 +153,13 @@ impl<V> Verdict<V> {
             Self::Invented { .. } => "invented",
             Self::WentBack { .. } => "went-back",
             Self::HeldTwice { .. } => "held-twice",
+            Self::Torn { .. } => "torn",
+            Self::AbortedRead { .. } => "aborted-read",
+            Self::IntermediateRead { .. } => "intermediate-read",
+            Self::Cycle { .. } => "cycle",
+            Self::DoubleAck { .. } => "double-ack",
+            Self::Resurrected { .. } => "resurrected",
+            Self::UndecidedSeen { .. } => "undecided-seen",
         }
     }
 }

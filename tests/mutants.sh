@@ -199,7 +199,7 @@ mutate "a stream still publishes after its grant has ended" engine/access::tests
 mutate "a consumer stays attached after its grant has ended" engine/subscribe::tests $dispatcher.rs 'self.consumers.check_grants(&self.scope, &mut self.delivery, &meta, found)?;' ''
 cursor=$core/machine/partition/cursor.rs
 mutate "reach: losses are not written to the log" engine/subscribe::tests $dispatcher/acks.rs 'update.losses = Some(self.losses);' ''
-mutate "reach: a checkpoint forgets the losses" core/machine::partition:: $cursor 'losses: c.losses,' 'losses: None,'
+mutate "reach: a checkpoint forgets the losses" core/machine::partition:: $cursor 'losses: self.losses,' 'losses: None,'
 mutate "reach: a seek forgets the losses" core/machine::partition:: $cursor 'Cursor { seeks, losses, plan: None, ..moved }' 'Cursor { seeks, losses: losses.and(None), plan: None, ..moved }'
 mutate "reach: older brokers ignore losses" core/an_older_broker $core/entry.rs 'overflowed: _ }| LEVEL_REACH' 'overflowed: _ }| LEVEL_BASE'
 mutate "reach: older brokers ignore rejections" core/an_older_broker $core/entry.rs 'reason: _ }| LEVEL_REACH' 'reason: _ }| LEVEL_BASE'
@@ -244,6 +244,11 @@ mutate "transaction: a receipt is sent before its steps are committed" seeds/a_t
 mutate "transaction: a new leader commits the attempt of an earlier one" core/transactions:: $txn/leader/native.rs '} else if known.is_none() {' '} else if false {'
 mutate "transaction: its entries are not synced with quorumMemory" scenarios/transactions:: $core/replica/mod.rs 'entries.iter().any(is_of_transaction)' 'entries.iter().take(0).any(is_of_transaction)'
 mutate "transaction: an aborted record supersedes a committed one" scenarios/transactions:: $core/compaction/pass.rs 'if self.is_aborted(entry, &context) {' 'if false {'
+origins=$core/machine/partition/origins.rs
+mutate "origin: a result is forgotten after 20,000 others" core/origins:: $origins 'refused.ack(OffsetRange::one(origin.offset));' 'refused.ack(OffsetRange::one(0));'
+mutate "origin: a checkpoint lacks the origins" core/origins:: $core/machine/partition/mod.rs 'Origins::from_records(&encoded.origins)' 'Origins::from_records(&[])'
+mutate "origin: a report has the position after a seek" scenarios/origins:: $core/node/transactions.rs 'cursor.seeks() == source.seeks' 'cursor.seeks() > 0'
+mutate "origin: a second result is dropped before the first is committed" scenarios/origins:: $core/replica/partition.rs 'stamp.origin().is_some()' 'stamp.origin().is_none()'
 
 store=broker/store/src
 mutate "store: a payload file is deleted before its rows are synced" store/files_are_deleted $store/rocks/collect.rs 'store.sync()?;' ''

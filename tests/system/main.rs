@@ -30,6 +30,7 @@ mod queues;
 mod quotas;
 mod records;
 mod replicas;
+mod results;
 mod retention;
 mod routes;
 mod scheduled;

@@ -125,6 +125,15 @@ pub struct ProducerStamp {
     pub sequence: i32,
 }
 
+/// First producer id of the brokers themselves, which use one for each dead letter or result. The
+/// ids that the metadata group allocates start with 1.
+pub const OWN_PRODUCERS: u64 = 1 << 62;
+
+/// Derives a producer id in the range that is reserved for brokers.
+pub fn own_producer(seed: u64) -> u64 {
+    OWN_PRODUCERS | (crate::hash::mix(seed) >> 2)
+}
+
 fn array<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     let mut out = [0; N];
     out.copy_from_slice(&bytes[at..at + N]);

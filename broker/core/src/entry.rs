@@ -14,7 +14,7 @@ use crate::features::{
     FeatureLevel, LEVEL_ADMINISTRATION, LEVEL_BASE, LEVEL_KAFKA, LEVEL_REACH, LEVEL_RESTORE,
     LEVEL_TRANSACTIONS, UnknownRecord,
 };
-use crate::machine::channel::TakenStep;
+use crate::machine::channel::{Settled, TakenStep};
 use bytes::Bytes;
 use prost::Message as _;
 use raft::eraftpb::{Entry, EntryType};
@@ -316,6 +316,9 @@ pub struct Control {
     /// Takes a step of a transaction; feature level 9.
     #[prost(message, optional, boxed, tag = "71")]
     pub step: Option<Box<TakenStep>>,
+    /// Refuses further dead letters or results for some messages; feature level 9.
+    #[prost(message, optional, boxed, tag = "72")]
+    pub settled: Option<Box<Settled>>,
     /// Feature level of the record; omitted for the first one.
     #[prost(uint32, tag = "15")]
     pub level: u32,
@@ -334,6 +337,7 @@ impl Control {
             seal,
             reserve,
             step,
+            settled,
             level,
         } = self;
         let compaction =
@@ -342,7 +346,8 @@ impl Control {
         let levels =
             cursors.iter().map(CursorUpdate::required_level).chain(compaction).chain(forgetting);
         let restore = (*skip > 0 || seal.is_some()).then_some(LEVEL_RESTORE);
-        let transactions = (reserve.is_some() || step.is_some()).then_some(LEVEL_TRANSACTIONS);
+        let transactions = (reserve.is_some() || step.is_some() || settled.is_some())
+            .then_some(LEVEL_TRANSACTIONS);
         levels.chain(restore).chain(transactions).fold(FeatureLevel::new(*level), Ord::max)
     }
 

@@ -54,6 +54,7 @@ pub const LEVEL_PAUSE: FeatureLevel = FeatureLevel(7);
 pub const LEVEL_PAYLOAD_FILES: FeatureLevel = FeatureLevel(8);
 
 /// Coordinators decide transactions, and partitions and consumer groups take part in them.
+/// Partitions remember the origins of dead letters and results.
 pub const LEVEL_TRANSACTIONS: FeatureLevel = FeatureLevel(9);
 
 /// The highest level that this program supports.

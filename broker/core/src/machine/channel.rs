@@ -5,13 +5,12 @@
 //! number that it has taken. So steps take effect once and in order, however late or often they
 //! arrive, and a participant remembers one number for each coordinator.
 
-use crate::batch::ProducerStamp;
-use crate::machine::partition::producer::OWN_PRODUCERS;
+use crate::batch::{OWN_PRODUCERS, ProducerStamp};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
 /// Epoch that marks the stamp of a channel. Message ids have the next one, and the brokers' other
-/// producers have 0.
+/// stamps have lower ones.
 const EPOCH: u16 = i16::MAX as u16 - 1;
 
 /// What a [`Step`] does.
@@ -69,6 +68,9 @@ pub enum Content {
     /// To a coordinator: asks it to release the reservation of an attempt that it does not know.
     #[prost(uint64, tag = "5")]
     Doubt(u64),
+    /// To a partition, from another one whose dead letters or results it stores.
+    #[prost(message, tag = "6")]
+    Settled(Settled),
 }
 
 /// The oldest steps that a participant has not confirmed, in order.
@@ -102,7 +104,36 @@ pub struct Receipt {
     pub pressure: i32,
 }
 
-/// A message between the leaders of a coordinator and of a participant. It may be lost.
+/// The dead letters or the results of one subscription in one partition, between two seeks.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+pub struct Source {
+    /// Id of the subscription.
+    #[prost(uint64, tag = "1")]
+    pub subscription: u64,
+    /// Raft group of the partition.
+    #[prost(uint64, tag = "2")]
+    pub group: u64,
+    /// Number of seeks so far: a message that fails again after a seek is another dead letter.
+    #[prost(uint64, tag = "3")]
+    pub seeks: u64,
+    /// False for dead letters. One message can have a result and become a dead letter.
+    #[prost(bool, tag = "4")]
+    pub is_result: bool,
+}
+
+/// Messages of a source whose acknowledgements are committed.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Settled {
+    /// The source.
+    #[prost(message, required, tag = "1")]
+    pub source: Source,
+    /// The ends of their ranges of offsets, by the starts.
+    #[prost(btree_map = "uint64, uint64", tag = "2")]
+    pub offsets: BTreeMap<u64, u64>,
+}
+
+/// A message between the leaders of two groups, mostly a coordinator and a participant. It may be
+/// lost.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct ChannelMessage {
     /// Position of the coordinator among the coordinators.
@@ -112,7 +143,7 @@ pub struct ChannelMessage {
     #[prost(uint64, tag = "2")]
     pub target: u64,
     /// `None` if it is of a newer version.
-    #[prost(oneof = "Content", tags = "3, 4, 5")]
+    #[prost(oneof = "Content", tags = "3, 4, 5, 6")]
     pub content: Option<Content>,
 }
 

@@ -5,10 +5,13 @@ use crate::effects::{PeerMessage, Refusal};
 use crate::entry::ENTRY_BYTES_MORE;
 use crate::features::LEVEL_TRANSACTIONS;
 use crate::ids::{RaftGroupId, Ticket};
-use crate::machine::channel::{ChannelMessage, Content, Pressure, Steps};
+use crate::machine::channel::{ChannelMessage, Content, Pressure, Settled, Source, Steps};
 use crate::machine::coordinator::transactions::requests::{TransactionCall, TransactionCounts};
 use crate::node::Node;
 use crate::replica::Outbox;
+
+/// Limit of the ranges in a report of acknowledged messages.
+const SETTLED_RANGES_MAX: usize = 256;
 
 impl Node {
     /// Passes a request about the transaction with a name to its coordinator `id`.
@@ -41,6 +44,19 @@ impl Node {
         counts
     }
 
+    /// Tells a partition that stores batches of a source which messages of it are acknowledged.
+    pub fn report_settled(&mut self, source: Source, target: RaftGroupId) {
+        let from = RaftGroupId(source.group);
+        let state = self.groups.get(&from).and_then(|group| group.machine().partition());
+        let cursor = state.and_then(|state| state.cursors.get(source.subscription));
+        let Some(cursor) = cursor.filter(|cursor| cursor.seeks() == source.seeks) else { return };
+        let above = cursor.acked_ranges().map(|range| (range.start, range.end));
+        let offsets = above.take(SETTLED_RANGES_MAX).chain([(0, cursor.position())]).collect();
+        let content = Some(Content::Settled(Settled { source, offsets }));
+        let messages = vec![ChannelMessage { source: 0, target: target.0, content }];
+        self.send_outbox(from, Outbox { messages, events: Vec::new() });
+    }
+
     /// Lets the partitions led here ask about reservations that remain.
     pub(super) fn doubt_reservations(&mut self) {
         for (id, group) in &mut self.groups {
@@ -71,7 +87,7 @@ impl Node {
 
     fn receiver_of(&self, message: &ChannelMessage) -> Option<RaftGroupId> {
         match message.content.as_ref()? {
-            Content::Steps(_) => Some(RaftGroupId(message.target)),
+            Content::Steps(_) | Content::Settled(_) => Some(RaftGroupId(message.target)),
             _ => self.meta.coordinators().nth(message.source as usize),
         }
     }
@@ -86,7 +102,8 @@ impl Node {
         let Some(replica) = self.groups.get_mut(&id).filter(|g| g.is_leader()) else { return };
         self.dirty.insert(id);
         match content {
-            Some(Content::Steps(_)) if !self.disk.accepts_control() => {}
+            Some(Content::Steps(_) | Content::Settled(_)) if !self.disk.accepts_control() => {}
+            Some(Content::Settled(settled)) => replica.take_settled(settled, now.log_ms),
             Some(Content::Steps(Steps { steps })) if replica.machine().partition().is_some() => {
                 let pressure = pressure.unwrap_or(Pressure::None);
                 // The transactions are committed, so their batches may use a part of the reserve.

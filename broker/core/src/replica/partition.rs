@@ -7,8 +7,9 @@ use crate::entry::{Control, Cut, EntryContext, EntryKind};
 use crate::features::Unsupported;
 use crate::ids::Ticket;
 use crate::machine::StateMachine as _;
+use crate::machine::channel::Settled;
 use crate::machine::partition::PartitionState;
-use crate::machine::partition::producer::Verdict;
+use crate::machine::partition::producer::{SequenceError, Verdict};
 use crate::replica::Replica;
 use crate::replica::leader_state::{PartitionLeader, Waiter};
 use crate::replica::timers::AgeMarks;
@@ -32,8 +33,10 @@ impl Replica {
         let partition = lead.partition.as_ref().ok_or(Refusal::UnknownGroup)?;
         if let Some(stamp) = &header.producer
             && (!header.resumes || partition.producers.contains(stamp.id))
-            && let Verdict::Duplicate { base_offset } =
-                partition.producers.check(stamp, header.count).map_err(Refusal::Sequence)?
+            && let Verdict::Duplicate { base_offset } = partition
+                .producers
+                .check(stamp, header.count)
+                .map_err(|why| self.refusal(header, why))?
         {
             self.answer_duplicate(ticket, base_offset, base_offset + u64::from(header.count));
             return Ok(());
@@ -69,6 +72,30 @@ impl Replica {
         }
         self.waiters.add(index, Waiter::Publish { ticket, base_offset, append_time_ms });
         Ok(())
+    }
+
+    /// A broker acknowledges the origin of a batch that is refused for its sequence. So it gets that
+    /// reason only once the first batch is committed.
+    #[cold]
+    fn refusal(&self, header: &BatchHeader, why: SequenceError) -> Refusal {
+        let own = header.producer.filter(|stamp| stamp.origin().is_some());
+        match own.zip(self.machine().partition()) {
+            Some((stamp, applied)) if applied.producers.check(&stamp, header.count).is_ok() => {
+                Refusal::Overloaded
+            }
+            _ => Refusal::Sequence(why),
+        }
+    }
+
+    /// Proposes the report of a source.
+    pub(crate) fn take_settled(&mut self, settled: Settled, now_ms: u64) {
+        let control = Control { settled: Some(Box::new(settled.clone())), ..Default::default() };
+        if self.partition_lead().is_some()
+            && self.control(Ticket::NO_REPLY, &control, now_ms).is_ok()
+            && let Some(lead) = self.partition_lead_mut()
+        {
+            lead.producers.origins.settle(&settled);
+        }
     }
 
     fn answer_duplicate(&mut self, ticket: Ticket, base_offset: u64, end_offset: u64) {

@@ -1,5 +1,5 @@
 //! Publishes the records that brokers create themselves (dead letters, results and scheduled
-//! messages) to the leader of their partition. Each has a producer id that is derived from its
+//! messages) to the leader of their partition. Each has a stamp that is derived from its
 //! origin, so that a repetition after a failover is recognized as a duplicate.
 
 use super::check::{Batch, Checked};
@@ -10,39 +10,16 @@ use crate::runtime::remote::Forwarded;
 pub use crate::runtime::remote::Limit;
 use bytes::Bytes;
 use std::time::Duration;
+use weir_core::batch::ProducerStamp;
 use weir_core::hash::mix;
-use weir_core::ids::{RaftGroupId, SubscriptionId};
-use weir_core::machine::partition::producer::OWN_PRODUCERS;
+use weir_core::ids::RaftGroupId;
+use weir_core::machine::partition::origins::Origin;
 use weir_records::{self as records, Compression, Record, Stamp};
 
 /// Timeout of a publish at another broker; the caller retries.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Origin of a message that a broker publishes.
-#[derive(Clone, Copy, Debug)]
-pub struct Origin {
-    /// Subscription that caused it.
-    pub subscription: SubscriptionId,
-    /// Raft group of the original message.
-    pub group: RaftGroupId,
-    /// Offset of the original message.
-    pub offset: u64,
-    /// Number of seeks of the subscription so far: a message that fails again after a seek is
-    /// another dead letter.
-    pub seeks: u64,
-    /// Reason for publishing it.
-    pub reason: Reason,
-}
-
-/// Reason for publishing a message. One message can have a result and become a dead letter, so the
-/// reason is part of the producer id.
-#[derive(Clone, Copy, Debug)]
-pub enum Reason {
-    /// The message is a dead letter.
-    Dead = 0,
-    /// The message is a result, published with an acknowledgement.
-    Result = 1,
-}
+/// Average number of batches of a source in a partition between two reports to it.
+const REPORTED_EVERY: u64 = 128;
 
 /// Position of published records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,27 +30,37 @@ pub struct Published {
     pub base_offset: u64,
 }
 
-impl Origin {
-    fn producer_id(&self) -> i64 {
-        let place = mix(self.group.0 ^ mix(self.offset ^ mix(self.seeks)));
-        own_producer(self.subscription.0 ^ place ^ ((self.reason as u64) << 63)) as i64
+/// The messages that wait for a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pending {
+    /// Its origin, which is acknowledged once the batch is stored.
+    Origin,
+    /// Some of those from its origin on. The origin may be acknowledged already.
+    Others,
+}
+
+/// Returns the stamp of a batch. It names its origin only if an acknowledgement of that makes the
+/// batch unnecessary for ever. A log that is not synced may lose both, and use the offset again.
+fn stamp(engine: &Engine, origin: Origin, pending: Pending) -> ProducerStamp {
+    let meta = engine.view.metadata();
+    let source = meta.topic_of(RaftGroupId(origin.source.group));
+    let is_synced = source.is_some_and(|topic| !topic.spec.quorum_memory);
+    match pending {
+        Pending::Origin if is_synced => origin.stamp(meta.feature_level()),
+        _ => origin.producer(),
     }
 }
 
-/// Derives a producer id in the range that is reserved for brokers.
-pub fn own_producer(seed: u64) -> u64 {
-    OWN_PRODUCERS | (mix(seed) >> 2)
-}
-
 /// Publishes records to a topic, in the partition of the first record's key. A repetition does not
-/// store them again as long as the partition remembers the producer and the topic does not grow.
-/// Returns `None` if different records were published for the same origin before; those remain.
+/// store them again unless the topic has grown. Returns `None` if the origin is acknowledged, or if
+/// records were published for it that are different or whose offset is forgotten; those remain.
 pub async fn publish(
     engine: &Engine,
     topic: &str,
     records: Vec<Record>,
     compression: Compression,
     origin: Origin,
+    pending: Pending,
     limit: Limit,
 ) -> Result<Option<Published>, Error> {
     let partitions = engine.view.metadata().topics.get(topic).map_or(0, |t| t.groups.len() as u32);
@@ -84,14 +71,19 @@ pub async fn publish(
         Some(key) => records::partition_of(key, partitions),
         None => (mix(origin.offset) % u64::from(partitions)) as u32,
     };
-    let stamp = Stamp { id: origin.producer_id(), epoch: 0, sequence: 0 };
+    let stamp = stamp(engine, origin, pending);
+    let reports = stamp.origin().is_some() && origin.producer().id.is_multiple_of(REPORTED_EVERY);
+    if reports && let Ok(target) = engine.find_partition(topic, partition).map(|found| found.group)
+    {
+        engine.driver.update(move |node| node.report_settled(origin.source, target)).await?;
+    }
+    let stamp = Stamp { id: stamp.id as i64, epoch: stamp.epoch as i16, sequence: stamp.sequence };
     let bytes = records::batch_bytes_max(&records);
     let encode = move || records::encode(&records, compression, Some(stamp));
     let batch = engine.unpacker.run_encoding(bytes, encode).await;
     let batch = batch.map_err(|e| Error::new(ErrorKind::InvalidRecords, e))?;
     match send(engine, topic, partition, batch, limit).await {
         Ok(base_offset) => Ok(Some(Published { partition, base_offset })),
-        // the producer of this origin has published another number of records
         Err(failure) if failure.kind.is_sequence() => Ok(None),
         Err(failure) => Err(failure),
     }

@@ -4,10 +4,10 @@
 
 use crate::engine::{APPLIED_WITHIN, Block, Engine};
 use crate::error::{Error, ErrorKind};
+use weir_core::batch::OWN_PRODUCERS;
 use weir_core::features::{FeatureLevel, LEVEL_SECURITY};
 use weir_core::machine::metadata::command::CommandKind;
 use weir_core::machine::metadata::state::MetadataState;
-use weir_core::machine::partition::producer::OWN_PRODUCERS;
 use weir_security::producer::{NUMBERS, tag};
 use weir_security::settings::AuthorizationMode;
 use weir_security::{Action, PrincipalKind, Resource, Session};

@@ -15,7 +15,6 @@ pub use requests::Schedules;
 
 use crate::engine::{Engine, Found};
 use crate::error::{Error, ErrorKind};
-use crate::publish::forward;
 use crate::runtime::driver::Leadership;
 use crate::runtime::view::PartitionReader;
 use crate::subscribe;
@@ -24,6 +23,7 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use weir_core::batch::own_producer;
 use weir_core::entry::Control;
 use weir_core::hash::mix;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
@@ -148,7 +148,7 @@ async fn run(
         target,
         next: cursor.position(),
         // after a seek there is no plan: previous publishes cannot be recognized as duplicates
-        producer: forward::own_producer(group.0 ^ mix(cursor.seeks())),
+        producer: own_producer(group.0 ^ mix(cursor.seeks())),
         sequence: 0,
         cursor,
         schedule: Schedule::new(HELD_MAX),

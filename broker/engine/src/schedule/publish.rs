@@ -11,6 +11,7 @@ use crate::publish::forward::{self, Limit};
 use crate::runtime::view::PartitionReader;
 use std::collections::VecDeque;
 use std::time::Duration;
+use weir_core::batch::own_producer;
 use weir_core::machine::partition::cursor::{OffsetRange, PublishIntent};
 use weir_core::machine::partition::producer::sequence_add;
 use weir_records::{self as records, Compression, Stamp};
@@ -244,7 +245,7 @@ impl Scheduler {
                 }
                 // the partition no longer remembers this producer: continue with another one
                 Err(failure) if failure.kind.is_sequence() => {
-                    self.producer = forward::own_producer(self.producer);
+                    self.producer = own_producer(self.producer);
                     self.sequence = 0;
                     self.write(Vec::new(), Some(self.plan(batch))).await?;
                 }

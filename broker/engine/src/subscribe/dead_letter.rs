@@ -4,13 +4,15 @@
 
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
-use crate::publish::forward::{self, Limit, Origin, Published, Reason};
+use crate::publish::forward::{self, Limit, Pending, Published};
 use bytes::Bytes;
 use weir_core::delivery::Cause;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
+use weir_core::machine::channel;
 use weir_core::machine::metadata::names;
 use weir_core::machine::metadata::state::Subscription;
 use weir_core::machine::partition::cursor::Failed;
+use weir_core::machine::partition::origins::Origin;
 use weir_core::replica::tail::LogBatch;
 use weir_records::{self as records, Compression, Record};
 use weir_security::{Action, Resource, Session};
@@ -150,7 +152,8 @@ pub async fn give_back(
     session: &Session,
     origin: Origin,
 ) -> Result<Option<Published>, Error> {
-    let partition = engine.led_partition(origin.group).await?;
+    let group = RaftGroupId(origin.source.group);
+    let partition = engine.led_partition(group).await?;
     let batches = partition.read(origin.offset, 1).await?;
     let batch = batches.into_iter().next().filter(|batch| batch.base_offset <= origin.offset);
     let batch = batch.ok_or_else(|| {
@@ -187,7 +190,7 @@ pub async fn give_back(
     let meta = engine.view.metadata();
     let is_its = |s: &Subscription| {
         // a former dead-letter topic has the position of its redrives
-        let takes = meta.topic_of(origin.group).is_some_and(|here| {
+        let takes = meta.topic_of(group).is_some_and(|here| {
             here.name == s.spec.dead_letter_topic
                 || meta.subscriptions.contains_key(&names::redrive(s.id, here.id))
         });
@@ -204,7 +207,16 @@ pub async fn give_back(
     }
     record.headers.retain(|(name, _)| !name.starts_with(PREFIX));
     record.set_header(ONLY_FOR, subscription);
-    forward::publish(engine, &topic, vec![record], compression, origin, Limit::Carried).await
+    forward::publish(
+        engine,
+        &topic,
+        vec![record],
+        compression,
+        origin,
+        Pending::Origin,
+        Limit::Carried,
+    )
+    .await
 }
 
 /// Publishes a dead letter once, even if it is repeated. The dead-letter topic accepts every
@@ -215,24 +227,31 @@ pub async fn publish(
     letter: DeadLetter,
     offset: u64,
 ) -> Result<(), Error> {
-    let Source { subscription, group, seeks, .. } = *source;
-    let origin = Origin { subscription, group, offset, seeks, reason: Reason::Dead };
+    let (subscription, group, seeks) = (source.subscription.0, source.group.0, source.seeks);
+    let letters = channel::Source { subscription, group, seeks, is_result: false };
+    let origin = Origin { source: letters, offset };
     let DeadLetter { record, compression, .. } = letter;
-    forward::publish(
-        engine,
-        &source.dead_letter_topic,
-        vec![record],
-        compression,
-        origin,
-        Limit::Carried,
-    )
-    .await
-    .map(drop)
+    let pending = if record.header(BATCH).is_some() { Pending::Others } else { Pending::Origin };
+    let (to, records) = (&source.dead_letter_topic, vec![record]);
+    forward::publish(engine, to, records, compression, origin, pending, Limit::Carried).await?;
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn source() -> Source {
+        Source {
+            subscription: SubscriptionId(7),
+            subscription_name: "default/s".to_owned(),
+            dead_letter_topic: "default/dead".to_owned(),
+            topic: "default/t".to_owned(),
+            partition: 0,
+            group: RaftGroupId(3),
+            seeks: 0,
+        }
+    }
 
     /// A message that failed again after it was redriven was hidden from other subscriptions of the
     /// dead-letter topic.
@@ -241,18 +260,47 @@ mod tests {
         let mut record = Record::default();
         record.set_header(ONLY_FOR, "default/s");
         record.set_header("other", "kept");
-        let source = Source {
-            subscription: SubscriptionId(7),
-            subscription_name: "default/s".to_owned(),
-            dead_letter_topic: "default/dead".to_owned(),
-            topic: "default/t".to_owned(),
-            partition: 0,
-            group: RaftGroupId(3),
-            seeks: 0,
-        };
+        let source = source();
         let failed = Failed { offset: 5, deliveries: 2 };
         let letter = of_message(&source, record, failed, &Cause::Exhausted, Compression::None);
         assert_eq!(letter.record().header(ONLY_FOR), None);
         assert!(letter.record().header("other").is_some());
+    }
+
+    #[tokio::test]
+    async fn a_report_refuses_neither_an_undecodable_batch_nor_a_message_that_was_not_synced() {
+        use weir_core::entry::Control;
+        use weir_core::machine::metadata::command::{ApplyTopic, CommandKind};
+        let engine = crate::testing::start().await;
+        let group = engine.create_topic(1).await[0];
+        let target = engine.create_topic_named("default/dead", 1).await[0];
+        let source = Source { group, ..source() };
+        let is_stored = async |letter, offset| {
+            let log = engine.led_partition(target).await.unwrap();
+            let before = log.tail.end_offset();
+            publish(&engine, &source, letter, offset).await.unwrap();
+            log.tail.end_offset() > before
+        };
+        let message = || {
+            let (failed, cause) = (Failed::default(), &Cause::Exhausted);
+            of_message(&source, Record::default(), failed, cause, Compression::None)
+        };
+        assert!(is_stored(message(), 20).await);
+        let letters = channel::Source { subscription: 7, group: group.0, ..Default::default() };
+        let settled = channel::Settled { source: letters, offsets: [(0, 10)].into() };
+        let report = Control { settled: Some(Box::new(settled)), ..Default::default() };
+        let term = engine.driver.inspect(move |node| node.group(target).unwrap().term());
+        let at = crate::runtime::driver::Leadership { group: target, term: term.await.unwrap() };
+        engine.driver.control(at, report).await.unwrap();
+        assert!(!is_stored(message(), 5).await);
+
+        let batch = engine.led_partition(target).await.unwrap().read(0, 1).await.unwrap().remove(0);
+        assert!(is_stored(of_batch(&source, &batch), 6).await);
+
+        let mut spec = engine.view.metadata().topics["default/t"].spec.clone();
+        spec.quorum_memory = true;
+        let change = ApplyTopic { name: "default/t".to_owned(), spec, ..Default::default() };
+        engine.propose(CommandKind::ApplyTopic(change)).await.unwrap();
+        assert!(is_stored(message(), 7).await);
     }
 }

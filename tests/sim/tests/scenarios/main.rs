@@ -7,6 +7,7 @@ mod damage;
 mod disks;
 mod elections;
 mod metadata;
+mod origins;
 mod publishing;
 mod quiescence;
 mod restore;

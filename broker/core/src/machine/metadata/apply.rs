@@ -4,8 +4,8 @@ use super::check::check;
 use super::command::{Answer, Command, CommandKind, MetadataError};
 use super::security::{Policy, User};
 use super::state::{MetadataState, SubscriptionSpec, TopicSpec};
+use crate::batch::OWN_PRODUCERS;
 use crate::features::FeatureLevel;
-use crate::machine::partition::producer::OWN_PRODUCERS;
 
 impl MetadataState {
     /// Applies a command. After an error, only the version has changed.

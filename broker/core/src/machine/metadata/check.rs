@@ -149,10 +149,10 @@ fn subscription(change: &ApplySubscription) -> Result<(), MetadataError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::batch::OWN_PRODUCERS;
     use crate::machine::metadata::command::{Reassign, SetPhase, Settled, TakeSnapshot};
     use crate::machine::metadata::state::MetadataState;
     use crate::machine::metadata::tests::{apply, broker, formed, placed, subscribe};
-    use crate::machine::partition::producer::OWN_PRODUCERS;
 
     fn topic(name: &str, (partitions, replicas): (u32, u32), placements: &[&[u64]]) -> CommandKind {
         placed(name, TopicSpec { partitions, replicas, ..Default::default() }, placements)

@@ -272,44 +272,44 @@ impl Cursors {
 
     /// Converts the cursors to records of a checkpoint.
     pub fn to_records(&self) -> Vec<CursorRecord> {
-        self.iter()
-            .map(|(subscription, c)| CursorRecord {
-                subscription,
-                position: c.position,
-                acked: Vec::new(),
-                bitmap: bitmap(&c.acked),
-                failed: c
-                    .failed
-                    .iter()
-                    .map(|(offset, deliveries)| Failed { offset: *offset, deliveries: *deliveries })
-                    .collect(),
-                plan: c.plan.clone(),
-                seeks: c.seeks,
-                rejected: c
-                    .rejected
-                    .iter()
-                    .map(|(offset, reason)| Rejected { offset: *offset, reason: reason.clone() })
-                    .collect(),
-                losses: c.losses,
-            })
-            .collect()
+        self.iter().map(|(subscription, cursor)| cursor.to_record(subscription)).collect()
     }
 
     /// Restores the cursors from records of a checkpoint.
     pub fn from_records(records: &[CursorRecord]) -> Self {
-        let cursor = |r: &CursorRecord| {
-            let mut cursor = Cursor::at(r.position);
-            r.acked.iter().for_each(|range| cursor.ack(*range));
-            // The checkpoint's checksum is valid, so an unreadable bitmap was never written.
-            cursor.acked |= RoaringTreemap::deserialize_from(&r.bitmap[..]).unwrap_or_default();
-            r.failed.iter().for_each(|failed| cursor.fail(*failed));
-            cursor.plan.clone_from(&r.plan);
-            cursor.seeks = r.seeks;
-            cursor.rejected = r.rejected.iter().map(|r| (r.offset, r.reason.clone())).collect();
-            cursor.losses = r.losses;
-            (r.subscription, cursor)
-        };
-        Self(records.iter().map(cursor).collect())
+        Self(records.iter().map(|r| (r.subscription, Cursor::from_record(r))).collect())
+    }
+}
+
+impl Cursor {
+    pub(super) fn to_record(&self, subscription: u64) -> CursorRecord {
+        let failed = |(&offset, &deliveries)| Failed { offset, deliveries };
+        let rejected =
+            |(&offset, reason): (_, &String)| Rejected { offset, reason: reason.clone() };
+        CursorRecord {
+            subscription,
+            position: self.position,
+            acked: Vec::new(),
+            bitmap: bitmap(&self.acked),
+            failed: self.failed.iter().map(failed).collect(),
+            plan: self.plan.clone(),
+            seeks: self.seeks,
+            rejected: self.rejected.iter().map(rejected).collect(),
+            losses: self.losses,
+        }
+    }
+
+    pub(super) fn from_record(r: &CursorRecord) -> Self {
+        let mut cursor = Self::at(r.position);
+        r.acked.iter().for_each(|range| cursor.ack(*range));
+        // The checkpoint's checksum is valid, so an unreadable bitmap was never written.
+        cursor.acked |= RoaringTreemap::deserialize_from(&r.bitmap[..]).unwrap_or_default();
+        r.failed.iter().for_each(|failed| cursor.fail(*failed));
+        cursor.plan.clone_from(&r.plan);
+        cursor.seeks = r.seeks;
+        cursor.rejected = r.rejected.iter().map(|r| (r.offset, r.reason.clone())).collect();
+        cursor.losses = r.losses;
+        cursor
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A batch carries 93 bits of its id's digest in the place of a producer's stamp: 62 in the
 //! producer id, which is in the range of brokers, and 31 in the sequence. The highest epoch marks
-//! it. Clients cannot write such a stamp, and the brokers' own producers have epoch 0.
+//! it. Clients cannot write such a stamp, and the brokers' other stamps have lower epochs.
 
 use crate::batch::ProducerStamp;
 use std::collections::{BTreeMap, VecDeque};

@@ -4,6 +4,7 @@
 mod compaction;
 pub mod cursor;
 pub mod message_ids;
+pub mod origins;
 pub mod producer;
 pub mod transactions;
 
@@ -12,6 +13,7 @@ use crate::entry::{CompactionLimits, Control, Cut, EntryContext, EntryKind, entr
 use crate::features::{FeatureLevel, LEVEL_REACH, LEVEL_TRANSACTIONS, UnknownRecord};
 use crate::machine::StateMachine;
 use crate::machine::partition::cursor::{CursorRecord, Cursors, OffsetRange};
+use crate::machine::partition::origins::{Origins, SourceRecord};
 use crate::machine::partition::producer::{ProducerRecord, ProducerTable};
 use crate::machine::partition::transactions::{PartitionTransactions, StoredTransactions};
 use bytes::Bytes;
@@ -68,6 +70,8 @@ struct Encoded {
     sealed_by: u64,
     #[prost(message, optional, tag = "70")]
     transactions: Option<StoredTransactions>,
+    #[prost(message, repeated, tag = "71")]
+    origins: Vec<SourceRecord>,
     #[prost(uint32, tag = "15")]
     level: u32,
 }
@@ -100,6 +104,7 @@ impl StateMachine for PartitionState {
                 }
                 control.reserve.into_iter().for_each(|one| self.transactions.reserve(*one));
                 control.step.iter().for_each(|s| self.transactions.take(s, &mut self.cursors));
+                control.settled.iter().for_each(|settled| self.producers.origins.settle(settled));
                 let cleaned = self.compaction.tombstones.offset;
                 self.transactions.forget_aborted(self.cut.offset, cleaned);
             }
@@ -116,6 +121,7 @@ impl StateMachine for PartitionState {
         let encoded = Encoded {
             producers: self.producers.to_records(),
             message_ids: self.producers.message_ids.to_records(),
+            origins: self.producers.origins.to_records(),
             cursors: self.cursors.to_records(),
             cut: Some(self.cut),
             compaction: Some(self.compaction).filter(|c| *c != CompactionLimits::default()),
@@ -130,6 +136,7 @@ impl StateMachine for PartitionState {
         let encoded = Encoded::decode(state.clone())?;
         let mut producers = ProducerTable::from_records(&encoded.producers);
         encoded.message_ids.into_iter().for_each(|id| producers.message_ids.add(id));
+        producers.origins = Origins::from_records(&encoded.origins);
         let cut = encoded.cut.unwrap_or_default();
         let transactions = encoded.transactions.unwrap_or_default();
         Ok(Self {
@@ -151,7 +158,7 @@ impl PartitionState {
         self.transactions.first_open().unwrap_or(self.next_offset)
     }
 
-    /// Returns true if it has ever taken part in a transaction.
+    /// Returns false if it has never taken part in a transaction.
     pub(crate) fn has_transactions(&self) -> bool {
         self.level() >= LEVEL_TRANSACTIONS
     }
@@ -184,7 +191,7 @@ impl PartitionState {
             BatchHeader::check_stored(data)
         {
             let step = stamp.step();
-            if is_transactional || step.is_some() {
+            if is_transactional || step.is_some() || stamp.origin().is_some() {
                 LEVEL_TRANSACTIONS.check(supported)?;
                 self.level = self.level.max(LEVEL_TRANSACTIONS.stored());
             }
@@ -228,7 +235,7 @@ impl LogTotals {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::batch::synthetic;
+    use crate::batch::{OWN_PRODUCERS, synthetic};
     use crate::features::LEVEL_SECURITY;
     use crate::features::{LEVEL_BASE, LEVEL_MAX};
     use message_ids::MESSAGE_IDS_MAX;
@@ -246,7 +253,7 @@ mod tests {
     #[test]
     fn exactly_the_last_message_ids_are_remembered_through_checkpoints_and_displace_no_producer() {
         let (mut state, window) = (PartitionState::default(), MESSAGE_IDS_MAX as u64);
-        for id in [1, producer::OWN_PRODUCERS] {
+        for id in [1, OWN_PRODUCERS] {
             let stamp = ProducerStamp { id, epoch: 0, sequence: 0 };
             state.apply(&batch(stamp, state.next_offset), LEVEL_BASE).unwrap();
         }
@@ -277,7 +284,7 @@ mod tests {
     #[test]
     fn exactly_the_clients_producers_before_an_offset_are_forgotten_and_only_from_level_6_on() {
         let (mut state, mut model) = (PartitionState::default(), std::collections::BTreeMap::new());
-        let ids = || (1..20).chain([producer::OWN_PRODUCERS]);
+        let ids = || (1..20).chain([OWN_PRODUCERS]);
         for step in 0..500 {
             let (roll, end) = (crate::hash::mix(step), state.next_offset);
             let id = ids().nth(roll as usize % 20).unwrap();
@@ -295,7 +302,7 @@ mod tests {
                 let refusal = state.apply(&entry, crate::features::LEVEL_KAFKA);
                 assert_eq!(refusal, Err(UnknownRecord::Level { needed: 6, supported: 5 }));
                 state.apply(&entry, LEVEL_MAX).unwrap();
-                model.retain(|id, last| *last >= before || *id == producer::OWN_PRODUCERS);
+                model.retain(|id, last| *last >= before || *id == OWN_PRODUCERS);
             }
             assert!(ids().all(|id| state.producers.contains(id) == model.contains_key(&id)));
             assert_eq!(PartitionState::decode(&state.encode(), end + 1).unwrap(), state);

@@ -2,8 +2,9 @@
 //! repeated batch is acknowledged with its first offset. Offsets are those of users, never Raft
 //! indexes.
 
-use crate::batch::ProducerStamp;
+use crate::batch::{OWN_PRODUCERS, ProducerStamp};
 use crate::machine::partition::message_ids::MessageIds;
+use crate::machine::partition::origins::{Origin, Origins};
 use std::collections::{BTreeMap, VecDeque};
 use thiserror::Error;
 
@@ -13,9 +14,6 @@ pub const BATCHES_MAX: usize = 32;
 /// first.
 pub const PRODUCERS_MAX: usize = 10_000;
 
-/// First producer id of the brokers themselves, which use one for each dead letter or result. The
-/// ids that the metadata group allocates start with 1.
-pub const OWN_PRODUCERS: u64 = 1 << 62;
 /// Limit of the brokers' producers in a partition. It is separate, so that they do not displace
 /// those of clients.
 pub const OWN_PRODUCERS_MAX: usize = 20_000;
@@ -82,6 +80,8 @@ pub struct ProducerTable {
     by_age: [BTreeMap<u64, u64>; 2],
     /// They have a limit of their own, and displace no producer.
     pub(super) message_ids: MessageIds,
+    /// They outlast the producers of their batches.
+    pub(crate) origins: Origins,
 }
 
 /// Index in `by_age` for a producer, and the limit of that class.
@@ -105,6 +105,9 @@ impl ProducerTable {
                 }
                 Some((_, base_offset)) => Ok(Verdict::Duplicate { base_offset }),
             };
+        }
+        if let Some(origin) = stamp.origin() {
+            return self.check_origin(origin, count);
         }
         let ProducerStamp { id, epoch, sequence } = *stamp;
         let Some(producer) = self.producers.get(&id) else {
@@ -141,10 +144,24 @@ impl ProducerTable {
         }
     }
 
+    fn check_origin(&self, origin: Origin, count: u32) -> Result<Verdict, SequenceError> {
+        let producer = origin.producer();
+        match self.check(&producer, count)? {
+            Verdict::Fresh if self.origins.contains(origin) => {
+                Err(SequenceError::Unknown { id: producer.id, sequence: 0 })
+            }
+            verdict => Ok(verdict),
+        }
+    }
+
     /// Records a batch that was appended at `base_offset`.
     pub fn record(&mut self, stamp: &ProducerStamp, count: u32, base_offset: u64) {
         if stamp.is_message_id() {
             return self.message_ids.record(stamp, count, base_offset);
+        }
+        if let Some(origin) = stamp.origin() {
+            self.origins.record(origin, base_offset);
+            return self.record(&origin.producer(), count, base_offset);
         }
         let producer = self
             .producers

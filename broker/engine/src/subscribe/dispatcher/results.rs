@@ -6,7 +6,7 @@ use super::scope::Scope;
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
 use crate::memory::Reservation;
-use crate::publish::forward::{self, Limit, Origin, Published, Reason};
+use crate::publish::forward::{self, Limit, Pending, Published};
 use crate::quota::{Charge, Usage};
 use crate::runtime::tasks::next_ended;
 use crate::subscribe::dead_letter;
@@ -14,7 +14,9 @@ use std::collections::BTreeSet;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use weir_core::delivery::{Delivery, DeliveryStatus, WAIT_MS_MAX};
+use weir_core::machine::channel::Source;
 use weir_core::machine::partition::cursor::OffsetRange;
+use weir_core::machine::partition::origins::Origin;
 use weir_records::Compression;
 use weir_security::Session;
 
@@ -77,13 +79,9 @@ impl Results {
         // the lease lasts until the result is published, however long it must wait
         delivery.extend(OffsetRange::one(offset), WAIT_MS_MAX, scope.now_ms());
         let seeks = delivery.cursor().seeks();
-        let origin = Origin {
-            subscription: scope.subscription,
-            group: scope.group,
-            offset,
-            seeks,
-            reason: Reason::Result,
-        };
+        let (subscription, group) = (scope.subscription.0, scope.group.0);
+        let source = Source { subscription, group, seeks, is_result: true };
+        let origin = Origin { source, offset };
         let engine = scope.engine.clone();
         self.publishing.spawn(async move {
             let bytes = what.batch_bytes();
@@ -92,8 +90,9 @@ impl Results {
                     reserved = admit_result(&engine, &session, &to, bytes) => match reserved {
                         Ok(_budget) => {
                             let codec = Compression::None;
-                            let limit = Limit::Topic;
-                            forward::publish(&engine, &to, records, codec, origin, limit).await
+                            let (pending, limit) = (Pending::Origin, Limit::Topic);
+                            forward::publish(&engine, &to, records, codec, origin, pending, limit)
+                                .await
                         }
                         Err(throttled) => Err(throttled),
                     },

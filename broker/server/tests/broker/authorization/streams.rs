@@ -129,6 +129,7 @@ async fn only_the_same_principal_replaces_a_consumer_of_the_same_name() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_letter_arrives_once_although_a_client_has_tried_its_producer_id() {
+    use weir_core::batch::own_producer;
     use weir_core::hash::mix;
     let tenants = Tenants::start(&["a/t", "a/dead"]).await;
     let Tenants { operator, x, .. } = &tenants;
@@ -138,7 +139,7 @@ async fn a_dead_letter_arrives_once_although_a_client_has_tried_its_producer_id(
     tenants.grant("a", &[(X, Publish, "#"), (X, Read, "#"), (X, Consume, "s")]).await;
     let seen = x.metadata().await;
     let place = mix(seen.topics[1].partitions[0].group ^ mix(mix(1))); // offset 0, one seek
-    let forged = weir_engine::publish::forward::own_producer(seen.subscriptions[0].id ^ place);
+    let forged = own_producer(seen.subscriptions[0].id ^ place);
     assert_eq!(producer(x).await("dead", forged, 0).await, Err("PRODUCER".into()));
 
     x.send("t", message!(Message { value: Some("real".into()) }), None).await.unwrap();

@@ -266,16 +266,16 @@ pub enum TransactionError {
     #[error("the transaction was aborted at its deadline or by an operator; start a new producer")]
     Expired,
     /// The transaction has the other outcome; true if it is committed.
-    #[error("the transaction is already {}; begin a new one", outcome(*.0))]
+    #[error("the transaction is already {}, and a decision cannot be changed", outcome(*.0))]
     Decided(bool),
     /// The producer has no transaction to decide.
-    #[error("the producer has no open transaction; begin a new one")]
+    #[error("the producer has no open transaction, so there is nothing to decide")]
     NotOpen,
     /// The producer has decided a transaction with a higher number.
     #[error("the producer has decided a later transaction; use a sequence above {0}")]
     Superseded(u64),
     /// A message could not be reserved.
-    #[error("the transaction is aborted, because {}; receive its messages again", .0.text)]
+    #[error("the transaction is aborted, because {}; go on with the messages that are delivered next", .0.text)]
     Conflict(ReserveConflict),
     /// Another call of the producer is under way.
     #[error("another commit of the producer is under way; retry")]

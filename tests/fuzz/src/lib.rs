@@ -5,9 +5,11 @@
 mod backup;
 mod credential;
 mod kafka_request;
+mod mend;
 mod pubsub_filter;
 mod rocketmq;
 mod selector;
+mod transaction;
 
 pub use backup::backup;
 pub use credential::credential;
@@ -15,6 +17,7 @@ pub use kafka_request::kafka_request;
 pub use pubsub_filter::pubsub_filter;
 pub use rocketmq::rocketmq;
 pub use selector::selector;
+pub use transaction::transaction;
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -40,7 +43,7 @@ use weir_engine::subscribe::filter::{Filter, Verdict};
 use weir_engine::subscribe::response::Message;
 use weir_engine::subscribe::selection::{self, Selection};
 use weir_proto::{limits, v1};
-use weir_records::{Compression, Record, decode, encode, of_encoded, seal};
+use weir_records::{Compression, Record, decode, encode, of_encoded};
 use weir_rpc::bounds;
 use weir_rpc::declare;
 use weir_store::keys::{log, offsets, state};
@@ -49,7 +52,7 @@ use weir_store::keys::{log, offsets, state};
 pub type Target = fn(&[u8]);
 
 /// The targets by name.
-pub const TARGETS: [(&str, Target); 14] = [
+pub const TARGETS: [(&str, Target); 15] = [
     ("backup", backup),
     ("batch", batch),
     ("record", record),
@@ -64,21 +67,16 @@ pub const TARGETS: [(&str, Target); 14] = [
     ("pubsub_filter", pubsub_filter),
     ("credential", credential),
     ("kafka_request", kafka_request),
+    ("transaction", transaction),
 ];
 
 /// Decodes a record batch, its header and its records. It also tries the input with a valid length,
 /// checksum and codec, which random bytes rarely have.
 pub fn batch(data: &[u8]) {
     look_at_batch(data);
-    let mut mended = data.to_vec();
-    if mended.len() < weir_core::batch::HEADER_BYTES {
-        return;
+    if let Some(batch) = mend::mended(data) {
+        look_at_batch(&batch);
     }
-    let length = (mended.len() - 12) as i32;
-    mended[8..12].copy_from_slice(&length.to_be_bytes());
-    mended[16] = 2;
-    seal(&mut mended);
-    look_at_batch(&mended);
 }
 
 fn look_at_batch(data: &[u8]) {

@@ -62,6 +62,7 @@ fn written(target: &str) -> Vec<Vec<u8>> {
         "spec" => [specs(), security_requests()].concat(),
         "credential" => credentials(),
         "kafka_request" => kafka_requests(),
+        "transaction" => transactions(),
         _ => vec![include_bytes!("../../../examples/orders.yaml").to_vec()],
     }
 }
@@ -80,14 +81,55 @@ fn kafka_requests() -> Vec<Vec<u8>> {
     let fetched = FetchTopic { partitions: vec![Default::default()], ..Default::default() };
     let created = CreatableTopic { configs: vec![Default::default()], ..Default::default() };
     let cluster_id = Some("c".into());
+    let partitions = vec![Default::default()];
+    let committed = TxnOffsetCommitRequestTopic { partitions, ..Default::default() };
+    let topics = vec![TxnTopic { name: "t".into(), partitions: vec![0] }];
+    let markers = vec![WritableTxnMarker { topics, ..Default::default() }];
     [
         both(ProduceRequest { topic_data, ..Default::default() }),
         both(FetchRequest { topics: vec![fetched], cluster_id, ..Default::default() }),
         both(MetadataRequest { topics: Some(vec![Default::default()]), ..Default::default() }),
         both(JoinGroupRequest { protocols: vec![Default::default()], ..Default::default() }),
         both(CreateTopicsRequest { topics: vec![created], ..Default::default() }),
+        both(TxnOffsetCommitRequest { topics: vec![committed], ..Default::default() }),
+        both(WriteTxnMarkersRequest { markers }),
     ]
     .concat()
+}
+
+/// Returns the frames of a native commit with a half message, and of a Kafka producer's transaction.
+fn transactions() -> Vec<Vec<u8>> {
+    use weir_core::machine::channel::Step;
+    use weir_core::machine::coordinator::transactions::errand::Errand;
+    use weir_core::machine::coordinator::transactions::records::{CheckPolicy, ProducerEpoch};
+    use weir_core::machine::coordinator::transactions::requests::*;
+    let frame = |kind: u8, payload: &[u8]| [&[kind, payload.len() as u8][..], payload].concat();
+    let ask = |name: &str, call: TransactionCall| {
+        frame(0, &Errand { name: name.into(), call: Some(call), ..Default::default() }.to_bytes())
+    };
+    let batch = |by| encode(&[Record::default()], Compression::None, by).unwrap();
+    let appends = vec![Step { batch: batch(None), ..Default::default() }];
+    let numbered = Numbered { epoch: 1, sequence: 1 };
+    let commit = Commit { numbered, appends: appends.clone(), ..Default::default() };
+    let policy = CheckPolicy { after_ms: 0, interval_ms: 1_000, checks_max: 1 };
+    let native = [
+        ask("a/p", TransactionCall::Init(Init::default())),
+        ask("a/p", TransactionCall::Commit(commit)),
+        ask("a/g/1", TransactionCall::Prepare(Prepare { appends, policy })),
+        ask("a/g", TransactionCall::TakeChecks(())),
+        ask("a/g/1", TransactionCall::Decide(Decide { commits: Some(true), waits: true })),
+    ];
+    let init = Init { spare_id: 7, timeout_ms: 1_000, ..Default::default() };
+    let producer = ProducerEpoch { id: 7, epoch: 0 };
+    let participants = vec![Step::default()];
+    let stamped = batch(Some(Stamp { id: 7, epoch: 0, sequence: 0 }));
+    let kafka = [
+        ask("a/p", TransactionCall::Init(init)),
+        ask("a/p", TransactionCall::Enlist(Enlist { producer, participants })),
+        frame(2, &weir_core::batch::in_transaction(&stamped)),
+        ask("a/p", TransactionCall::End(End { producer, commits: true, bumps: true, spare_id: 8 })),
+    ];
+    vec![native.concat(), kafka.concat()]
 }
 
 fn credentials() -> Vec<Vec<u8>> {
@@ -230,7 +272,7 @@ fn records_with_changed_bytes_reach_every_reader() {
     };
     let targets = weir_fuzz::TARGETS
         .iter()
-        .filter(|(name, _)| ["record", "http", "kafka_request"].contains(name));
+        .filter(|(name, _)| ["record", "http", "kafka_request", "transaction"].contains(name));
     for (data, target) in
         targets.flat_map(|(name, t)| written(name).into_iter().map(move |d| (d, t)))
     {

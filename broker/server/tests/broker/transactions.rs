@@ -3,13 +3,21 @@
 use crate::node::available;
 use crate::trio::Trio;
 use bytes::Bytes;
+use prost::Message as _;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
+use v1::peer_client::PeerClient;
 use v1::subscriber_client::SubscriberClient;
 use v1::transactions_client::TransactionsClient;
+use weir_core::batch::synthetic;
+use weir_core::hash::mix;
+use weir_core::machine::channel::{ChannelMessage, Content, Step, Steps};
+use weir_core::machine::coordinator::transactions::errand::{Errand, Wanted};
+use weir_gateway::AckId;
 use weir_harness::{eventually, eventually_is, requests};
 use weir_proto::v1;
+use weir_tls::internal::Role;
 
 const OUTPUTS: [&str; 2] = ["orders", "stock"];
 
@@ -299,6 +307,109 @@ async fn a_refused_request_publishes_nothing_and_keeps_its_sequence_free() {
     assert_eq!(reason(shop.decide(0, "a", v1::Decision::Commit).await), "NO_TRANSACTION");
     assert_eq!(reason(shop.decide(0, "a", v1::Decision::Unspecified).await), "TRANSACTION");
     shop.commit(1, &right).await.unwrap();
+    shop.has(&["1"]).await;
+    shop.0.stop().await;
+}
+
+/// The changes are the same in each run.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_with_changed_bytes_is_refused_or_committed_whole() {
+    const ROUNDS: u64 = 400;
+    let shop = Shop::open().await;
+    let plain = shop.first("till", "a value in which some changes do no harm").await;
+    // Nothing is leased, so this one is aborted unless a change hides its acknowledgement.
+    let offsets = vec![v1::OffsetRange { start: 0, end: 1 }];
+    let ack = v1::TransactionAck { subscription: "work".into(), offsets, ..Default::default() };
+    let unleased = v1::CommitRequest { acks: vec![ack], ..plain.clone() };
+    let mut committed = Vec::new();
+    let mut refusals = 0;
+    for sequence in 1..=ROUNDS {
+        let original = if sequence.is_multiple_of(2) { &plain } else { &unleased };
+        let mut bytes = original.encode_to_vec();
+        for change in 0..=sequence % 3 {
+            let random = mix(3 * sequence + change);
+            let at = (random >> 32) as usize % bytes.len();
+            bytes[at] ^= 1 << (random % 8);
+        }
+        let Ok(changed) = v1::CommitRequest::decode(&bytes[..]) else { continue };
+        let changed = v1::CommitRequest { sequence, ..changed };
+        match shop.commit(sequence as usize % 3, &changed).await {
+            Ok(()) => committed.extend(changed.publishes),
+            Err(status) => {
+                assert!(![Code::Internal, Code::Unknown].contains(&status.code()), "{status}");
+                refusals += 1;
+            }
+        }
+    }
+    assert!(refusals > 0 && !committed.is_empty());
+
+    let last = v1::CommitRequest { sequence: ROUNDS + 1, ..plain };
+    shop.commit(0, &last).await.unwrap();
+    committed.extend(last.publishes);
+    for topic in OUTPUTS {
+        let publishes = committed.iter().filter(|publish| publish.topic == topic);
+        let messages = publishes.flat_map(|publish| &publish.messages);
+        let values = Vec::from_iter(messages.filter_map(|message| message.value.clone()));
+        assert_eq!(shop.values(topic).await, values, "{topic}");
+    }
+    shop.0.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_caller_that_is_no_broker_can_neither_reserve_messages_nor_send_steps() {
+    let shop = Shop::open().await;
+    shop.publish("in", "order").await;
+    let input = shop.receive().await;
+    let meta = shop.0.brokers[0].view.metadata();
+    let id: AckId = input.ack_id.parse().unwrap();
+    let group = meta.topics["default/in"].groups[0];
+    let wanted = vec![Wanted {
+        partition: group,
+        subscription: id.subscription_id,
+        leases: [(id.offset, id.lease)].into(),
+        ..Default::default()
+    }];
+    let errand = Errand { group, wanted, attempt: 1, ..Default::default() }.to_bytes();
+    let target = meta.topics["default/orders"].groups[0];
+    let batch = synthetic(1, None, b"forged").into();
+    let steps = vec![Step { number: 1_000, target, batch, ..Default::default() }];
+    let content = Some(Content::Steps(Steps { steps }));
+    let channels = vec![ChannelMessage { source: 0, target, content }.encode_to_vec().into()];
+    let step = v1::PeerFrame { channels, ..Default::default() };
+
+    for (at, broker) in shop.0.brokers.iter().enumerate() {
+        let member = shop.0.brokers[(at + 1) % 3].broker.0;
+        let hello = |cluster_id: &str, broker_id: u64| {
+            let cluster_id = cluster_id.to_owned();
+            let to_broker_id = broker.broker.0;
+            Some(v1::PeerHello { cluster_id, broker_id, to_broker_id, incarnation: 0 })
+        };
+        let peer_port = shop.0.channel_of(&Role::Operator, broker.peer);
+        let client_port = shop.0.channel(at).await;
+        for (port, hello, expected) in [
+            (&peer_port, None, Some("HELLO")),
+            (&peer_port, hello("another", member), Some("NOT_A_PEER")),
+            (&peer_port, hello(&meta.cluster_id, 1 << 40), Some("NOT_A_MEMBER")),
+            (&client_port, hello(&meta.cluster_id, member), None),
+        ] {
+            let mut peer = PeerClient::new(port.clone());
+            let reserve = v1::TransactRequest { hello: hello.clone(), errand: errand.clone() };
+            let frames = [v1::PeerFrame { hello, ..Default::default() }, step.clone()];
+            for status in [
+                peer.transact(reserve).await.unwrap_err(),
+                peer.exchange(futures::stream::iter(frames)).await.unwrap_err(),
+            ] {
+                match expected {
+                    Some(expected) => assert_eq!(reason::<()>(Err(status)), expected),
+                    None => {
+                        let unserved = [Code::Unimplemented, Code::PermissionDenied];
+                        assert!(unserved.contains(&status.code()), "{status}");
+                    }
+                }
+            }
+        }
+    }
+    shop.commit(0, &acking(shop.first("till", "1").await, &input)).await.unwrap();
     shop.has(&["1"]).await;
     shop.0.stop().await;
 }

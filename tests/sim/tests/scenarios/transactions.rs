@@ -5,7 +5,7 @@ use weir_core::batch::in_transaction;
 use weir_core::compaction::Pass;
 use weir_core::features::LEVEL_TRANSACTIONS;
 use weir_core::machine::channel::Step;
-use weir_core::machine::coordinator::transactions::records::ProducerEpoch;
+use weir_core::machine::coordinator::transactions::records::{CheckPolicy, ProducerEpoch};
 use weir_core::machine::coordinator::transactions::requests::*;
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_core::replica::tail::Isolation;
@@ -75,8 +75,12 @@ impl Till {
     }
 
     fn ask(&mut self, call: TransactionCall) -> Reply {
+        self.ask_about("default/till", call)
+    }
+
+    fn ask_about(&mut self, name: &str, call: TransactionCall) -> Reply {
         let coordinator = self.node.metadata().coordinators().next().unwrap();
-        self.node.transact(Ticket(1), coordinator, "default/till", call);
+        self.node.transact(Ticket(1), coordinator, name, call);
         self.reply()
     }
 
@@ -221,4 +225,41 @@ fn compaction_removes_aborted_records_and_lets_no_undecided_one_supersede_anothe
     till.end(true);
     till.compact();
     assert_eq!(till.values(Isolation::Committed), ["committed"]);
+}
+
+#[test]
+fn an_open_half_message_keeps_no_log_of_its_coordinator_and_is_committed_intact() {
+    const HALF: &str = "default/shop/order";
+    const COMMITS: u64 = 40;
+    let mut till = Till::with(TopicSpec::default());
+    let coordinator = till.node.metadata().coordinators().next().unwrap();
+    let target = till.node.partition.0;
+    let append =
+        |value: &str| vec![Step { target, batch: keyed(value, None), ..Default::default() }];
+    let succeeds = |reply: Reply| matches!(reply, Reply::Transaction(outcome) if outcome.is_ok());
+    let policy = CheckPolicy { after_ms: 600_000, interval_ms: 600_000, checks_max: 1 };
+    let half = Prepare { appends: append("half"), policy };
+    assert!(succeeds(till.ask_about(HALF, TransactionCall::Prepare(half))));
+
+    let epoch = till.call(TransactionCall::Init(Init::default())).producer.epoch;
+    for round in 0..5 {
+        let end_before = till.node.group(coordinator).unwrap().last_index();
+        for number in 1..=COMMITS {
+            let numbered = Numbered { epoch, sequence: round * COMMITS + number };
+            let commit = Commit { numbered, appends: append("other"), ..Default::default() };
+            till.call(TransactionCall::Commit(commit));
+            till.wait(50);
+        }
+        let start = till.node.group(coordinator).unwrap().log().oldest().unwrap().index;
+        assert!(start > end_before, "the log keeps nothing from before round {round}");
+    }
+
+    till.node.store.sync().unwrap();
+    till.node.restart(at(till.now_ms));
+    till.wait(10_000);
+    let commit = Decide { commits: Some(true), waits: true };
+    assert!(succeeds(till.ask_about(HALF, TransactionCall::Decide(commit))));
+    let mut expected = vec!["other"; 5 * COMMITS as usize];
+    expected.push("half");
+    assert_eq!(till.values(Isolation::Committed), expected);
 }

@@ -122,8 +122,12 @@ fn next(data: &PartitionData) -> Option<i64> {
 }
 
 fn transactional(value: i64, stamp: Stamp) -> Bytes {
+    with_attributes(0x10, value, stamp)
+}
+
+fn with_attributes(attributes: u8, value: i64, stamp: Stamp) -> Bytes {
     let mut batch = timed(&[value], Compression::None, Some(stamp)).to_vec();
-    batch[22] |= 0x10;
+    batch[22] |= attributes;
     let shift = |crc: u32, _| (crc >> 1) ^ ((crc & 1) * 0x82f6_3b78);
     let crc = batch[21..].iter().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), shift));
     batch[17..21].copy_from_slice(&(!crc).to_be_bytes());
@@ -400,6 +404,27 @@ async fn invalid_requests_have_the_codes_of_kafka_and_begin_no_transaction() {
     let share = FindCoordinatorRequest { key: "x".into(), key_type: 2, ..Default::default() };
     let refused = client.call(2, &share).await;
     assert_eq!(refused.error_code, Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_control_batch_of_a_producer_is_refused_and_ends_no_transaction() {
+    let broker = single().await;
+    let mut client = with_topic(&broker, 1).await;
+    let mut producer = Producer::start(&broker.running, First, LONG_MS).await;
+    producer.send(0, 1).await;
+    for attributes in [0x20, 0x30] {
+        let stamp = Stamp { id: producer.id, epoch: producer.epoch, sequence: 1 };
+        let control = producing([(0, with_attributes(attributes, 2, stamp))]);
+        let request = ProduceRequest { transactional_id: Some(ID.into()), ..control };
+        let response = client.call(11, &request).await;
+        assert_eq!(response.responses[0].partition_responses[0].error_code, Code::INVALID_RECORD);
+    }
+    let read = client.fetch_at(COMMITTED, 0).await;
+    assert_eq!((read.last_stable_offset, read.high_watermark), (0, 1));
+    producer.send(0, 3).await;
+    assert_eq!(producer.end(true).await, Code::NONE);
+    assert_eq!(client.committed(0).await, [1, 3]);
     broker.running.stop().await;
 }
 

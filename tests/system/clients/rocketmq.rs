@@ -1,8 +1,8 @@
 //! What only RocketMQ's clients have: filters, delays, priorities, push consumers and half messages.
-//! With `AGAINST=rocketmq`, the cases of `play_common` run against a new RocketMQ instead.
+//! With `AGAINST=rocketmq`, the cases that both can play run against a new RocketMQ instead.
 
 use super::adapter::{Adapter, Answer, text};
-use crate::cluster::{make_topic, refreshed, spec, subscribe};
+use crate::cluster::{in_sync, make_topic, refreshed, spec, subscribe};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -154,8 +154,8 @@ async fn order_survives_the_leader(mut consumer: Consumer<'_>, cluster: &Cluster
     }
 }
 
-/// The producer stops, and its successor decides what it has left open.
-async fn half_messages_are_decided_or_checked(topic: Topic<'_>) {
+/// The producer stops, and its successor decides what it has left open. `fault` comes in between.
+async fn half_messages_are_decided_or_checked(topic: Topic<'_>, fault: impl AsyncFnOnce()) {
     let mut consumer = topic.consumer("transactional", json!({})).await;
     let (to, messages) = mpsc::unbounded_channel();
     topic.adapter.listen("stopped", to.clone());
@@ -173,6 +173,7 @@ async fn half_messages_are_decided_or_checked(topic: Topic<'_>) {
     send("stopped", "recovered", "nothing", "COMMIT").await;
     assert_eq!(consumer.take().await, "committed");
     topic.call("close", "stopped", json!({})).await.unwrap();
+    fault().await;
     send("successor", "overtaking", "commit", "ROLLBACK").await;
 
     let mut asked = BTreeSet::new();
@@ -186,18 +187,13 @@ async fn half_messages_are_decided_or_checked(topic: Topic<'_>) {
     assert_eq!(consumer.take().await, "last");
 }
 
-async fn play_common<'a>(library: &str, adapter: &'a Adapter, address: &'a str) -> Consumer<'a> {
+async fn play_common<'a>(adapter: &'a Adapter, address: &'a str) -> Consumer<'a> {
     let topic = |name| Topic { adapter, address, name };
     let (consumer, ..) = tokio::join!(
         a_slow_handler_keeps_its_message_group(topic("ordered")),
         filters_select_messages(topic("filtered")),
         a_delayed_message_waits_and_can_be_recalled(topic("delayed")),
         a_push_consumer_receives_a_failed_message_again(topic("pushed")),
-        async {
-            if WITH_TRANSACTIONS.contains(&library) {
-                half_messages_are_decided_or_checked(topic("half")).await;
-            }
-        },
     );
     consumer
 }
@@ -211,7 +207,11 @@ async fn play(library: &str) {
         let probe = Topic { adapter, address, name: "singles" };
         let send = async || probe.call("publish", probe.name, json!({"value": "m"})).await;
         eventually("the broker has registered its topics", send).await;
-        play_common(library, adapter, address).await;
+        play_common(adapter, address).await;
+        if WITH_TRANSACTIONS.contains(&library) {
+            half_messages_are_decided_or_checked(Topic { name: "half", ..probe }, async || {})
+                .await;
+        }
         return;
     }
     let (cluster, client) = super::start();
@@ -223,11 +223,26 @@ async fn play(library: &str) {
     subscribe(&client, "fifo", fifo).await.unwrap();
     let address = cluster.servers.split(',').next().unwrap();
     urgent_messages_come_first(Topic { adapter, address, name: "urgent" }).await;
-    let consumer = play_common(library, adapter, address).await;
-    let decided = async || client.transactions(false).await.is_ok_and(|open| open.is_empty());
-    eventually("all half messages are decided", decided).await;
+    let consumer = play_common(adapter, address).await;
     let leader = refreshed(&client).await.topic("ordered").unwrap().partitions[0].leader;
     order_survives_the_leader(consumer, &cluster, &format!("weir-{}", leader.max(1) - 1)).await;
+    if !WITH_TRANSACTIONS.contains(&library) {
+        return;
+    }
+    // One of the three leads the coordinator when it is killed.
+    let kill_each = async || {
+        for at in 0..3 {
+            let name = format!("weir-{at}");
+            let before = cluster.process(&name);
+            cluster.kill(&name);
+            cluster.started_again(&name, before).await;
+            cluster.ready(at).await;
+        }
+    };
+    in_sync(&client, "half", 3).await;
+    half_messages_are_decided_or_checked(Topic { adapter, address, name: "half" }, kill_each).await;
+    let decided = async || client.transactions(false).await.is_ok_and(|open| open.is_empty());
+    eventually("all half messages are decided", decided).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

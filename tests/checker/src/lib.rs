@@ -11,7 +11,6 @@ pub mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 use std::fmt::{self, Debug, Display};
-use transactions::TransactionId;
 
 /// Position of a record in a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -87,6 +86,15 @@ pub struct Log<V> {
     pub start: u64,
     /// Offsets and records in order. Records that are not part of the history may be omitted.
     pub records: Vec<(u64, V)>,
+}
+
+/// Identifies a transaction in a report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TransactionId {
+    /// The client that has begun it.
+    pub client: u64,
+    /// Number of the transactions that this client has begun before.
+    pub number: u64,
 }
 
 /// A violated guarantee.

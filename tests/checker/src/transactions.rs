@@ -17,18 +17,9 @@
 //! Read skew is no verdict, because no reader is promised one view of several partitions. Logs do
 //! not show whether an acknowledgement took effect, so the caller has to check the backlog.
 
-use crate::{Final, LeaseKey, Log, RecordPosition, Report, Verdict};
+use crate::{Final, LeaseKey, Log, RecordPosition, Report, TransactionId, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
-
-/// Identifies a transaction in a report.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TransactionId {
-    /// The client that has begun it.
-    pub client: u64,
-    /// Number of the transactions that this client has begun before.
-    pub number: u64,
-}
 
 /// One observation of a client. `V` identifies a record, which is published once. All events but
 /// `Read` and `Begun` concern the client's latest transaction.

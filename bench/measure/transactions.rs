@@ -67,10 +67,17 @@ async fn next(input: &mut Subscriber) -> anyhow::Result<Delivered> {
         .context("the subscription has ended")??)
 }
 
-/// Returns the median time of some work in µs.
-async fn p50(times: u64, mut work: impl AsyncFnMut() -> anyhow::Result<()>) -> anyhow::Result<f64> {
+/// Returns the median time of some work in µs. Each time follows a pause of `pause_ms`.
+async fn p50(
+    times: u64,
+    pause_ms: u64,
+    mut work: impl AsyncFnMut() -> anyhow::Result<()>,
+) -> anyhow::Result<f64> {
     let mut took = Vec::new();
     for _ in 0..times {
+        if pause_ms > 0 {
+            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+        }
         let begun = Instant::now();
         work().await?;
         took.push(begun.elapsed().as_secs_f64() * 1e6);
@@ -96,11 +103,11 @@ fn compared(
 fn commit(load: &Load) -> anyhow::Result<Table> {
     let weir = start()?;
     let times = load.singles();
-    let commits = async || {
+    let commits = async |pause_ms| {
         let client = weir.client()?;
         let mut input = Subscriber::open(&client, INPUT, Default::default()).await?;
         let mut till = client.transactional("till").await?;
-        let took = p50(times, async || {
+        let took = p50(times, pause_ms, async || {
             let mut transaction = till.begin();
             OUTPUTS.iter().for_each(|topic| transaction.publish(topic, record()));
             transaction.ack(next(&mut input).await?);
@@ -110,15 +117,21 @@ fn commit(load: &Load) -> anyhow::Result<Table> {
         input.close().await;
         Ok(took)
     };
-    let publishes = async || {
+    let publishes = async |pause_ms| {
         let producer = producer(&weir.client()?, OUTPUTS[0]).await?;
-        p50(times, async || Ok(producer.send(record()).await?.await.map(drop)?)).await
+        p50(times, pause_ms, async || Ok(producer.send(record()).await?.await.map(drop)?)).await
     };
-    let row = "a commit of three topics and one acknowledgement against a publish, p50 µs";
-    compared(load, row, ["commit", "publish"], |at| match at {
-        0 => weir.produce(INPUT, 100, times, "").and_then(|_| block_on(commits())),
-        _ => block_on(publishes()),
-    })
+    let mut table = Table::new();
+    // Without a pause, a commit competes with the four writes that complete the one before it.
+    for (pause_ms, pace) in [(0, "without a pause"), (3, "3 ms apart")] {
+        let what = "a commit of three topics and one acknowledgement against a publish";
+        let row = format!("{what}, {pace}, p50 µs");
+        table.extend(compared(load, &row, ["commit", "publish"], |at| match at {
+            0 => weir.produce(INPUT, 100, times, "").and_then(|_| block_on(commits(pause_ms))),
+            _ => block_on(publishes(pause_ms)),
+        })?);
+    }
+    Ok(table)
 }
 
 fn reader(load: &Load) -> anyhow::Result<Table> {
@@ -133,7 +146,7 @@ fn reader(load: &Load) -> anyhow::Result<Table> {
         }
         let producer = producer(&client, INPUT).await?;
         let mut input = Subscriber::open(&client, INPUT, Default::default()).await?;
-        let took = p50(load.singles(), async || {
+        let took = p50(load.singles(), 0, async || {
             drop(producer.send(record()).await?);
             next(&mut input).await?.ack();
             Ok(())

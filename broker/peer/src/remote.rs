@@ -90,6 +90,7 @@ fn refusal(status: &Status) -> Error {
             Aborted | Cancelled | DeadlineExceeded | ResourceExhausted | Unavailable | Unknown => {
                 ErrorKind::LeaderUnreachable
             }
+            Code::Internal => ErrorKind::LeaderUnreachable, // HTTP/2 has reset the stream
             _ => ErrorKind::Invalid,
         };
         Error::new(kind, status.message())
@@ -188,5 +189,16 @@ impl Remote for RemoteBrokers {
     ) -> BoxFuture<'_, Result<Vec<RaftGroupId>, Error>> {
         let call = call!(self, leader.positioned(PositionedRequest { subscription }));
         call.map_ok(|response| response.groups.into_iter().map(RaftGroupId).collect()).boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_call_whose_stream_is_reset_can_be_repeated() {
+        let reset = Status::internal("h2 protocol error: error reading a body from connection");
+        assert_eq!(refusal(&reset).kind, ErrorKind::LeaderUnreachable);
     }
 }

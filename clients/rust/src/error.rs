@@ -117,8 +117,26 @@ pub fn is_transient(status: &tonic::Status) -> bool {
         // other endlessly.
         return false;
     }
+    if status.code() == Internal {
+        return reason.is_empty(); // HTTP/2 has reset the stream; a broker's errors have a reason
+    }
     matches!(
         status.code(),
         Unavailable | Unknown | Cancelled | Aborted | ResourceExhausted | DeadlineExceeded
     ) || matches!(reason.as_str(), "NOT_LEADER" | "EXPIRED")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tonic::{Code, Status};
+    use tonic_types::ErrorDetails;
+
+    #[test]
+    fn a_stream_that_is_reset_is_opened_again_but_not_one_that_a_broker_has_failed() {
+        let reset = Status::internal("h2 protocol error: error reading a body from connection");
+        assert!(is_transient(&reset));
+        let details = ErrorDetails::with_error_info("STORE", "weir.dev", []);
+        assert!(!is_transient(&Status::with_error_details(Code::Internal, "failed", details)));
+    }
 }

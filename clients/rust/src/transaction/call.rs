@@ -70,7 +70,7 @@ where
                 Ok(answer) => return Ok(answer),
                 Err(status) => status,
             };
-            // A connection that breaks during the response also ends a call with `INTERNAL`.
+            // A broker that has failed may have stored the request, and a repetition tells.
             if !is_transient(&status) && status.code() != Code::Internal {
                 is_uncertain |= status.code() == Code::DataLoss;
                 return Err(Failure { error: status.into(), is_uncertain });

@@ -238,7 +238,7 @@ mutate "transaction: a checkpoint restores no open transaction" seeds/a_transact
 mutate "transaction: partitions never ask about reservations" seeds/a_transaction $core/node/maintenance.rs 'self.doubt_reservations();' ''
 mutate "transaction: a checkpoint lacks the unconfirmed steps" core/transactions:: $txn/table.rs 'self.channels.values().flatten().cloned().collect()' 'Vec::new()'
 mutate "transaction: a check counts when it is handed out" core/transactions:: $txn/leader/halves.rs 'let until_ms = self.now.mono_ms + ASKED_MS;' 'for one in &questions { let _ = self.decide_half(&one.name, None); } let until_ms = self.now.mono_ms + ASKED_MS;'
-mutate "transaction: a partition forgets which steps it has taken" seeds/a_transaction $core/machine/partition/transactions.rs 'taken: self.taken.clone(),' 'taken: Taken::default(),'
+mutate "transaction: a partition forgets which steps it has taken" scenarios/transactions:: $core/machine/partition/transactions.rs 'taken: self.taken.clone(),' 'taken: Taken::default(),'
 mutate "transaction: a deadline follows a clock that went back" core/transactions:: $txn/leader.rs 'self.limit_waits();' ''
 mutate "transaction: a receipt is sent before its steps are committed" seeds/a_transaction $core/replica/participant.rs 'self.waiters.add(self.last_index(), Waiter::Receipt' 'self.waiters.add(0, Waiter::Receipt'
 mutate "transaction: a new leader commits the attempt of an earlier one" core/transactions:: $txn/leader/native.rs '} else if known.is_none() {' '} else if false {'

@@ -4,7 +4,7 @@ use super::*;
 use weir_core::batch::in_transaction;
 use weir_core::compaction::Pass;
 use weir_core::features::LEVEL_TRANSACTIONS;
-use weir_core::machine::channel::Step;
+use weir_core::machine::channel::{ChannelMessage, Content, Step, Steps};
 use weir_core::machine::coordinator::transactions::records::{CheckPolicy, ProducerEpoch};
 use weir_core::machine::coordinator::transactions::requests::*;
 use weir_core::machine::partition::cursor::OffsetRange;
@@ -262,4 +262,30 @@ fn an_open_half_message_keeps_no_log_of_its_coordinator_and_is_committed_intact(
     let mut expected = vec!["other"; 5 * COMMITS as usize];
     expected.push("half");
     assert_eq!(till.values(Isolation::Committed), expected);
+}
+
+#[test]
+fn a_step_that_is_repeated_after_a_checkpoint_and_a_restart_does_nothing() {
+    let mut till = Till::with(TopicSpec::default());
+    let target = till.node.partition.0;
+    let send = |till: &mut Till, numbers: &[u64]| {
+        let step = |&number: &u64| Step {
+            number,
+            target,
+            batch: keyed(&number.to_string(), None),
+            ..Default::default()
+        };
+        let content = Some(Content::Steps(Steps { steps: numbers.iter().map(step).collect() }));
+        let message = ChannelMessage { source: 0, target, content };
+        till.node.peer(BrokerId(1), PeerMessage::Channel(message));
+        till.node.settle();
+    };
+    send(&mut till, &[3, 5]);
+    till.node.checkpoint_all();
+    till.node.settle();
+    till.node.store.sync().unwrap();
+    till.node.restart(at(till.now_ms));
+    till.wait(10_000);
+    send(&mut till, &[3, 5, 8]);
+    assert_eq!(till.values(Isolation::Committed), ["3", "5", "8"]);
 }

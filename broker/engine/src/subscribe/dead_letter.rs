@@ -269,8 +269,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_report_refuses_neither_an_undecodable_batch_nor_a_message_that_was_not_synced() {
-        use weir_core::entry::Control;
+        use weir_core::effects::PeerMessage;
+        use weir_core::ids::BrokerId;
         use weir_core::machine::metadata::command::{ApplyTopic, CommandKind};
+        use weir_core::node::Node;
         let engine = crate::testing::start().await;
         let group = engine.create_topic(1).await[0];
         let target = engine.create_topic_named("default/dead", 1).await[0];
@@ -288,10 +290,11 @@ mod tests {
         assert!(is_stored(message(), 20).await);
         let letters = channel::Source { subscription: 7, group: group.0, ..Default::default() };
         let settled = channel::Settled { source: letters, offsets: [(0, 10)].into() };
-        let report = Control { settled: Some(Box::new(settled)), ..Default::default() };
-        let term = engine.driver.inspect(move |node| node.group(target).unwrap().term());
-        let at = crate::runtime::driver::Leadership { group: target, term: term.await.unwrap() };
-        engine.driver.control(at, report).await.unwrap();
+        let content = Some(channel::Content::Settled(settled));
+        let report = channel::ChannelMessage { source: 0, target: target.0, content };
+        let receive = |node: &mut Node| node.peer(BrokerId(1), PeerMessage::Channel(report));
+        engine.driver.update(receive).await.unwrap();
+        assert!(is_stored(message(), 21).await, "the report is committed before it");
         assert!(!is_stored(message(), 5).await);
 
         let batch = engine.led_partition(target).await.unwrap().read(0, 1).await.unwrap().remove(0);

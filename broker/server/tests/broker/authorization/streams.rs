@@ -129,8 +129,8 @@ async fn only_the_same_principal_replaces_a_consumer_of_the_same_name() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_letter_arrives_once_although_a_client_has_tried_its_producer_id() {
-    use weir_core::batch::own_producer;
-    use weir_core::hash::mix;
+    use weir_core::machine::channel::Source;
+    use weir_core::machine::partition::origins::Origin;
     let tenants = Tenants::start(&["a/t", "a/dead"]).await;
     let Tenants { operator, x, .. } = &tenants;
     let (dead_letter_topic, deliveries_max) = ("a/dead".into(), Some(1));
@@ -138,8 +138,9 @@ async fn a_dead_letter_arrives_once_although_a_client_has_tried_its_producer_id(
     operator.subscribe("a/s", spec).await.unwrap();
     tenants.grant("a", &[(X, Publish, "#"), (X, Read, "#"), (X, Consume, "s")]).await;
     let seen = x.metadata().await;
-    let place = mix(seen.topics[1].partitions[0].group ^ mix(mix(1))); // offset 0, one seek
-    let forged = own_producer(seen.subscriptions[0].id ^ place);
+    let (subscription, group) = (seen.subscriptions[0].id, seen.topics[1].partitions[0].group);
+    let source = Source { subscription, group, seeks: 1, is_result: false };
+    let forged = Origin { source, offset: 0 }.stamp(weir_core::features::LEVEL_MAX).id;
     assert_eq!(producer(x).await("dead", forged, 0).await, Err("PRODUCER".into()));
 
     x.send("t", message!(Message { value: Some("real".into()) }), None).await.unwrap();

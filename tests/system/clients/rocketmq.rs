@@ -2,7 +2,7 @@
 //! With `AGAINST=rocketmq`, the cases that both can play run against a new RocketMQ instead.
 
 use super::adapter::{Adapter, Answer, text};
-use crate::cluster::{in_sync, make_topic, refreshed, spec, subscribe};
+use crate::cluster::{in_sync, make_topic, read_all, refreshed, spec, subscribe};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -68,6 +68,17 @@ impl Consumer<'_> {
         let message = self.next().await;
         self.settle(&message, "ack").await;
         text(&message, "value")
+    }
+
+    /// As [`Self::take`], but passes over deliveries whose leases have ended with their leader.
+    async fn take_leased(&mut self) -> String {
+        loop {
+            let message = self.next().await;
+            let fields = json!({"ack": message["ack"], "as": "ack"});
+            if self.topic.call("settle", self.group, fields).await.is_ok() {
+                return text(&message, "value");
+            }
+        }
     }
 }
 
@@ -181,10 +192,10 @@ async fn half_messages_are_decided_or_checked(topic: Topic<'_>, fault: impl Asyn
         asked.insert(text(&checks.next().await, "value"));
     }
     assert_eq!(Vec::from_iter(asked), ["discarded", "recovered"]);
-    let values = BTreeSet::from([consumer.take().await, consumer.take().await]);
+    let values = BTreeSet::from([consumer.take_leased().await, consumer.take_leased().await]);
     assert_eq!(Vec::from_iter(values), ["overtaking", "recovered"]);
     send("successor", "last", "commit", "ROLLBACK").await;
-    assert_eq!(consumer.take().await, "last");
+    assert_eq!(consumer.take_leased().await, "last");
 }
 
 async fn play_common<'a>(adapter: &'a Adapter, address: &'a str) -> Consumer<'a> {
@@ -243,6 +254,7 @@ async fn play(library: &str) {
     half_messages_are_decided_or_checked(Topic { adapter, address, name: "half" }, kill_each).await;
     let decided = async || client.transactions(false).await.is_ok_and(|open| open.is_empty());
     eventually("all half messages are decided", decided).await;
+    assert_eq!(read_all(&client, "half", 1).await.len(), 4, "each committed message once");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -131,6 +131,20 @@ topics:
   - measurement | result
   - slowest scrape of a broker, ms | 336
   - series of a broker | 28,938
+transactions:
+  commit: 53371eb6
+  machine: 2 cores, 24 GiB, a disk with 200 µs and 329 MB/s
+  command: make bench WHAT=transactions
+  table:
+  - measurement | result | compared with | median of ratios
+  - a commit of three topics and one acknowledgement against a publish, without a pause, p50 µs | 4,046 | 863 | 4.67 (4.44 to 4.81)
+  - a commit of three topics and one acknowledgement against a publish, 3 ms apart, p50 µs | 4,383 | 1,780 | 2.47 (1.76 to 2.76)
+  - delivery of one record with an open half message against none, p50 µs | 1,259 | 1,270 | 0.98 (0.96 to 1.06)
+  - produce 100 B in transactions of 100 ms against Kafka 4.3.1, records/s | 265,844 | 174,948 | 1.62 (1.51 to 3.24)
+  - produce 1 KiB in transactions of 100 ms against Kafka 4.3.1, records/s | 55,188 | 37,213 | 1.46 (1.10 to 1.93)
+  - transactions of two records in each minute, thousands | 184; 169; 159; 160; 166; 176; 169; 184; 171; 167 | |
+  - memory of the largest broker after each minute, MiB | 245; 246; 242; 246; 244; 246; 246; 236; 242; 251 | |
+  - transactions in all coordinators after each minute, KiB | 326; 295; 166; 255; 355; 345; 265; 268; 258; 352 | |
 weir:
   commit: 5c263ae8
   machine: 2 cores, 24 GiB, a disk with 260 µs and 200 MB/s

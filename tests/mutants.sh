@@ -248,7 +248,7 @@ origins=$core/machine/partition/origins.rs
 mutate "origin: a result is forgotten after 20,000 others" core/origins:: $origins 'refused.ack(OffsetRange::one(origin.offset));' 'refused.ack(OffsetRange::one(0));'
 mutate "origin: a checkpoint lacks the origins" core/origins:: $core/machine/partition/mod.rs 'Origins::from_records(&encoded.origins)' 'Origins::from_records(&[])'
 mutate "origin: a report has the position after a seek" scenarios/origins:: $core/node/transactions.rs 'cursor.seeks() == source.seeks' 'cursor.seeks() > 0'
-mutate "origin: a second result is dropped before the first is committed" scenarios/origins:: $core/replica/partition.rs 'stamp.origin().is_some()' 'stamp.origin().is_none()'
+mutate "origin: a second result is dropped before the first is committed" scenarios/origins:: $core/replica/partition.rs 'by.id >= OWN_PRODUCERS' 'by.origin().is_some()'
 
 store=broker/store/src
 mutate "store: a payload file is deleted before its rows are synced" store/files_are_deleted $store/rocks/collect.rs 'store.sync()?;' ''

@@ -1,7 +1,7 @@
 //! Leadership of a partition. Its leader assigns offsets, recognizes repeated batches of idempotent
 //! producers, and proposes changes of cursors and of the start of the log.
 
-use crate::batch::{BatchHeader, ProducerStamp, with_append_time};
+use crate::batch::{BatchHeader, OWN_PRODUCERS, ProducerStamp, with_append_time};
 use crate::effects::Refusal;
 use crate::entry::{Control, Cut, EntryContext, EntryKind};
 use crate::features::Unsupported;
@@ -78,7 +78,7 @@ impl Replica {
     /// reason only once the first batch is committed.
     #[cold]
     fn refusal(&self, header: &BatchHeader, why: SequenceError) -> Refusal {
-        let own = header.producer.filter(|stamp| stamp.origin().is_some());
+        let own = header.producer.filter(|by| by.id >= OWN_PRODUCERS && !by.is_message_id());
         match own.zip(self.machine().partition()) {
             Some((stamp, applied)) if applied.producers.check(&stamp, header.count).is_ok() => {
                 Refusal::Overloaded

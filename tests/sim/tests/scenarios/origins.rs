@@ -5,12 +5,9 @@ use weir_core::machine::channel::Source;
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_core::machine::partition::origins::Origin;
 
-fn result(source: Source, offset: u64, records: u32) -> Bytes {
-    synthetic(records, Some(Origin { source, offset }.stamp(LEVEL_MAX)), b"result").into()
-}
-
 fn is_taken(node: &mut Single, source: Source, offset: u64) -> bool {
-    node.produce_batch(Ticket(1), result(source, offset, 1));
+    let stamp = Origin { source, offset }.stamp(LEVEL_MAX);
+    node.produce_batch(Ticket(1), synthetic(1, Some(stamp), b"result").into());
     match node.settle().into_iter().find(|(ticket, _)| *ticket == Ticket(1)) {
         Some((_, Reply::Published { .. })) => true,
         Some((_, Reply::Refused(Refusal::Sequence(_)))) => false,
@@ -52,15 +49,19 @@ fn a_report_refuses_only_messages_that_are_acknowledged_since_the_same_seek() {
 /// Its message would be acknowledged, and the first result could still be lost.
 #[test]
 fn a_different_result_is_not_dropped_before_the_first_one_is_committed() {
-    let mut first = First::leading(Limits::default());
     let source = Source { subscription: 7, group: 8, seeks: 1, is_result: true };
-    let second = |first: &mut First| {
-        first.node.produce_batch(Ticket(2), result(source, 5, 2));
-        first.node.settle().pop().unwrap().1
-    };
-    first.node.produce_batch(Ticket(1), result(source, 5, 1));
-    assert_eq!(second(&mut first), Reply::Refused(Refusal::Overloaded));
-    let index = first.replica().last_index();
-    first.react_to(1, MessageType::MsgAppendResponse, index);
-    assert!(matches!(second(&mut first), Reply::Refused(Refusal::Sequence(_))));
+    let origin = Origin { source, offset: 5 };
+    for stamp in [origin.stamp(LEVEL_MAX), origin.producer()] {
+        let mut first = First::leading(Limits::default());
+        let result = |records| synthetic(records, Some(stamp), b"result").into();
+        let second = |first: &mut First| {
+            first.node.produce_batch(Ticket(2), result(2));
+            first.node.settle().pop().unwrap().1
+        };
+        first.node.produce_batch(Ticket(1), result(1));
+        assert_eq!(second(&mut first), Reply::Refused(Refusal::Overloaded), "{stamp:?}");
+        let index = first.replica().last_index();
+        first.react_to(1, MessageType::MsgAppendResponse, index);
+        assert!(matches!(second(&mut first), Reply::Refused(Refusal::Sequence(_))), "{stamp:?}");
+    }
 }

@@ -90,7 +90,7 @@ fn refusal(status: &Status) -> Error {
             Aborted | Cancelled | DeadlineExceeded | ResourceExhausted | Unavailable | Unknown => {
                 ErrorKind::LeaderUnreachable
             }
-            Code::Internal => ErrorKind::LeaderUnreachable, // HTTP/2 has reset the stream
+            Code::Internal if status.details().is_empty() => ErrorKind::LeaderUnreachable, // a reset
             _ => ErrorKind::Invalid,
         };
         Error::new(kind, status.message())
@@ -200,5 +200,7 @@ mod tests {
     fn a_call_whose_stream_is_reset_can_be_repeated() {
         let reset = Status::internal("h2 protocol error: error reading a body from connection");
         assert_eq!(refusal(&reset).kind, ErrorKind::LeaderUnreachable);
+        let of_newer_broker = Status::with_details(Code::Internal, "failed", "reason".into());
+        assert_eq!(refusal(&of_newer_broker).kind, ErrorKind::Invalid);
     }
 }

@@ -82,7 +82,7 @@ impl Client {
 
     /// As [`Self::channel`], within a call that is retried.
     pub(crate) fn call_channel(&self, address: &str) -> Result<Transport, tonic::Status> {
-        self.channel(address).map_err(|error| tonic::Status::invalid_argument(error.to_string()))
+        self.channel(address).map_err(|error| tonic::Status::internal(error.to_string()))
     }
 
     /// Returns the id of the broker with an address, and a transport that works.

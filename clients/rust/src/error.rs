@@ -108,6 +108,9 @@ impl From<tonic::Status> for Error {
     }
 }
 
+/// How tonic describes a stream that was reset or cut off. It gives these the code `INTERNAL`.
+const BROKEN_STREAM: [&str; 2] = ["h2 protocol error", "Unexpected EOF decoding stream"];
+
 /// Returns true if the call may succeed when it is repeated, possibly at another broker.
 pub fn is_transient(status: &tonic::Status) -> bool {
     use tonic::Code::*;
@@ -118,7 +121,7 @@ pub fn is_transient(status: &tonic::Status) -> bool {
         return false;
     }
     if status.code() == Internal {
-        return reason.is_empty(); // HTTP/2 has reset the stream; a broker's errors have a reason
+        return BROKEN_STREAM.iter().any(|start| status.message().starts_with(start));
     }
     matches!(
         status.code(),
@@ -129,14 +132,12 @@ pub fn is_transient(status: &tonic::Status) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tonic::{Code, Status};
-    use tonic_types::ErrorDetails;
+    use tonic::Status;
 
     #[test]
-    fn a_stream_that_is_reset_is_opened_again_but_not_one_that_a_broker_has_failed() {
+    fn a_stream_that_is_reset_is_opened_again_but_not_after_another_internal_error() {
         let reset = Status::internal("h2 protocol error: error reading a body from connection");
         assert!(is_transient(&reset));
-        let details = ErrorDetails::with_error_info("STORE", "weir.dev", []);
-        assert!(!is_transient(&Status::with_error_details(Code::Internal, "failed", details)));
+        assert!(!is_transient(&Status::internal("failed to decode Protobuf message")));
     }
 }

@@ -55,5 +55,5 @@ async fn exchange(
     let _ = requests.try_send(v1::SaslRequest { data: proof.into(), ..Default::default() });
     let last = responses.message().await?.ok_or_else(ended)?;
     expected.verify(&last.data).map_err(invalid)?;
-    authorization(&Credential::Token(last.token)).map_err(Status::invalid_argument)
+    authorization(&Credential::Token(last.token)).map_err(Status::internal)
 }

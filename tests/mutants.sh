@@ -249,6 +249,7 @@ mutate "origin: a result is forgotten after 20,000 others" core/origins:: $origi
 mutate "origin: a checkpoint lacks the origins" core/origins:: $core/machine/partition/mod.rs 'Origins::from_records(&encoded.origins)' 'Origins::from_records(&[])'
 mutate "origin: a report has the position after a seek" scenarios/origins:: $core/node/transactions.rs 'cursor.seeks() == source.seeks' 'cursor.seeks() > 0'
 mutate "origin: a second result is dropped before the first is committed" scenarios/origins:: $core/replica/partition.rs 'by.id >= OWN_PRODUCERS' 'by.origin().is_some()'
+mutate "origin: no report is sent" engine/dead_letter::tests broker/engine/src/publish/forward.rs 'if reports {' 'if reports && false {'
 
 store=broker/store/src
 mutate "store: a payload file is deleted before its rows are synced" store/files_are_deleted $store/rocks/collect.rs 'store.sync()?;' ''

@@ -73,8 +73,8 @@ pub async fn publish(
     };
     let stamp = stamp(engine, origin, pending);
     let reports = stamp.origin().is_some() && origin.producer().id.is_multiple_of(REPORTED_EVERY);
-    if reports && let Ok(target) = engine.find_partition(topic, partition).map(|found| found.group)
-    {
+    if reports {
+        let target = engine.find_partition(topic, partition)?.group;
         engine.driver.update(move |node| node.report_settled(origin.source, target)).await?;
     }
     let stamp = Stamp { id: stamp.id as i64, epoch: stamp.epoch as i16, sequence: stamp.sequence };

@@ -269,14 +269,17 @@ mod tests {
 
     #[tokio::test]
     async fn a_report_refuses_neither_an_undecodable_batch_nor_a_message_that_was_not_synced() {
-        use weir_core::effects::PeerMessage;
-        use weir_core::ids::BrokerId;
+        use weir_core::entry::Control;
+        use weir_core::ids::Ticket;
         use weir_core::machine::metadata::command::{ApplyTopic, CommandKind};
+        use weir_core::machine::partition::cursor::CursorUpdate;
         use weir_core::node::Node;
         let engine = crate::testing::start().await;
         let group = engine.create_topic(1).await[0];
         let target = engine.create_topic_named("default/dead", 1).await[0];
-        let source = Source { group, ..source() };
+        engine.subscribe_shared(30_000).await;
+        let id = engine.view.metadata().subscriptions["default/s"].id;
+        let source = Source { subscription: SubscriptionId(id), group, seeks: 1, ..source() };
         let is_stored = async |letter, offset| {
             let log = engine.led_partition(target).await.unwrap();
             let before = log.tail.end_offset();
@@ -287,14 +290,13 @@ mod tests {
             let (failed, cause) = (Failed::default(), &Cause::Exhausted);
             of_message(&source, Record::default(), failed, cause, Compression::None)
         };
-        assert!(is_stored(message(), 20).await);
-        let letters = channel::Source { subscription: 7, group: group.0, ..Default::default() };
-        let settled = channel::Settled { source: letters, offsets: [(0, 10)].into() };
-        let content = Some(channel::Content::Settled(settled));
-        let report = channel::ChannelMessage { source: 0, target: target.0, content };
-        let receive = |node: &mut Node| node.peer(BrokerId(1), PeerMessage::Channel(report));
-        engine.driver.update(receive).await.unwrap();
-        assert!(is_stored(message(), 21).await, "the report is committed before it");
+        let cursors = vec![CursorUpdate { subscription: id, seek: Some(10), ..Default::default() }];
+        let control = Control { cursors, ..Default::default() };
+        let seek = move |node: &mut Node| node.control(Ticket::NO_REPLY, group, &control);
+        engine.driver.update(seek).await.unwrap();
+        for offset in 20..1_000 {
+            assert!(is_stored(message(), offset).await); // some of these cause a report
+        }
         assert!(!is_stored(message(), 5).await);
 
         let batch = engine.led_partition(target).await.unwrap().read(0, 1).await.unwrap().remove(0);

@@ -140,8 +140,11 @@ async fn a_dead_letter_arrives_once_although_a_client_has_tried_its_producer_id(
     let seen = x.metadata().await;
     let (subscription, group) = (seen.subscriptions[0].id, seen.topics[1].partitions[0].group);
     let source = Source { subscription, group, seeks: 1, is_result: false };
-    let forged = Origin { source, offset: 0 }.stamp(weir_core::features::LEVEL_MAX).id;
-    assert_eq!(producer(x).await("dead", forged, 0).await, Err("PRODUCER".into()));
+    let origin = Origin { source, offset: 0 };
+    let forged = origin.stamp(weir_core::features::LEVEL_MAX).id;
+    for id in [forged, origin.producer().id] {
+        assert_eq!(producer(x).await("dead", id, 0).await, Err("PRODUCER".into()));
+    }
 
     x.send("t", message!(Message { value: Some("real".into()) }), None).await.unwrap();
     assert_eq!(x.pull("s").await.unwrap().len(), 1);

@@ -2834,7 +2834,8 @@ type AcknowledgeWithPublishResponse struct {
 	Partition uint32 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
 	// Offset of the first published message.
 	BaseOffset uint64 `protobuf:"varint,2,opt,name=base_offset,json=baseOffset,proto3" json:"base_offset,omitempty"`
-	// True if the message was already acknowledged. This call then published nothing.
+	// True if the message was already acknowledged, or if a result for it was stored before. This
+	// call then published nothing.
 	Already       bool `protobuf:"varint,3,opt,name=already,proto3" json:"already,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

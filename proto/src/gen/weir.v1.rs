@@ -560,7 +560,8 @@ pub struct AcknowledgeWithPublishResponse {
     /// Offset of the first published message.
     #[prost(uint64, tag = "2")]
     pub base_offset: u64,
-    /// True if the message was already acknowledged. This call then published nothing.
+    /// True if the message was already acknowledged, or if a result for it was stored before. This
+    /// call then published nothing.
     #[prost(bool, tag = "3")]
     pub already: bool,
 }

@@ -88,14 +88,14 @@ impl Delivered {
         let _ = self.actions.send(Action::Ack(self.message.offset));
     }
 
-    /// Publishes the results of processing the message to `topic` and acknowledges the message,
-    /// atomically. The key of the first record selects the partition of all records. Returns
+    /// Publishes the results of processing the message to `topic`, and then acknowledges the
+    /// message. The key of the first record selects the partition of all records. Returns
     /// partition and first offset of the results, or `None` if the message was already
-    /// acknowledged.
+    /// acknowledged or has an earlier result.
     ///
     /// # Errors
     /// After an error, the message is redelivered when its deadline has passed. Repeated calls
-    /// publish the results only once.
+    /// with the same topic and first key publish the results only once.
     pub async fn ack_with_publish(
         self,
         topic: &str,

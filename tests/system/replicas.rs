@@ -3,8 +3,8 @@
 
 use crate::cluster;
 use crate::cluster::{
-    change, empty, in_sync, launch, make_topic, make_topic_of, metadata_shows, next,
-    preferred_replicas_lead, publish_all, refreshed, replaced_stores, start, start_with_partitions,
+    change, empty, in_sync, launch, make_topic, make_topic_of, metadata_shows, next, publish_all,
+    refreshed, replaced_stores, start, start_with_partitions,
 };
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -177,18 +177,18 @@ async fn a_replica_with_a_flipped_bit_in_an_old_record_is_rebuilt() {
         !files(db, "payload").is_empty()
     })
     .await;
-    preferred_replicas_lead(&client, Some("t")).await;
-    // a reader may find the damage, or the replica may already be replaced; in the end all records
-    // are readable
+    // Readers reach the damage only once the preferred replica leads again. The metadata cannot
+    // tell when, because it names that replica until the others have noticed the kill.
+    eventually("the replica is quarantined", async || {
+        drop(read(&client, "t").await);
+        let metrics = cluster.get(preferred as usize - 1, "/metrics").await.unwrap_or_default();
+        let quarantined = "weir_damaged_replicas_total{consequence=\"quarantined\"}";
+        metrics.lines().any(|line| line.starts_with(quarantined) && !line.ends_with(" 0"))
+    })
+    .await;
     readable(&client, "t", 1_500).await;
     publish(&client, "t", 1, 10).await;
     in_sync(&client, "t", 3).await;
-    let metrics = cluster.metrics(preferred as usize - 1).await;
-    let zero = "weir_damaged_replicas_total{consequence=\"quarantined\"} 0";
-    assert!(
-        metrics.contains("weir_damaged_replicas_total") && !metrics.contains(zero),
-        "{metrics}"
-    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

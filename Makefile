@@ -216,8 +216,8 @@ away: build ## stop a broker for AWAY seconds (90) under full load; it must catc
 compaction: build ## compact a topic under load, and check its keys on every replica after faults
 	$(LONG_TEST) compaction::
 
-transactions: build ## transfer amounts in transactions for MINUTES (10), while a broker is killed every two seconds
-	$(LONG_TEST) transactions::transfers
+transactions: build ## transfer amounts in transactions for MINUTES (10), while a broker is killed every two seconds; keep a half message open for 1 GiB
+	$(LONG_TEST) transactions::transfers transactions::a_half_message_stays_open
 
 # NATS needs Go, too, in a newer version than Debian has.
 bench: PACKAGES += $(if $(filter all systems share kafka-tools rocketmq-client,$(WHAT)),default-jdk-headless maven)

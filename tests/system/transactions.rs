@@ -1,6 +1,8 @@
 //! Transactions over real processes: all or nothing, and once, whichever broker is killed.
 
-use crate::cluster::{backlog, empty, make_topic, next, publish_all, read_all, spec, subscribe};
+use crate::cluster::{
+    backlog, empty, make_topic, make_topic_of, next, publish_all, read_all, spec, subscribe,
+};
 use futures::StreamExt as _;
 use futures::stream::{BoxStream, select_all, unfold};
 use std::collections::{BTreeMap, BTreeSet};
@@ -369,4 +371,41 @@ async fn half_messages_and_fences_outlast_their_coordinator() {
     for topic in BOTH {
         assert_eq!(keys_in(&client, topic).await, expected, "{topic}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "writes 6 GiB: make transactions"]
+async fn a_half_message_stays_open_while_a_gibibyte_passes_through_its_coordinator() {
+    const COORDINATORS: &str = "weir-system/coordinators";
+    let (cluster, client) = empty(3);
+    make_topic(&client, "orders", 1, 3).await;
+    let retention_bytes = Some(32 << 20);
+    let bulk = v1::TopicSpec { partitions: 1, replicas: 3, retention_bytes, ..Default::default() };
+    make_topic_of(&client, "bulk", bulk).await;
+    // A producer group and a transactional id with the same name have the same coordinator.
+    let group = client.producer_group("shop");
+    let mut producer = client.transactional("shop").await.unwrap();
+    let mut half = HalfMessage::new("order");
+    half.publish("orders", keyed("order", "intact"));
+    group.prepare(half).await.unwrap();
+
+    let large = keyed("bulk", &"x".repeat(512 << 10));
+    let mut largest = 0;
+    for _ in 0..1_024 {
+        let mut transaction = producer.begin();
+        (0..2).for_each(|_| transaction.publish("bulk", large.clone()));
+        transaction.commit().await.unwrap();
+        let logs = client.describe(&[COORDINATORS.to_owned()]).await.unwrap();
+        largest = logs.iter().map(|log| log.log_bytes).fold(largest, u64::max);
+    }
+    println!("the coordinator's log had at most {} MiB", largest >> 20);
+    assert!((8 << 20..=512 << 20).contains(&largest), "{largest} bytes");
+
+    let _cluster = cluster.kill_all().start();
+    group.commit("order").await.unwrap();
+    let expected = vec![Some("intact".into())];
+    eventually_is("the half message is published", expected, async || {
+        Vec::from_iter(read_all(&client, "orders", 1).await.into_iter().map(|m| m.record.value))
+    })
+    .await;
 }

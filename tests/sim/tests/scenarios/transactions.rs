@@ -38,6 +38,10 @@ fn keyed(value: &str, by: Option<Stamp>) -> Bytes {
 impl Till {
     fn open(meta: &MetadataState) -> Self {
         let limits = Limits { checkpoint_entries: 2, compaction_ticks: 1, ..Default::default() };
+        Self::with_limits(meta, limits)
+    }
+
+    fn with_limits(meta: &MetadataState, limits: Limits) -> Self {
         let (node, producer) = (start(1, meta, limits), ProducerEpoch { id: 7, epoch: 0 });
         let mut till = Self { node, now_ms: 1, producer, sequence: 0, has_unsynced: false };
         till.wait(3_000);
@@ -262,6 +266,40 @@ fn an_open_half_message_keeps_no_log_of_its_coordinator_and_is_committed_intact(
     let mut expected = vec!["other"; 5 * COMMITS as usize];
     expected.push("half");
     assert_eq!(till.values(Isolation::Committed), expected);
+}
+
+/// The load is a sixteenth of 200,000 commits a minute by 256 producers.
+#[test]
+fn the_checkpoint_of_a_busy_coordinator_is_a_small_part_of_its_writes() {
+    let meta = with_coordinator(TopicSpec::default(), LEVEL_MAX);
+    let mut till = Till::with_limits(&meta, Limits::default());
+    let coordinator = meta.coordinators().next().unwrap();
+    let oldest = |till: &Till| till.node.group(coordinator).unwrap().log().oldest().cloned();
+    let batch = keyed(&"x".repeat(100), None);
+    let appends = vec![Step { target: till.node.partition.0, batch, ..Default::default() }; 2];
+    let producers = Vec::from_iter((0..16).map(|number| {
+        let name = format!("default/till-{number}");
+        match till.ask_about(&name, TransactionCall::Init(Init::default())) {
+            Reply::Transaction(outcome) => (name, outcome.unwrap().producer.epoch),
+            other => panic!("{other:?}"),
+        }
+    }));
+    let before = oldest(&till).unwrap();
+    let after = (1..2_000).find_map(|sequence| {
+        for &(ref name, epoch) in &producers {
+            let (numbered, appends) = (Numbered { epoch, sequence }, appends.clone());
+            let commit = Commit { numbered, appends, ..Default::default() };
+            let reply = till.ask_about(name, TransactionCall::Commit(commit));
+            assert!(matches!(reply, Reply::Transaction(outcome) if outcome.is_ok()));
+        }
+        till.wait(77);
+        oldest(&till).filter(|checkpoint| checkpoint.index > before.index)
+    });
+    let after = after.expect("the log is cut");
+    let (state, log) = (after.state.len() as u64, after.log_bytes - before.log_bytes);
+    println!("a checkpoint of {state} bytes for {log} bytes of log");
+    assert!(after.index - before.index < 2 * Limits::default().checkpoint_entries);
+    assert!(10 * state <= log);
 }
 
 #[test]

@@ -1,8 +1,10 @@
 """Counts words exactly once with Quix Streams. See "Kafka's applications" in ../README.md."""
 
+import os
 import sys
 import threading
 
+from confluent_kafka import KafkaError, KafkaException
 from quixstreams import Application, State
 
 
@@ -33,7 +35,13 @@ def main(servers: str, state_folder: str) -> None:
     words = lines.apply(str.split, expand=True).group_by(lambda word: word, "word", key_serializer="str", key_deserializer="str")
     words.apply(count, stateful=True).to_topic(app.topic("counts", key_serializer="str", value_serializer="str"))
     threading.Thread(target=stop_with_input, args=[app], daemon=True).start()
-    app.run()
+    try:
+        app.run()
+    except KafkaException as error:
+        # Quix ends if its session expires, as it can while Kafka replaces a coordinator. Weir must keep the member.
+        if os.environ.get("AGAINST") != "kafka" or error.args[0].code() != KafkaError.UNKNOWN_MEMBER_ID:
+            raise
+        os.execv(sys.executable, sys.orig_argv)
 
 
 main(*sys.argv[1:])

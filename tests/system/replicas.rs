@@ -92,6 +92,16 @@ fn flip(file: &Path) {
     std::fs::write(file, bytes).unwrap();
 }
 
+/// Flips one bit of a value near the middle of a file. The middle itself can be the header of a
+/// payload, which no reader needs.
+fn flip_value(file: &Path) {
+    let mut bytes = std::fs::read(file).unwrap();
+    let middle = bytes.len() / 2;
+    let at = bytes[middle..].windows(64).position(|window| window == [b'.'; 64]);
+    bytes[middle + at.unwrap_or(0)] ^= 4;
+    std::fs::write(file, bytes).unwrap();
+}
+
 /// Cuts off the second half of a file.
 fn halve(file: &Path) {
     let whole = std::fs::read(file).unwrap();
@@ -173,12 +183,11 @@ async fn a_replica_with_a_flipped_bit_in_an_old_record_is_rebuilt() {
     let preferred = client.cluster().topic("t").unwrap().partitions[0].replicas[0];
     let name = format!("weir-{}", preferred - 1);
     killed(&cluster, &name, |db| {
-        payloads(db).iter().for_each(|file| flip(file));
+        payloads(db).iter().for_each(|file| flip_value(file));
         !files(db, "payload").is_empty()
     })
     .await;
-    // Readers reach the damage only once the preferred replica leads again. The metadata cannot
-    // tell when, because it names that replica until the others have noticed the kill.
+    // Readers reach the damage only once the preferred replica leads again.
     eventually("the replica is quarantined", async || {
         drop(read(&client, "t").await);
         let metrics = cluster.get(preferred as usize - 1, "/metrics").await.unwrap_or_default();

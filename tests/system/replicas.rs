@@ -84,22 +84,23 @@ fn payloads(folder: &Path) -> Vec<PathBuf> {
     [files(folder, "payload"), files(folder, "blob")].concat()
 }
 
-/// Flips one bit in the middle of a file.
-fn flip(file: &Path) {
+/// Flips one bit of a file. `skip` gets its second half, and returns the place in that.
+fn flip_behind_middle(file: &Path, skip: impl Fn(&[u8]) -> usize) {
     let mut bytes = std::fs::read(file).unwrap();
-    let at = bytes.len() / 2;
+    let middle = bytes.len() / 2;
+    let at = middle + skip(&bytes[middle..]);
     bytes[at] ^= 4;
     std::fs::write(file, bytes).unwrap();
 }
 
-/// Flips one bit of a value near the middle of a file. The middle itself can be the header of a
-/// payload, which no reader needs.
+/// Flips one bit in the middle of a file.
+fn flip(file: &Path) {
+    flip_behind_middle(file, |_| 0);
+}
+
+/// Flips one bit of a value. The middle itself can be the header of a payload, which no reader needs.
 fn flip_value(file: &Path) {
-    let mut bytes = std::fs::read(file).unwrap();
-    let middle = bytes.len() / 2;
-    let at = bytes[middle..].windows(64).position(|window| window == [b'.'; 64]);
-    bytes[middle + at.unwrap_or(0)] ^= 4;
-    std::fs::write(file, bytes).unwrap();
+    flip_behind_middle(file, |rest| rest.windows(64).position(|w| w == [b'.'; 64]).unwrap_or(0));
 }
 
 /// Cuts off the second half of a file.

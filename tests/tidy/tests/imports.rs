@@ -31,6 +31,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("gateway", "client engine proto records rpc security"),
     // listeners know neither the core, the store, the peers nor each other
     ("net", "engine security tls"),
+    ("amqp", ""),
     ("grpc", "engine gateway net proto records rpc security"),
     ("http", "engine gateway net records rpc security"),
     ("pubsub", "engine gateway proto records rpc security"),

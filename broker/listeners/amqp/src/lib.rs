@@ -1,0 +1,3 @@
+//! AMQP 0-9-1, with the extensions of RabbitMQ.
+
+pub mod codec;

@@ -57,8 +57,11 @@ pub const LEVEL_PAYLOAD_FILES: FeatureLevel = FeatureLevel(8);
 /// Partitions remember the origins of dead letters and results.
 pub const LEVEL_TRANSACTIONS: FeatureLevel = FeatureLevel(9);
 
+/// The metadata has queues, exchanges and bindings.
+pub const LEVEL_QUEUES: FeatureLevel = FeatureLevel(10);
+
 /// The highest level that this program supports.
-pub const LEVEL_MAX: FeatureLevel = FeatureLevel(9);
+pub const LEVEL_MAX: FeatureLevel = FeatureLevel(10);
 
 impl FeatureLevel {
     /// A level as replicated records store it: 0, an omitted field, is [`LEVEL_BASE`].

@@ -50,6 +50,7 @@ pub fn topic(spec: Option<v1::TopicSpec>) -> Result<core::TopicSpec, Error> {
         quorum_memory: spec.quorum_memory,
         log_append_time: spec.log_append_time,
         schedule_for: String::new(),
+        until_acknowledged: false,
         annotation: Default::default(),
         publish_bytes_per_second: spec.publish_bytes_per_second.unwrap_or(0),
         cleanup: spec.cleanup.map(|cleanup| core::Cleanup {
@@ -265,6 +266,19 @@ pub async fn check_forwarded(command: &Command, filters: &Filters) -> Result<(),
             }
             Some(RestoreStep::Begin(()) | RestoreStep::Abort(())) | None => Ok(()),
         },
+        Some(CommandKind::DeclareQueue(change)) => {
+            let (mut topic, subscription) = change.parts();
+            topic.spec.until_acknowledged = false;
+            check_forwarded_topic(&topic)?;
+            check_forwarded_subscription(&subscription, filters).await
+        }
+        Some(CommandKind::ApplyExchange(change)) => owner_uid(change.owner_uid.clone()).map(drop),
+        Some(CommandKind::DeleteQueue(change)) => full_name(&change.name).map(drop),
+        Some(CommandKind::RetractExchange(change)) => full_name(&change.name).map(drop),
+        Some(CommandKind::DeclareExchange(change)) => full_name(&change.name).map(drop),
+        Some(CommandKind::Bind(binding) | CommandKind::Unbind(binding)) => {
+            full_name(&binding.source).and_then(|_| full_name(&binding.destination)).map(drop)
+        }
         Some(CommandKind::CreateCoordinators(change)) => {
             spec_of(COORDINATORS, change.placements.len() == COORDINATORS_COUNT as usize)
         }
@@ -277,6 +291,7 @@ pub async fn check_forwarded(command: &Command, filters: &Filters) -> Result<(),
         Some(
             CommandKind::DeleteTopic(change)
             | CommandKind::DeleteSubscription(change)
+            | CommandKind::DeleteExchange(change)
             | CommandKind::DeletePolicy(change)
             | CommandKind::DeleteUser(change),
         ) => {

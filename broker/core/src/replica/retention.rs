@@ -9,7 +9,7 @@ use crate::storage::{StoreError, WriteOp};
 use std::borrow::Borrow;
 
 /// Index of the newest checkpoint before which all entries may be removed: they have expired, the
-/// log after them reaches the size limit, or they are scheduled messages that were published.
+/// log after them reaches the size limit, or they are kept only until they are acknowledged.
 /// `keep_from` is the smallest position of a subscription; no entry from there on is removed.
 /// Nothing expires if `now_ms` is not known.
 pub fn cut(
@@ -31,10 +31,11 @@ pub fn cut(
         |c: &CheckpointInfo| spec.retention_bytes > 0 && behind(c) >= spec.retention_bytes;
     // A scheduled message is not needed after it is published. The position of the schedule's
     // subscription shows which messages are.
-    let published = !spec.schedule_for.is_empty() && keep_from.is_some();
+    let is_queue = spec.until_acknowledged || !spec.schedule_for.is_empty();
+    let consumed = is_queue && keep_from.is_some();
     let read = |c: &CheckpointInfo| keep_from.is_none_or(|from| c.next_offset <= from);
     let mut newest_first = checkpoints.rev().map(|c| *c.borrow());
-    newest_first.find(|c| (expired(c) || too_much(c) || published) && read(c)).map(|c| c.index)
+    newest_first.find(|c| (expired(c) || too_much(c) || consumed) && read(c)).map(|c| c.index)
 }
 
 impl Replica {
@@ -136,6 +137,13 @@ mod tests {
         );
         assert_eq!(cut(points().iter(), &scheduled, 6000, Some(0), Some(0)), None);
         assert_eq!(cut(points().iter(), &scheduled, 6000, Some(0), Some(399)), Some(30));
+    }
+
+    #[test]
+    fn a_queue_keeps_what_is_not_acknowledged_and_all_while_it_has_no_position() {
+        let queue = TopicSpec { until_acknowledged: true, ..Default::default() };
+        let cuts = [None, Some(99), Some(399)].map(|at| cut(points().iter(), &queue, 0, None, at));
+        assert_eq!(cuts, [None, None, Some(30)]);
     }
 
     #[test]

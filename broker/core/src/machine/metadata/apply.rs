@@ -86,7 +86,26 @@ impl MetadataState {
             CommandKind::SetIssuerKeys(c) => self.security.set_issuer_keys(c),
             CommandKind::Revoke(c) => Ok(self.security.revoke(c)),
             CommandKind::SetClusterKey(c) => Ok(self.security.set_cluster_key(c)),
+            CommandKind::DeclareQueue(c) => self.declare_queue(c),
+            CommandKind::DeleteQueue(c) => self.delete_queue(c),
+            CommandKind::DeclareExchange(c) => self.declare_exchange(c),
+            CommandKind::RetractExchange(c) => self.retract_exchange(c),
+            CommandKind::ApplyExchange(c) => self.apply_exchange(c),
+            CommandKind::DeleteExchange(c) => self.delete_exchange(c),
+            CommandKind::Bind(binding) => self.bind(binding),
+            CommandKind::Unbind(binding) => self.unbind(binding),
         }
+    }
+
+    /// Makes a change of several steps, or none of it if one fails.
+    pub(super) fn atomically(
+        &mut self,
+        change: impl FnOnce(&mut Self) -> Result<(), MetadataError>,
+    ) -> Result<Answer, MetadataError> {
+        let mut changed = self.clone();
+        change(&mut changed)?;
+        *self = changed;
+        Ok(Answer::Done)
     }
 
     fn allocate_producers(&mut self, count: u32) -> Result<Answer, MetadataError> {

@@ -3,7 +3,7 @@
 //! names that cannot be listed, topics without partitions, several replicas of a partition on one
 //! broker.
 
-use super::command::{ApplySubscription, ApplyTopic, CommandKind, MetadataError};
+use super::command::{ApplySubscription, ApplyTopic, CommandKind, MetadataError, invalid};
 use super::security::*;
 use super::state::{Broker, Phase, SubscriptionSpec, TopicSpec};
 use crate::pattern::{self, stored};
@@ -11,10 +11,6 @@ use std::collections::BTreeSet;
 
 /// Limit of each text of a broker, for instance an address, in bytes.
 const TEXT_BYTES_MAX: usize = 4_096;
-
-fn invalid(what: impl Into<String>) -> MetadataError {
-    MetadataError::Invalid(what.into())
-}
 
 /// Checks a command without the state.
 pub(super) fn check(kind: &CommandKind) -> Result<(), MetadataError> {
@@ -36,6 +32,7 @@ pub(super) fn check(kind: &CommandKind) -> Result<(), MetadataError> {
         CommandKind::CreateCoordinators(change) => {
             change.placements.iter().try_for_each(|placement| distinct(&placement.brokers))
         }
+        CommandKind::DeclareQueue(change) => size(&change.queue),
         CommandKind::Reassign(change) => distinct(&change.brokers),
         CommandKind::ApplyPolicy(policy) => full_name(&policy.name).and_then(|()| size(policy)),
         CommandKind::ApplyUser(user) => full_name(&user.name).and_then(|()| size(user)),

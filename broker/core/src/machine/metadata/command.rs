@@ -1,6 +1,10 @@
 //! Commands to the metadata group. The leader chooses brokers for new replicas before it proposes a
 //! command (see [`super::placement`]), so that all versions of the program apply it alike.
 
+mod queues;
+
+pub use queues::{ApplyExchange, DeclareExchange, DeclareQueue, DeleteQueue, RetractExchange};
+
 use super::names;
 use super::placement::PlacementError;
 use super::security::*;
@@ -250,7 +254,7 @@ pub struct Command {
     #[prost(
         oneof = "CommandKind",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, \
-                25, 26, 27, 28, 35, 50, 60"
+                25, 26, 27, 28, 35, 50, 60, 70, 71, 72, 73, 74, 75, 76, 77"
     )]
     pub kind: Option<CommandKind>,
     /// Feature level of the command; omitted for the first level. An older broker would otherwise
@@ -363,6 +367,30 @@ pub enum CommandKind {
     /// See [`Restore`].
     #[prost(message, tag = "60")]
     Restore(Restore),
+    /// See [`DeclareQueue`].
+    #[prost(message, tag = "70")]
+    DeclareQueue(Box<DeclareQueue>),
+    /// See [`DeleteQueue`].
+    #[prost(message, tag = "71")]
+    DeleteQueue(DeleteQueue),
+    /// See [`DeclareExchange`].
+    #[prost(message, tag = "72")]
+    DeclareExchange(DeclareExchange),
+    /// See [`RetractExchange`].
+    #[prost(message, tag = "73")]
+    RetractExchange(RetractExchange),
+    /// See [`ApplyExchange`].
+    #[prost(message, tag = "74")]
+    ApplyExchange(ApplyExchange),
+    /// Deletes an exchange with the bindings from it and to it.
+    #[prost(message, tag = "75")]
+    DeleteExchange(Delete),
+    /// Adds a binding for a client, unless it exists.
+    #[prost(message, tag = "76")]
+    Bind(Binding),
+    /// Removes a binding for a client, if it exists.
+    #[prost(message, tag = "77")]
+    Unbind(Binding),
 }
 
 impl Command {
@@ -433,6 +461,10 @@ pub enum MetadataError {
     /// The command was decided from metadata that has changed since. It must be decided again.
     #[error("metadata changed concurrently; retry")]
     Stale,
+}
+
+pub(super) fn invalid(text: impl Into<String>) -> MetadataError {
+    MetadataError::Invalid(text.into())
 }
 
 pub(super) fn not_found(kind: &'static str, name: &str) -> MetadataError {

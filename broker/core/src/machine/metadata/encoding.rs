@@ -1,7 +1,9 @@
 //! Encoding of the metadata in checkpoints: a protobuf message, so tags are stable.
 
 use super::security::{Security, StoredSecurity};
-use super::state::{Assignment, Broker, Expired, MetadataState, Restores, Subscription, Topic};
+use super::state::{
+    Assignment, Broker, Expired, MetadataState, Restores, Routes, StoredRoutes, Subscription, Topic,
+};
 use imbl::OrdMap;
 use std::collections::BTreeMap;
 
@@ -37,6 +39,8 @@ struct Stored {
     first_term: u64,
     #[prost(message, optional, tag = "60")]
     restores: Option<Restores>,
+    #[prost(message, optional, tag = "70")]
+    routes: Option<StoredRoutes>,
 }
 
 impl MetadataState {
@@ -59,6 +63,7 @@ impl MetadataState {
             expired: stored.expired.into(),
             first_term: stored.first_term,
             restores: stored.restores.unwrap_or_default(),
+            routes: stored.routes.unwrap_or_default().into(),
             feature_level: stored.feature_level,
             security: stored.security.unwrap_or_default().into(),
         })
@@ -82,6 +87,7 @@ impl MetadataState {
             expired: entries(&self.expired),
             first_term: self.first_term,
             restores: Some(self.restores).filter(|ids| *ids != Restores::default()),
+            routes: (self.routes != Routes::default()).then(|| (&self.routes).into()),
             feature_level: self.feature_level,
             security: (self.security != Security::default()).then(|| (&self.security).into()),
         };

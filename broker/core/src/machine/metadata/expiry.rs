@@ -59,6 +59,9 @@ impl MetadataState {
             return Err(MetadataError::Stale);
         }
         let Subscription { id, owner_uid, generation, .. } = found.clone();
+        if self.check_only_a_queue(found).is_ok() {
+            self.remove_with_dependents(name);
+        }
         self.remove_subscription(name);
         if self.expired.len() >= EXPIRED_MAX {
             let first =

@@ -3,10 +3,10 @@
 
 use super::command::*;
 use super::security::*;
-use super::state::Broker;
 use super::state::specs::{of_name, of_subscription, of_topic, of_topic_name};
+use super::state::{Argument, Binding, Broker, ExchangeSpec, Queue};
 use crate::features::{
-    FeatureLevel, LEVEL_BASE, LEVEL_KAFKA, LEVEL_REACH, LEVEL_RESTORE, LEVEL_SECURITY,
+    FeatureLevel, LEVEL_BASE, LEVEL_KAFKA, LEVEL_QUEUES, LEVEL_REACH, LEVEL_RESTORE, LEVEL_SECURITY,
 };
 
 impl CommandKind {
@@ -46,6 +46,16 @@ impl CommandKind {
             Self::Restore(Restore { id: _, step }) => step.as_ref().map_or(LEVEL_RESTORE, of_step),
             Self::RaiseFirstTerm(_) => LEVEL_KAFKA,
             Self::CreateCoordinators(CreateCoordinators { placements: _ }) => LEVEL_KAFKA,
+            Self::DeclareQueue(change) => of_queue(change),
+            Self::DeclareExchange(DeclareExchange { name: _, spec }) => of_exchange(spec),
+            Self::ApplyExchange(change) => {
+                let ApplyExchange { name: _, spec, owner_uid: _, generation: _, bindings } = change;
+                bindings.iter().map(of_binding).fold(of_exchange(spec), Ord::max)
+            }
+            Self::Bind(binding) | Self::Unbind(binding) => of_binding(binding),
+            Self::DeleteQueue(DeleteQueue { name: _, id: _ })
+            | Self::RetractExchange(RetractExchange { name: _, if_unused: _ })
+            | Self::DeleteExchange(Delete { name: _, owner_uid: _, release: _ }) => LEVEL_QUEUES,
             Self::ApplyPolicy(policy) => of_policy(policy),
             Self::ApplyUser(User { name: _, verifiers, owner_uid: _, generation: _ }) => {
                 verifiers.iter().map(of_verifier).fold(LEVEL_SECURITY, Ord::max)
@@ -76,6 +86,31 @@ fn of_step(step: &RestoreStep) -> FeatureLevel {
             subscriptions.iter().map(|s| of_subscription(&s.spec)).fold(LEVEL_RESTORE, Ord::max)
         }
     }
+}
+
+fn of_queue(change: &DeclareQueue) -> FeatureLevel {
+    let DeclareQueue { name: _, topic, subscription, queue, brokers: _, binding } = change;
+    let Queue { arguments: _ } = queue;
+    let parts = of_topic(topic).max(of_subscription(subscription));
+    parts.max(binding.as_ref().map_or(LEVEL_QUEUES, of_binding))
+}
+
+fn of_exchange(spec: &ExchangeSpec) -> FeatureLevel {
+    let ExchangeSpec {
+        kind: _,
+        auto_delete: _,
+        internal: _,
+        alternate: _,
+        delays: _,
+        transient: _,
+    } = spec;
+    LEVEL_QUEUES
+}
+
+fn of_binding(binding: &Binding) -> FeatureLevel {
+    let Binding { source: _, key: _, destination: _, to_exchange: _, arguments } = binding;
+    let arguments = arguments.iter().map(|Argument { name: _, value: _ }| LEVEL_QUEUES);
+    arguments.fold(LEVEL_QUEUES, Ord::max)
 }
 
 fn of_policy(policy: &Policy) -> FeatureLevel {

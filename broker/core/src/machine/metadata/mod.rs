@@ -9,6 +9,8 @@
 //! | `apply.rs` | the way of a command from its checks to its effect |
 //! | `levels.rs` | the feature level of each command |
 //! | `brokers.rs`, `topics.rs`, `subscriptions.rs`, `access.rs` | the effects of commands |
+//! | `queues.rs`, `exchanges.rs` | the effects of the commands of queue protocols |
+//! | `routing.rs` | the topics to which an exchange passes a message |
 //! | `coordinators.rs` | the Raft groups that coordinate consumer groups |
 //! | `restore.rs` | the staged topics of a restore, and its commit |
 //! | `placement.rs` | the choice of brokers for replicas |
@@ -23,6 +25,7 @@ mod check;
 pub mod command;
 pub mod coordinators;
 mod encoding;
+pub mod exchanges;
 mod expiry;
 pub mod index;
 mod legacy;
@@ -31,7 +34,9 @@ mod machine;
 pub mod names;
 pub mod placement;
 pub mod plan;
+mod queues;
 mod restore;
+pub mod routing;
 pub mod security;
 pub mod state;
 mod subscriptions;

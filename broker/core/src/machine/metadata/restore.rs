@@ -6,16 +6,12 @@
 use super::check::check;
 use super::command::{
     Answer, ApplySubscription, ApplyTopic, CommandKind, MetadataError, Placement, Restore,
-    RestoreCommit, RestoreStage, RestoreStep, check_not_internal,
+    RestoreCommit, RestoreStage, RestoreStep, check_not_internal, invalid,
 };
 use super::names;
 use super::state::{MetadataState, Staged, Subscription, Topic, TopicSpec};
 use crate::machine::MachineKind;
 use std::collections::BTreeSet;
-
-fn invalid(text: impl Into<String>) -> MetadataError {
-    MetadataError::Invalid(text.into())
-}
 
 impl MetadataState {
     /// Refuses a restore that is not the open one.
@@ -38,11 +34,7 @@ impl MetadataState {
             RestoreStep::Stage(stage) => self.stage(change.id, stage)?,
             // its response was lost
             RestoreStep::Commit(_) if change.id != 0 && change.id == self.restores.committed => {}
-            RestoreStep::Commit(commit) => {
-                let mut committed = self.clone();
-                committed.commit(change.id, commit)?;
-                *self = committed;
-            }
+            RestoreStep::Commit(commit) => return self.atomically(|s| s.commit(change.id, commit)),
         }
         Ok(Answer::Done)
     }

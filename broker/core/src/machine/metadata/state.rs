@@ -5,6 +5,7 @@ mod adoption;
 mod assignment;
 mod backlog;
 mod cleanup;
+mod routes;
 pub(super) mod specs;
 mod staged;
 
@@ -12,6 +13,10 @@ pub use adoption::AdoptedGroup;
 pub use assignment::{Assignment, ReplicaRecord};
 pub use backlog::{BacklogQuota, Expired};
 pub use cleanup::{Cleanup, CleanupPolicy, DELETE_RETENTION_MS_DEFAULT, DIRTY_PERCENT_DEFAULT};
+pub(crate) use routes::StoredRoutes;
+pub use routes::{
+    Argument, Binding, BoundBy, Exchange, ExchangeKind, ExchangeSpec, Routes, predefined,
+};
 pub use specs::{Mode, Push, Start, SubscriptionSpec, TopicSpec};
 pub use staged::{Restores, Staged};
 
@@ -183,6 +188,17 @@ pub struct Subscription {
     /// Last recorded use of a subscription that expires, ms since the epoch; otherwise 0.
     #[prost(uint64, tag = "10")]
     pub used_ms: u64,
+    /// Set if a client of a queue protocol has created it with its topic; feature level 10.
+    #[prost(message, optional, boxed, tag = "70")]
+    pub queue: Option<Box<Queue>>,
+}
+
+/// What a client has declared about a queue.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Queue {
+    /// The known flags and arguments as text, by name. Later declarations must have the same.
+    #[prost(btree_map = "string, string", tag = "1")]
+    pub arguments: std::collections::BTreeMap<String, String>,
 }
 
 impl Subscription {
@@ -226,6 +242,8 @@ pub struct MetadataState {
     pub first_term: u64,
     /// The latest restores; feature level 7.
     pub restores: Restores,
+    /// Exchanges and bindings; feature level 10.
+    pub routes: Routes,
 }
 
 impl MetadataState {

@@ -58,6 +58,7 @@ impl MetadataState {
         };
         let used_ms = existing.as_ref().filter(unchanged).map_or(0, |old| old.used_ms);
         self.expired.remove(&change.name);
+        let queue = existing.as_ref().and_then(|old| old.queue.clone());
         let id = existing.map(|s| s.id).unwrap_or_else(|| self.take_id());
         let subscription = Subscription {
             id,
@@ -67,6 +68,7 @@ impl MetadataState {
             owner_uid: change.owner_uid.clone(),
             generation: change.generation,
             used_ms,
+            queue,
             ..Default::default()
         };
         self.subscriptions.insert(change.name.clone(), subscription);
@@ -97,6 +99,7 @@ impl MetadataState {
             owner_uid: String::new(),
             generation: 0,
             used_ms: 0,
+            queue: None,
             // Limits, a pause and the adopted group apply to the subscription only.
             spec: SubscriptionSpec {
                 message_ttl_ms: 0,

@@ -141,11 +141,17 @@ impl MetadataState {
             self.topics.insert(change.name.clone(), released);
             return Ok(Answer::Done);
         }
-        // Its scheduled messages have no destination any more.
-        let schedule = names::scheduled(topic.id);
-        self.remove_topic(&change.name);
-        self.remove_topic(&schedule);
+        self.remove_with_dependents(&change.name);
         Ok(Answer::Done)
+    }
+
+    /// Removes a topic with its scheduled messages and the bindings to it.
+    pub(super) fn remove_with_dependents(&mut self, name: &str) {
+        let Some(topic) = self.topics.get(name) else { return };
+        let schedule = names::scheduled(topic.id);
+        self.remove_topic(name);
+        self.remove_topic(&schedule);
+        self.routes.unbind_topic(name);
     }
 
     pub(super) fn remove_topic(&mut self, name: &str) {

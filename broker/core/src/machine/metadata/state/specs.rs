@@ -6,7 +6,7 @@ use super::backlog::BacklogQuota;
 use super::cleanup::{Cleanup, CleanupPolicy};
 use crate::features::{
     FeatureLevel, LEVEL_ADMINISTRATION, LEVEL_ADOPTION, LEVEL_BASE, LEVEL_KAFKA, LEVEL_KAFKA_NAMES,
-    LEVEL_PAUSE, LEVEL_REACH, LEVEL_SECURITY,
+    LEVEL_PAUSE, LEVEL_QUEUES, LEVEL_REACH, LEVEL_SECURITY,
 };
 
 /// Declared properties of a topic.
@@ -43,6 +43,9 @@ pub struct TopicSpec {
     /// Whether the leader replaces the timestamps of records by their append time; feature level 6.
     #[prost(bool, tag = "35")]
     pub log_append_time: bool,
+    /// Whether records are removed once all subscriptions have acknowledged them; feature level 10.
+    #[prost(bool, tag = "70")]
+    pub until_acknowledged: bool,
     /// Settings that only the listener reads which declared the topic; feature level 4.
     #[prost(bytes = "bytes", tag = "45")]
     pub annotation: bytes::Bytes,
@@ -208,7 +211,11 @@ pub(crate) fn of_topic(spec: &TopicSpec) -> FeatureLevel {
         annotation,
         cleanup,
         log_append_time,
+        until_acknowledged,
     } = spec;
+    if *until_acknowledged {
+        return LEVEL_QUEUES;
+    }
     if *log_append_time {
         return LEVEL_ADMINISTRATION;
     }

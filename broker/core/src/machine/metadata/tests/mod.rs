@@ -7,6 +7,8 @@ mod conditions;
 mod coordinators;
 mod expiry;
 mod legacy;
+mod queues;
+mod routes;
 mod subscriptions;
 mod topics;
 

@@ -1,0 +1,88 @@
+//! Commands about queues. A queue is a topic of one partition with a subscription of the same name,
+//! which a client of a queue protocol has created.
+
+use super::check::check;
+use super::command::{
+    Answer, ApplySubscription, ApplyTopic, CommandKind, DeclareQueue, DeleteQueue, MetadataError,
+    Placement, invalid,
+};
+use super::state::{MetadataState, Start, Subscription};
+
+impl DeclareQueue {
+    /// The commands for its two parts.
+    pub fn parts(&self) -> (ApplyTopic, ApplySubscription) {
+        let name = self.name.clone();
+        let topic = ApplyTopic {
+            name: name.clone(),
+            spec: self.topic.clone(),
+            placements: vec![Placement { brokers: self.brokers.clone() }],
+            ..Default::default()
+        };
+        (topic, ApplySubscription { name, spec: self.subscription.clone(), ..Default::default() })
+    }
+
+    fn is_one_queue(&self) -> bool {
+        let is_to_it = |to_exchange: bool, name: &String| !to_exchange && *name == self.name;
+        self.topic.partitions == 1
+            && self.topic.schedule_for.is_empty()
+            && self.subscription.topic == self.name
+            && self.subscription.start() == Start::Earliest
+            && !self.subscription.outlives_topic
+            && self.binding.iter().all(|first| is_to_it(first.to_exchange, &first.destination))
+    }
+}
+
+impl MetadataState {
+    pub(super) fn declare_queue(&mut self, change: &DeclareQueue) -> Result<Answer, MetadataError> {
+        let name = &change.name;
+        if !change.is_one_queue() {
+            return Err(invalid(format!("the parts of queue {name} do not belong together")));
+        }
+        let (topic, subscription) = change.parts();
+        check(&CommandKind::ApplyTopic(topic.clone()))?;
+        check(&CommandKind::ApplySubscription(subscription.clone()))?;
+        if self.subscriptions.contains_key(name) {
+            return Ok(Answer::Done);
+        }
+        if self.topics.contains_key(name) {
+            return Err(invalid(format!(
+                "{name} is a topic without a subscription of that name; create one, or choose \
+                 another name"
+            )));
+        }
+        self.atomically(|state| {
+            state.apply_topic(&topic)?;
+            state.apply_subscription(&subscription)?;
+            state.subscriptions[name].queue = Some(Box::new(change.queue.clone()));
+            change.binding.iter().try_for_each(|binding| state.bind(binding).map(drop))
+        })
+    }
+
+    pub(super) fn delete_queue(&mut self, change: &DeleteQueue) -> Result<Answer, MetadataError> {
+        let found = self.subscriptions.get(&change.name);
+        if let Some(queue) = found.filter(|queue| queue.id == change.id) {
+            self.check_only_a_queue(queue)?;
+            self.remove_with_dependents(&change.name);
+        }
+        Ok(Answer::Done)
+    }
+
+    /// Refuses a subscription whose topic must not be deleted with it.
+    pub(super) fn check_only_a_queue(&self, queue: &Subscription) -> Result<(), MetadataError> {
+        let name = &queue.name;
+        let topic = self.topics.get(name).filter(|topic| topic.id == queue.topic_id);
+        let is_unowned =
+            queue.owner_uid.is_empty() && topic.is_some_and(|t| t.owner_uid.is_empty());
+        if queue.queue.is_none() || !is_unowned {
+            return Err(invalid(format!(
+                "{name} belongs to a resource or an administrator; a client cannot delete it"
+            )));
+        }
+        let is_other = |s: &&Subscription| {
+            s.topic_id == queue.topic_id && s.id != queue.id && s.snapshot_of + s.redrive_of == 0
+        };
+        self.subscriptions.values().find(is_other).map_or(Ok(()), |other| {
+            Err(invalid(format!("subscription {} reads queue {name}; delete it first", other.name)))
+        })
+    }
+}

@@ -1,0 +1,97 @@
+//! Routing: the topics that receive a message which is published to an exchange. The rules are
+//! RabbitMQ's, except that headers are compared as bytes, without their types.
+
+use super::state::{Argument, Binding, ExchangeKind, Routes};
+use crate::pattern;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Name of the argument that says how the other arguments of a binding are combined.
+pub const MATCH: &str = "x-match";
+/// Its values. Without it, all arguments must match.
+pub const MATCH_MODES: [&str; 4] = ["all", "any", "all-with-x", "any-with-x"];
+
+/// The parts of a message by which it is routed.
+#[derive(Clone, Copy, Debug)]
+pub struct Routed<'a> {
+    /// Its routing key, and those of its copies (`CC` and `BCC`).
+    pub keys: &'a [&'a str],
+    /// Its headers. Of several with one name, the first counts.
+    pub headers: &'a [(&'a str, &'a [u8])],
+}
+
+impl Routes {
+    /// Returns the full names of the topics for a message. Each exchange is visited once.
+    pub fn route<'a>(&'a self, exchange: &'a str, message: Routed<'_>) -> BTreeSet<&'a str> {
+        let mut topics = BTreeSet::new();
+        let mut visited = BTreeSet::from([exchange]);
+        let mut waiting = vec![exchange];
+        while let Some(source) = waiting.pop() {
+            let selected = self.select(source, message);
+            let alternate = self.exchanges().get(source).map(|found| found.spec.alternate.as_str());
+            let alternate = alternate.filter(|name| selected.is_empty() && !name.is_empty());
+            waiting.extend(alternate.filter(|name| visited.insert(name)));
+            for binding in selected {
+                let destination = binding.destination.as_str();
+                if !binding.to_exchange {
+                    topics.insert(destination);
+                } else if visited.insert(destination) {
+                    waiting.push(destination);
+                }
+            }
+        }
+        topics
+    }
+
+    /// Returns the bindings of an exchange that match a message. Some may occur twice.
+    fn select<'a>(&'a self, source: &'a str, message: Routed<'_>) -> Vec<&'a Arc<Binding>> {
+        let all = || self.bindings_from(source, "");
+        let keys = message.keys.iter();
+        let equal = keys.clone().flat_map(|key| {
+            self.bindings_from(source, key).take_while(move |binding| binding.key == *key)
+        });
+        match self.kind_of(source) {
+            None => Vec::new(),
+            Some(ExchangeKind::Direct) => equal.collect(),
+            Some(ExchangeKind::Fanout) => all().collect(),
+            Some(ExchangeKind::Topic) => {
+                equal.chain(keys.flat_map(|key| self.matching_patterns(source, key))).collect()
+            }
+            Some(ExchangeKind::Headers) => {
+                all().filter(|binding| matches_headers(&binding.arguments, message)).collect()
+            }
+        }
+    }
+
+    /// Returns the bindings whose wildcards match a key. It visits only the patterns whose words
+    /// before the first wildcard are leading words of the key.
+    fn matching_patterns<'a>(&'a self, source: &'a str, key: &str) -> Vec<&'a Arc<Binding>> {
+        let mut found = Vec::new();
+        let mut start = String::new();
+        for word in key.split('.').map(Some).chain([None]) {
+            for wildcard in ['#', '*'] {
+                start.push(wildcard);
+                let later = self.bindings_from(source, &start);
+                let patterns = later.take_while(|binding| binding.key.starts_with(&start));
+                found.extend(patterns.filter(|binding| pattern::matches(&binding.key, key)));
+                start.pop();
+            }
+            start.extend(word.into_iter().chain(["."]));
+        }
+        found
+    }
+}
+
+fn matches_headers(arguments: &[Argument], message: Routed<'_>) -> bool {
+    let mode = arguments.iter().find(|argument| argument.name == MATCH);
+    let mode = mode.and_then(|argument| argument.value.as_deref()).unwrap_or_default();
+    let counts = |Argument { name, .. }: &&Argument| {
+        name != MATCH && (mode.ends_with(b"-with-x") || !name.starts_with("x-"))
+    };
+    let holds = |wanted: &Argument| {
+        let header = message.headers.iter().find(|(name, _)| *name == wanted.name);
+        header.is_some_and(|(_, value)| wanted.value.as_ref().is_none_or(|wanted| wanted == value))
+    };
+    let mut conditions = arguments.iter().filter(counts);
+    if mode.starts_with(b"any") { conditions.any(holds) } else { conditions.all(holds) }
+}

@@ -1,0 +1,249 @@
+//! Exchanges and their bindings; feature level 10.
+
+use bytes::Bytes;
+use imbl::{OrdMap, OrdSet};
+use prost::Message as _;
+use std::sync::Arc;
+
+/// How an exchange selects among its bindings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
+#[repr(i32)]
+pub enum ExchangeKind {
+    /// Those whose key is the routing key.
+    Direct = 0,
+    /// All.
+    Fanout = 1,
+    /// Those whose key is a pattern that matches the routing key.
+    Topic = 2,
+    /// Those whose arguments match the headers.
+    Headers = 3,
+}
+
+/// Declared properties of an exchange.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ExchangeSpec {
+    /// See [`ExchangeKind`].
+    #[prost(enumeration = "ExchangeKind", tag = "1")]
+    pub kind: i32,
+    /// Whether it is deleted with the last binding from it.
+    #[prost(bool, tag = "2")]
+    pub auto_delete: bool,
+    /// Whether only other exchanges publish to it.
+    #[prost(bool, tag = "3")]
+    pub internal: bool,
+    /// Full name of the exchange for messages that match no binding; empty for none. It need not
+    /// exist.
+    #[prost(string, tag = "4")]
+    pub alternate: String,
+    /// Whether a header of a message can delay it.
+    #[prost(bool, tag = "5")]
+    pub delays: bool,
+    /// Whether it was declared as not durable. It is stored nevertheless.
+    #[prost(bool, tag = "6")]
+    pub transient: bool,
+}
+
+/// An exchange. It routes messages to topics, and stores none.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Exchange {
+    /// Full name. A topic may have the same one.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Declared properties.
+    #[prost(message, required, tag = "2")]
+    pub spec: ExchangeSpec,
+    /// Uid of the resource that declares it.
+    #[prost(string, tag = "3")]
+    pub owner_uid: String,
+    /// Generation of that resource.
+    #[prost(uint64, tag = "4")]
+    pub generation: u64,
+    /// Whether a resource or an administrator has applied it. Clients then cannot delete it.
+    #[prost(bool, tag = "5")]
+    pub is_applied: bool,
+}
+
+/// An argument of a binding.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+pub struct Argument {
+    /// Name of a header, or `x-match`.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Value of the header; `None` for any.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub value: Option<Bytes>,
+}
+
+/// A binding, which all its fields identify. Routing relies on the order of the first two.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+pub struct Binding {
+    /// Full name of the exchange.
+    #[prost(string, tag = "1")]
+    pub source: String,
+    /// Routing key, or a pattern of them.
+    #[prost(string, tag = "2")]
+    pub key: String,
+    /// Full name of a topic or an exchange in the same namespace.
+    #[prost(string, tag = "3")]
+    pub destination: String,
+    /// Whether the destination is an exchange.
+    #[prost(bool, tag = "4")]
+    pub to_exchange: bool,
+    /// In ascending order of their names, which are distinct.
+    #[prost(message, repeated, tag = "5")]
+    pub arguments: Vec<Argument>,
+}
+
+/// Who has made a binding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BoundBy {
+    /// A client of a queue protocol.
+    Client,
+    /// The list that was applied with its exchange.
+    List,
+}
+
+/// All exchanges and bindings. Both ends of each binding exist.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Routes {
+    exchanges: OrdMap<String, Exchange>,
+    bindings: OrdMap<Arc<Binding>, BoundBy>,
+    by_destination: OrdSet<(String, Arc<Binding>)>,
+    /// Encoded size of the exchanges and bindings.
+    bytes: usize,
+}
+
+/// [`Routes`] in a checkpoint.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct StoredRoutes {
+    #[prost(message, repeated, tag = "1")]
+    exchanges: Vec<Exchange>,
+    #[prost(message, repeated, tag = "2")]
+    of_clients: Vec<Binding>,
+    #[prost(message, repeated, tag = "3")]
+    listed: Vec<Binding>,
+}
+
+/// Returns the kind of an exchange that every namespace has without a declaration.
+pub fn predefined(full_name: &str) -> Option<ExchangeKind> {
+    match full_name.split_once('/')?.1 {
+        "amq.direct" => Some(ExchangeKind::Direct),
+        "amq.fanout" => Some(ExchangeKind::Fanout),
+        "amq.topic" => Some(ExchangeKind::Topic),
+        "amq.headers" | "amq.match" => Some(ExchangeKind::Headers),
+        _ => None,
+    }
+}
+
+impl Routes {
+    /// The exchanges by full name, without the [`predefined`] ones.
+    pub fn exchanges(&self) -> &OrdMap<String, Exchange> {
+        &self.exchanges
+    }
+
+    /// The kind of an exchange, if it exists.
+    pub fn kind_of(&self, exchange: &str) -> Option<ExchangeKind> {
+        self.exchanges.get(exchange).map(|found| found.spec.kind()).or_else(|| predefined(exchange))
+    }
+
+    /// All bindings, in the order of their sources and keys.
+    pub fn bindings(&self) -> &OrdMap<Arc<Binding>, BoundBy> {
+        &self.bindings
+    }
+
+    /// The bindings of an exchange whose keys are not below `key`, in the order of their keys.
+    pub fn bindings_from<'a>(
+        &'a self,
+        source: &'a str,
+        key: &str,
+    ) -> impl Iterator<Item = &'a Arc<Binding>> + use<'a> {
+        let first = Binding { source: source.into(), key: key.into(), ..Default::default() };
+        let later = self.bindings.range::<_, Binding>(first..).map(|(binding, _)| binding);
+        later.take_while(move |binding| binding.source == source)
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(crate) fn set_exchange(&mut self, exchange: Exchange) {
+        self.bytes += exchange.encoded_len();
+        let old = self.exchanges.insert(exchange.name.clone(), exchange);
+        self.bytes -= old.map_or(0, |old| old.encoded_len());
+    }
+
+    pub(crate) fn bind(&mut self, binding: &Binding, by: BoundBy) {
+        if let Some(known) = self.bindings.get_mut(binding) {
+            *known = by;
+            return;
+        }
+        self.bytes += binding.encoded_len();
+        let binding = Arc::new(binding.clone());
+        self.by_destination.insert((binding.destination.clone(), binding.clone()));
+        self.bindings.insert(binding, by);
+    }
+
+    /// Removes bindings, and each exchange with `auto_delete` that loses its last one.
+    pub(crate) fn unbind(&mut self, mut bindings: Vec<Arc<Binding>>) {
+        while let Some(binding) = bindings.pop() {
+            if self.bindings.remove(&binding).is_none() {
+                continue;
+            }
+            self.bytes -= binding.encoded_len();
+            self.by_destination.remove(&(binding.destination.clone(), binding.clone()));
+            let source = &binding.source;
+            if self.exchanges.get(source).is_some_and(|exchange| exchange.spec.auto_delete)
+                && self.bindings_from(source, "").next().is_none()
+            {
+                bindings.extend(self.take_exchange(source));
+            }
+        }
+    }
+
+    /// Removes an exchange with the bindings from it and to it.
+    pub(crate) fn remove_exchange(&mut self, name: &str) {
+        let bindings = self.take_exchange(name);
+        self.unbind(bindings);
+    }
+
+    /// Removes the bindings to a topic.
+    pub(crate) fn unbind_topic(&mut self, name: &str) {
+        self.unbind(self.bindings_to(name, false).collect());
+    }
+
+    /// Removes an exchange. Returns its bindings, which must be removed next.
+    fn take_exchange(&mut self, name: &str) -> Vec<Arc<Binding>> {
+        self.bytes -= self.exchanges.remove(name).map_or(0, |old| old.encoded_len());
+        self.bindings_from(name, "").cloned().chain(self.bindings_to(name, true)).collect()
+    }
+
+    fn bindings_to(&self, name: &str, is_exchange: bool) -> impl Iterator<Item = Arc<Binding>> {
+        let later = self.by_destination.range((name.to_owned(), Arc::default())..);
+        let named = later.take_while(move |(destination, _)| destination == name);
+        named.map(|(_, binding)| binding.clone()).filter(move |b| b.to_exchange == is_exchange)
+    }
+}
+
+impl From<&Routes> for StoredRoutes {
+    fn from(routes: &Routes) -> Self {
+        let made_by = |wanted| {
+            let made = routes.bindings.iter().filter(|(_, by)| **by == wanted);
+            made.map(|(binding, _)| Binding::clone(binding)).collect()
+        };
+        Self {
+            exchanges: routes.exchanges.values().cloned().collect(),
+            of_clients: made_by(BoundBy::Client),
+            listed: made_by(BoundBy::List),
+        }
+    }
+}
+
+impl From<StoredRoutes> for Routes {
+    fn from(stored: StoredRoutes) -> Self {
+        let mut routes = Self::default();
+        stored.exchanges.into_iter().for_each(|exchange| routes.set_exchange(exchange));
+        stored.of_clients.iter().for_each(|binding| routes.bind(binding, BoundBy::Client));
+        stored.listed.iter().for_each(|binding| routes.bind(binding, BoundBy::List));
+        routes
+    }
+}

@@ -1,0 +1,300 @@
+//! Exchanges, bindings and routing, also compared with a model that searches lists.
+
+use super::queues::{declaration, declare, delete, without_effect};
+use super::*;
+use crate::machine::metadata::exchanges::{BINDINGS_MAX, ROUTES_BYTES_MAX};
+use crate::machine::metadata::routing::{MATCH, Routed};
+use crate::pattern;
+use ExchangeKind::{Direct, Fanout, Headers, Topic};
+use proptest::prelude::*;
+use prost::Message as _;
+use std::collections::{BTreeMap, BTreeSet};
+
+fn full(name: &str) -> String {
+    format!("default/{name}")
+}
+
+fn spec(kind: ExchangeKind) -> ExchangeSpec {
+    ExchangeSpec { kind: kind.into(), ..Default::default() }
+}
+
+fn exchange(name: &str, spec: ExchangeSpec) -> CommandKind {
+    CommandKind::DeclareExchange(DeclareExchange { name: full(name), spec })
+}
+
+fn retract(name: &str, if_unused: bool) -> CommandKind {
+    CommandKind::RetractExchange(RetractExchange { name: full(name), if_unused })
+}
+
+fn binding(source: &str, key: &str, queue: &str) -> Binding {
+    let (source, destination) = (full(source), full(queue));
+    Binding { source, key: key.into(), destination, ..Default::default() }
+}
+
+fn argument(name: &str, value: Option<&'static str>) -> Argument {
+    Argument { name: name.into(), value: value.map(Into::into) }
+}
+
+fn listing(bindings: Vec<Binding>) -> ApplyExchange {
+    ApplyExchange { name: full("x"), owner_uid: "uid".into(), bindings, ..Default::default() }
+}
+
+/// A state with the queue `q`, after further commands.
+fn after(kinds: impl IntoIterator<Item = CommandKind>) -> MetadataState {
+    let mut state = formed(1);
+    for kind in [declare(declaration("default/q"))].into_iter().chain(kinds) {
+        apply(&mut state, kind.clone()).unwrap_or_else(|why| panic!("{kind:?}: {why}"));
+    }
+    state
+}
+
+fn keys(state: &MetadataState) -> Vec<&str> {
+    state.routes.bindings().keys().map(|binding| binding.key.as_str()).collect()
+}
+
+#[test]
+fn headers_match_as_in_rabbitmq() {
+    let headers: &[(&str, &[u8])] = &[("a", b"1"), ("b", b"2"), ("x-c", b"3")];
+    for (mode, conditions, expected) in [
+        (None, vec![], true),
+        (Some("any"), vec![], false),
+        (None, vec![("a", Some("1")), ("b", None)], true),
+        (Some("all"), vec![("a", Some("1")), ("b", Some("1"))], false),
+        (Some("all"), vec![("d", None)], false),
+        (Some("any"), vec![("a", Some("2")), ("b", Some("2"))], true),
+        (Some("all"), vec![("x-c", Some("4"))], true),
+        (Some("all-with-x"), vec![("x-c", Some("4"))], false),
+        (Some("all-with-x"), vec![("x-c", Some("3"))], true),
+        (Some("any"), vec![("x-c", Some("3"))], false),
+        (Some("any-with-x"), vec![("x-c", Some("3"))], true),
+    ] {
+        let all = conditions.iter().copied().chain(mode.map(|mode| (MATCH, Some(mode))));
+        let arguments = all.map(|(name, value)| argument(name, value)).collect();
+        let state =
+            after([CommandKind::Bind(Binding { arguments, ..binding("amq.match", "k", "q") })]);
+        let topics = state.routes.route("default/amq.match", Routed { keys: &[""], headers });
+        assert_eq!(topics.len() == 1, expected, "{mode:?} {conditions:?}");
+    }
+}
+
+#[test]
+fn a_list_replaces_the_last_one_and_leaves_the_bindings_of_clients() {
+    let to_q = |key| binding("x", key, "q");
+    let mut state = after([
+        exchange("x", ExchangeSpec { auto_delete: true, ..spec(Direct) }),
+        CommandKind::Bind(to_q("client")),
+        CommandKind::ApplyExchange(listing(vec![to_q("kept"), to_q("old")])),
+        CommandKind::ApplyExchange(listing(vec![to_q("kept"), to_q("new")])),
+    ]);
+    assert_eq!(keys(&state), ["client", "kept", "new"]);
+    assert_eq!(MetadataState::decode(&state.encode_to_vec()[..]).unwrap(), state);
+    for repeated in [exchange("x", spec(Topic)), CommandKind::Bind(to_q("kept"))] {
+        assert_eq!(without_effect(&state, repeated), Ok(Answer::Done));
+    }
+    let of_other = Delete { name: full("x"), owner_uid: "other".into(), release: false };
+    for refused in [
+        retract("x", false),
+        CommandKind::Unbind(to_q("kept")),
+        CommandKind::DeleteExchange(of_other.clone()),
+        CommandKind::ApplyExchange(ApplyExchange { owner_uid: "other".into(), ..listing(vec![]) }),
+        CommandKind::ApplyExchange(ApplyExchange { spec: spec(Topic), ..listing(vec![]) }),
+        CommandKind::ApplyExchange(listing(vec![binding("x", "", "missing")])),
+        CommandKind::ApplyExchange(listing(vec![binding("amq.topic", "", "q")])),
+    ] {
+        assert!(without_effect(&state, refused.clone()).is_err(), "{refused:?}");
+    }
+
+    let release = Delete { name: full("x"), owner_uid: "uid".into(), release: true };
+    apply(&mut state, CommandKind::DeleteExchange(release)).unwrap();
+    assert_eq!(keys(&state).len(), 3);
+    apply(&mut state, CommandKind::DeleteExchange(of_other)).unwrap();
+    assert_eq!(state.routes, Routes::default());
+}
+
+#[test]
+fn wrong_exchanges_and_bindings_are_refused_and_change_nothing() {
+    let state = after([declare(declaration("other/q"))]);
+    let good = || binding("amq.headers", "", "q");
+    let with = |arguments| Binding { arguments, ..good() };
+    let bindings = [
+        Binding { destination: "other/q".into(), ..good() },
+        Binding { source: "amq.direct".into(), ..good() },
+        Binding { to_exchange: true, ..good() },
+        Binding { key: "k".repeat(256), ..good() },
+        binding("amq.other", "", "q"),
+        with(vec![argument(&"n".repeat(4_096), None)]),
+        with(vec![argument("b", None), argument("a", None)]),
+        with(vec![argument("a", None), argument("a", Some("1"))]),
+        with(vec![argument(MATCH, Some("most"))]),
+        with(vec![argument(MATCH, None)]),
+    ];
+    let internal = DeclareExchange { name: "weir-system/x".into(), spec: spec(Direct) };
+    let others = [
+        exchange("amq.other", spec(Direct)),
+        exchange("a/b", spec(Direct)),
+        exchange("", spec(Direct)),
+        exchange("x", ExchangeSpec { kind: 4, ..spec(Direct) }),
+        exchange("x", ExchangeSpec { alternate: "other/y".into(), ..spec(Direct) }),
+        CommandKind::DeclareExchange(internal),
+        retract("amq.topic", false),
+    ];
+    for kind in bindings.map(CommandKind::Bind).into_iter().chain(others) {
+        assert!(without_effect(&state, kind.clone()).is_err(), "{kind:?}");
+    }
+}
+
+#[test]
+fn bindings_are_limited_in_number_and_in_size_until_their_queue_is_deleted() {
+    for name_bytes in [0, 3_000] {
+        let numbered = |number: usize| Binding {
+            arguments: vec![argument(&"n".repeat(name_bytes), None)],
+            ..binding("amq.topic", &format!("{number:06}"), "q")
+        };
+        let fitting = BINDINGS_MAX.min(ROUTES_BYTES_MAX / numbered(0).encoded_len());
+        let mut state = after([]);
+        (0..fitting - 5).for_each(|number| state.routes.bind(&numbered(number), BoundBy::Client));
+        let is_taken = |n: &usize| apply(&mut state, CommandKind::Bind(numbered(*n))).is_ok();
+        assert_eq!((fitting - 5..fitting + 99).take_while(is_taken).count(), 5);
+        assert!(without_effect(&state, CommandKind::Bind(numbered(0))).is_ok());
+        let deletion = delete(&state, "default/q");
+        apply(&mut state, deletion).unwrap();
+        assert_eq!(state.routes, Routes::default());
+    }
+}
+
+#[derive(Clone, Debug)]
+enum Change {
+    Queue(String),
+    DeleteQueue(String),
+    Exchange(String, ExchangeSpec),
+    Retract(String, bool),
+    Bind(Binding),
+    /// Removes the binding at this place of the model.
+    Unbind(prop::sample::Index),
+}
+
+#[derive(Default)]
+struct Model {
+    queues: BTreeSet<String>,
+    exchanges: BTreeMap<String, ExchangeSpec>,
+    bindings: Vec<Binding>,
+}
+
+impl Model {
+    fn has_ends(&self, binding: &Binding) -> bool {
+        let Binding { source, destination, to_exchange, .. } = binding;
+        let has = |name: &String| self.exchanges.contains_key(name);
+        has(source)
+            && if *to_exchange { has(destination) } else { self.queues.contains(destination) }
+    }
+
+    /// Returns the command of a change, and whether it succeeds.
+    fn change(&mut self, change: Change, state: &MetadataState) -> (CommandKind, bool) {
+        let sources = BTreeSet::from_iter(self.bindings.iter().map(|b| b.source.clone()));
+        let done = match change {
+            Change::Queue(name) => {
+                self.queues.insert(full(&name));
+                (declare(declaration(&full(&name))), true)
+            }
+            Change::DeleteQueue(name) => {
+                self.queues.remove(&full(&name));
+                (delete(state, &full(&name)), true)
+            }
+            Change::Exchange(name, spec) => {
+                self.exchanges.entry(full(&name)).or_insert(spec.clone());
+                (exchange(&name, spec), true)
+            }
+            Change::Retract(name, if_unused) => {
+                let succeeds = !(if_unused && sources.contains(&full(&name)));
+                self.exchanges.retain(|known, _| !succeeds || *known != full(&name));
+                (retract(&name, if_unused), succeeds)
+            }
+            Change::Bind(binding) => {
+                let succeeds = self.has_ends(&binding);
+                self.bindings.extend(succeeds.then(|| binding.clone()));
+                (CommandKind::Bind(binding), succeeds)
+            }
+            Change::Unbind(at) => {
+                let all = &self.bindings;
+                let gone = all.get(at.index(all.len() + 1)).cloned().unwrap_or_default();
+                self.bindings.retain(|binding| *binding != gone);
+                (CommandKind::Unbind(gone), true)
+            }
+        };
+        for _ in 0..=self.exchanges.len() {
+            self.bindings = self.bindings.iter().filter(|b| self.has_ends(b)).cloned().collect();
+            self.exchanges.retain(|name, spec| {
+                let is_used = self.bindings.iter().any(|binding| binding.source == *name);
+                !spec.auto_delete || is_used || !sources.contains(name)
+            });
+        }
+        done
+    }
+
+    fn route(&self, source: &str, keys: &[&str], seen: &mut BTreeSet<String>) -> BTreeSet<&str> {
+        let Some(spec) = self.exchanges.get(source).filter(|_| seen.insert(source.into())) else {
+            return BTreeSet::new();
+        };
+        let matches = |binding: &&Binding| match spec.kind() {
+            Direct => keys.contains(&binding.key.as_str()),
+            Topic => keys.iter().any(|k| binding.key == *k || pattern::matches(&binding.key, k)),
+            Fanout | Headers => true,
+        };
+        let mut selected = self.bindings.iter().filter(|b| b.source == source).filter(matches);
+        if selected.clone().next().is_none() {
+            return self.route(&spec.alternate, keys, seen);
+        }
+        let further = |binding: &'_ Binding| match binding.to_exchange {
+            true => self.route(&binding.destination, keys, seen),
+            false => {
+                self.queues.get(&binding.destination).map(String::as_str).into_iter().collect()
+            }
+        };
+        selected.by_ref().flat_map(further).collect()
+    }
+}
+
+/// Queues and exchanges share these names, of which one begins another.
+const NAME: &str = "a|ab|b";
+const KEY: &str = "((a|a|b|ab||\\*|#|#a)\\.){0,2}(a|a|b||\\*|#)";
+
+fn change() -> impl Strategy<Value = Change> {
+    let kind = prop::sample::select(vec![Direct, Fanout, Topic, Topic, Topic]);
+    let spec = (kind, any::<bool>(), prop::option::of(NAME)).prop_map(|(kind, auto_delete, to)| {
+        let alternate = to.as_deref().map(full).unwrap_or_default();
+        ExchangeSpec { auto_delete, alternate, ..spec(kind) }
+    });
+    let bound = (NAME, KEY, NAME, prop::bool::weighted(0.3));
+    prop_oneof![
+        4 => NAME.prop_map(Change::Queue),
+        1 => NAME.prop_map(Change::DeleteQueue),
+        4 => (NAME, spec).prop_map(|(name, spec)| Change::Exchange(name, spec)),
+        1 => (NAME, any::<bool>()).prop_map(|(name, unused)| Change::Retract(name, unused)),
+        10 => bound.prop_map(|(source, key, to, to_exchange)| {
+            Change::Bind(Binding { to_exchange, ..binding(&source, &key, &to) })
+        }),
+        2 => any::<prop::sample::Index>().prop_map(Change::Unbind),
+    ]
+}
+
+proptest! {
+    #[test]
+    fn exchanges_bindings_and_routes_are_those_of_the_model(
+        steps in prop::collection::vec((change(), prop::collection::vec(KEY, 1..3)), 60),
+    ) {
+        let (mut state, mut model) = (formed(1), Model::default());
+        for (change, keys) in steps {
+            let (kind, succeeds) = model.change(change, &state);
+            prop_assert_eq!(apply(&mut state, kind).is_ok(), succeeds);
+            prop_assert!(state.routes.exchanges().keys().eq(model.exchanges.keys()));
+            let bindings = state.routes.bindings().keys().map(AsRef::as_ref);
+            prop_assert!(bindings.eq(BTreeSet::<&Binding>::from_iter(&model.bindings)));
+            let keys = Vec::from_iter(keys.iter().map(String::as_str));
+            for source in model.exchanges.keys() {
+                let routed = state.routes.route(source, Routed { keys: &keys, headers: &[] });
+                prop_assert_eq!(routed, model.route(source, &keys, &mut BTreeSet::new()));
+            }
+        }
+        prop_assert_eq!(MetadataState::decode(&state.encode_to_vec()[..]).unwrap(), state);
+    }
+}

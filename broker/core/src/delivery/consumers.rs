@@ -39,10 +39,43 @@ pub struct Outstanding {
     pub bytes: u64,
 }
 
+/// Which other consumers one allows beside it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Sharing {
+    /// Any.
+    #[default]
+    Freely,
+    /// Any, but of those with this value only the one that has attached first receives messages.
+    InTurn,
+    /// None.
+    Alone,
+}
+
+/// The standing of a consumer among the others.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Precedence {
+    /// It receives only the messages that no consumer of a higher rank can take.
+    pub rank: i32,
+    /// See [`Sharing`].
+    pub sharing: Sharing,
+}
+
+/// Whether a consumer receives messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Role {
+    Active,
+    /// It waits for its [turn](Sharing::InTurn).
+    Standby,
+    /// It only holds its leases.
+    Cancelled,
+}
+
 /// An attached consumer.
 #[derive(Debug)]
 pub(super) struct AttachedConsumer {
-    name: String,
+    pub(super) name: String,
+    pub(super) precedence: Precedence,
+    role: Role,
     /// Number of further messages that the consumer accepts.
     pub(super) credit: u64,
     /// True while the consumer receives nothing because it does not read its responses.
@@ -73,12 +106,12 @@ impl AttachedConsumer {
     }
 
     pub(super) fn is_at_limit(&self) -> bool {
-        self.leased >= self.leased_max
+        self.leased >= self.leased_max || self.role != Role::Active
     }
 
     /// Number of messages that can be leased to the consumer now.
     pub(super) fn capacity(&self) -> u64 {
-        if self.paused || self.leased_bytes >= self.leased_bytes_max {
+        if self.paused || self.role != Role::Active || self.leased_bytes >= self.leased_bytes_max {
             return 0;
         }
         self.credit.min(self.leased_max.saturating_sub(self.leased))
@@ -110,6 +143,8 @@ impl Consumers {
     pub(super) fn insert(&mut self, id: ConsumerId, name: &str) {
         let consumer = AttachedConsumer {
             name: name.to_owned(),
+            precedence: Precedence::default(),
+            role: Role::Active,
             credit: 0,
             paused: false,
             one_per_lane: false,
@@ -127,7 +162,37 @@ impl Consumers {
     }
 
     pub(super) fn remove(&mut self, id: ConsumerId) -> Option<AttachedConsumer> {
-        self.by_id.remove(&id)
+        let removed = self.by_id.remove(&id)?;
+        if removed.precedence.sharing == Sharing::InTurn {
+            self.pass_turn();
+        }
+        Some(removed)
+    }
+
+    pub(super) fn set_precedence(&mut self, id: ConsumerId, precedence: Precedence) {
+        let Some(consumer) = self.by_id.get_mut(&id) else { return };
+        consumer.precedence = precedence;
+        if precedence.sharing == Sharing::InTurn && self.mode == Mode::Shared {
+            consumer.role = Role::Standby;
+            self.pass_turn();
+        }
+    }
+
+    pub(super) fn cancel(&mut self, id: ConsumerId) {
+        if let Some(consumer) = self.by_id.get_mut(&id) {
+            consumer.role = Role::Cancelled;
+            self.pass_turn();
+        }
+    }
+
+    /// Activates the first of the consumers that take turns.
+    fn pass_turn(&mut self) {
+        let takes_turns = |consumer: &&mut AttachedConsumer| {
+            consumer.precedence.sharing == Sharing::InTurn && consumer.role != Role::Cancelled
+        };
+        if let Some(first) = self.by_id.values_mut().find(takes_turns) {
+            first.role = Role::Active;
+        }
     }
 
     /// Applies the limits of another policy to the leases that start from now on.
@@ -164,22 +229,26 @@ impl Consumers {
         self.by_id.get_mut(&id)
     }
 
-    /// Ids of all consumers, in the order in which they attached.
-    pub(super) fn ids(&self) -> Vec<ConsumerId> {
-        self.by_id.keys().copied().collect()
+    /// The consumers that are not cancelled, in the order in which they attached.
+    pub(super) fn listening(&self) -> impl Iterator<Item = (ConsumerId, &AttachedConsumer)> {
+        let all = self.by_id.iter().map(|(id, consumer)| (*id, consumer));
+        all.filter(|(_, consumer)| consumer.role != Role::Cancelled)
     }
 
-    /// Returns the refusal of `name` if a consumer with another name is attached.
-    pub(super) fn held_against(&self, name: &str) -> Option<ExclusiveConflict> {
-        let other = self.by_id.values().find(|consumer| consumer.name != name)?;
-        Some(ExclusiveConflict { holder: other.name.clone() })
+    /// Refuses a new consumer if one that is listening `excludes` it.
+    pub(super) fn check_none(
+        &self,
+        excludes: impl Fn(&AttachedConsumer) -> bool,
+    ) -> Result<(), ExclusiveConflict> {
+        let other = self.listening().find(|(_, consumer)| excludes(consumer));
+        other.map_or(Ok(()), |(_, other)| Err(ExclusiveConflict { holder: other.name.clone() }))
     }
 
     /// Number of messages that can be leased now, all consumers together.
     pub(super) fn capacity(&self) -> u64 {
         match self.mode {
             Mode::Failover | Mode::Exclusive => {
-                self.by_id.first_key_value().map_or(0, |(_, active)| active.capacity())
+                self.listening().next().map_or(0, |(_, active)| active.capacity())
             }
             Mode::Shared | Mode::KeyShared => {
                 self.by_id.values().map(AttachedConsumer::capacity).fold(0, u64::saturating_add)
@@ -189,10 +258,11 @@ impl Consumers {
 
     /// The consumer that receives the next message of a lane.
     pub(super) fn owner_of(&self, lane: u64) -> Option<ConsumerId> {
+        let mut ids = self.listening().map(|(id, _)| id);
         match self.mode {
-            Mode::Exclusive | Mode::Failover => self.by_id.first_key_value().map(|(id, _)| *id),
+            Mode::Exclusive | Mode::Failover => ids.next(),
             // rendezvous hashing: a consumer that attaches or detaches moves only its own share
-            Mode::KeyShared => self.by_id.keys().copied().max_by_key(|id| mix(lane ^ mix(*id))),
+            Mode::KeyShared => ids.max_by_key(|id| mix(lane ^ mix(*id))),
             Mode::Shared => None, // has no lanes
         }
     }

@@ -72,12 +72,17 @@ impl Delivery {
         self.consumers.get(id).map(|consumer| consumer.outstanding())
     }
 
-    /// Leases one message in each round to each consumer that can hold another one.
+    /// Leases one message in each round to each consumer of the highest rank that can hold one.
     fn grants_from_pool(&mut self, now_ms: u64, max: usize) -> Vec<Grant> {
         let mut out = Vec::new();
-        let consumers = self.consumers.in_turn().filter(|(_, consumer)| consumer.capacity() > 0);
-        let mut round: VecDeque<ConsumerId> = consumers.map(|(id, _)| id).collect();
-        while out.len() < max && self.free_leases() > 0 {
+        let mut round = VecDeque::new();
+        while out.len() < max && self.free_leases() > 0 && self.has_ready() {
+            if round.is_empty() {
+                let able = || self.consumers.in_turn().filter(|(_, one)| one.capacity() > 0);
+                let highest = able().map(|(_, one)| one.precedence.rank).max();
+                let first = able().filter(|(_, one)| Some(one.precedence.rank) == highest);
+                round.extend(first.map(|(id, _)| id));
+            }
             let Some(id) = round.pop_front() else { break };
             let Some(offset) = self.pool.take() else { break };
             out.push(self.lease(id, offset, now_ms));
@@ -89,7 +94,7 @@ impl Delivery {
     }
 
     /// Leases a message that was removed from its lane or the pool.
-    fn lease(&mut self, consumer: ConsumerId, offset: u64, now_ms: u64) -> Grant {
+    pub(super) fn lease(&mut self, consumer: ConsumerId, offset: u64, now_ms: u64) -> Grant {
         let Slot { bytes, failures, .. } = self.window.slot(offset);
         let deadline_ms = now_ms.saturating_add(self.consumers.start_lease(consumer, bytes));
         self.window.set_state(offset, State::Leased { consumer, deadline_ms });

@@ -19,15 +19,17 @@ mod leases;
 mod parked;
 mod policy;
 mod pool;
+mod queue;
 mod removal;
 mod reserved;
 mod window;
 
-pub use consumers::{ConsumerId, ExclusiveConflict, Lease, Outstanding};
+pub use consumers::{ConsumerId, ExclusiveConflict, Lease, Outstanding, Precedence, Sharing};
 pub use demand::Stall;
 pub use policy::{
     Arrival, EXHAUSTED_MAX, Mode, OLDEST_EVERY, PRIORITY_AHEAD, PRIORITY_MAX, Policy, WAIT_MS_MAX,
 };
+pub use queue::Purged;
 pub use removal::{Bound, SCANNED_MAX};
 pub use window::NEVER;
 
@@ -131,6 +133,8 @@ pub struct Delivery {
     scan_end: u64,
     /// Offset up to which messages were fed before [`Self::reread`].
     reread_end: u64,
+    /// See [`Self::assume_delivered_before`].
+    assumed_end: u64,
 }
 
 impl Delivery {
@@ -151,6 +155,7 @@ impl Delivery {
             reserved: BTreeSet::new(),
             scan_end: 0,
             reread_end: 0,
+            assumed_end: 0,
         }
     }
 
@@ -186,15 +191,16 @@ impl Delivery {
     /// Attaches a consumer. In [`Mode::Exclusive`] it replaces a consumer of the same name.
     ///
     /// # Errors
-    /// Fails if the mode is exclusive and a consumer with another name is attached.
+    /// Fails if the mode is exclusive and a consumer with another name is attached, or if one is
+    /// attached that must be [alone](Sharing::Alone).
     pub fn attach(&mut self, id: ConsumerId, name: &str) -> Result<(), ExclusiveConflict> {
+        self.consumers.check_none(|other| other.precedence.sharing == Sharing::Alone)?;
         if self.policy.mode == Mode::Exclusive {
-            if let Some(held) = self.consumers.held_against(name) {
-                return Err(held);
-            }
+            self.consumers.check_none(|other| other.name != name)?;
             // the former stream of this consumer has ended; since nothing shows that its connection
             // was lost, no failed delivery is counted
-            self.consumers.ids().into_iter().for_each(|former| self.leave(former));
+            let former = Vec::from_iter(self.consumers.listening().map(|(id, _)| id));
+            former.into_iter().for_each(|former| self.leave(former));
         }
         self.consumers.insert(id, name);
         self.lanes.reassign(&mut self.consumers);

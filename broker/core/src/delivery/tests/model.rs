@@ -21,6 +21,9 @@ enum Op {
     /// Feeds messages again.
     Refeed(u64),
     Pause(bool),
+    /// Purges the log after further messages that are never fed.
+    Purge(u64),
+    Reclaim(u64, u64),
 }
 
 fn op() -> impl Strategy<Value = Op> {
@@ -40,6 +43,8 @@ fn op() -> impl Strategy<Value = Op> {
         1 => (1u64..200, 1u64..9, any::<bool>()).prop_map(|(ms, n, all)| Op::Change(ms, n, all)),
         2 => (1u64..20).prop_map(Op::Refeed),
         1 => proptest::bool::weighted(0.3).prop_map(Op::Pause),
+        1 => (0u64..3).prop_map(Op::Purge),
+        2 => (1u64..6, 0u64..30).prop_map(|(id, at)| Op::Reclaim(id, at)),
     ]
 }
 
@@ -212,6 +217,30 @@ impl Model {
             Op::Pause(paused) => {
                 self.policy.paused = paused;
                 d.set_policy(self.policy);
+            }
+            Op::Purge(unread) => {
+                self.keys.extend((0..unread).map(|_| 0));
+                let end = self.keys.len() as u64;
+                let is_available =
+                    |o: &u64| !self.acked.contains(o) && !self.leased.contains_key(o);
+                let available = Vec::from_iter((0..end).filter(is_available));
+                prop_assert_eq!(d.available(end), available.len() as u64);
+                let Purged { messages, acked } = d.purge(end);
+                let logged = acked.iter().flat_map(|range| range.start..range.end);
+                prop_assert_eq!(
+                    &Vec::from_iter(logged.filter(|o| !self.acked.contains(o))),
+                    &available
+                );
+                prop_assert_eq!(messages, available.len() as u64);
+                self.acked.extend(available);
+            }
+            Op::Reclaim(id, offset) => {
+                if d.reclaim(id, offset, *now) {
+                    let lease = (id, *now + self.policy.ack_deadline_ms);
+                    prop_assert!(self.consumers.contains(&id) && !self.acked.contains(&offset));
+                    prop_assert_eq!(self.leased.insert(offset, lease), None);
+                    self.delivered.insert(offset);
+                }
             }
             Op::Refeed(count) => self.refeed(d, count),
             Op::Wait(ms) => {

@@ -1,0 +1,103 @@
+//! Precedence, purges and reclaimed leases. `model.rs` mixes the last two with all other operations.
+
+use super::*;
+
+fn with(precedences: &[Precedence], messages: u64) -> Delivery {
+    let mut d = begin(Mode::Shared);
+    for (id, precedence) in (1..).zip(precedences) {
+        d.attach_with(id, &format!("c{id}"), *precedence).unwrap();
+        d.credit(id, 2);
+    }
+    (0..messages).for_each(|_| d.feed(0, 0));
+    d
+}
+
+fn receivers(d: &mut Delivery) -> Vec<ConsumerId> {
+    d.grants(0, 100).iter().map(|grant| grant.consumer).collect()
+}
+
+fn sharing(sharing: Sharing) -> Precedence {
+    Precedence { rank: 0, sharing }
+}
+
+#[test]
+fn a_lower_rank_receives_only_what_the_higher_ones_cannot_take() {
+    let mut d = with(&[-1, 5, 0, 5].map(|rank| Precedence { rank, ..Default::default() }), 7);
+    assert_eq!(receivers(&mut d), [2, 4, 2, 4, 3, 3, 1]);
+}
+
+#[test]
+fn one_consumer_is_active_and_keeps_its_leases_when_the_next_takes_over() {
+    let mut d = with(&[sharing(Sharing::InTurn); 3], 9);
+    assert_eq!(receivers(&mut d), [1, 1]);
+    nack(&mut d, range(0, 1), Some(0), 0);
+    assert_eq!(d.leased_by(1), 1, "a rejection ends no later lease");
+    assert!(!d.is_ready_for(2));
+    d.credit(1, 9);
+    d.cancel(1);
+    assert_eq!((receivers(&mut d), d.leased_by(1), d.consumer_count()), (vec![2, 2], 1, 2));
+    d.leave(2);
+    assert_eq!(receivers(&mut d), [3, 3]);
+}
+
+#[test]
+fn a_consumer_that_must_be_alone_excludes_others_until_it_is_cancelled() {
+    let held = |holder: &str| Err(ExclusiveConflict { holder: holder.into() });
+    let mut d = with(&[Precedence::default()], 0);
+    assert_eq!(d.attach_with(2, "c2", sharing(Sharing::Alone)), held("c1"));
+    d.cancel(1);
+    d.attach_with(3, "c3", sharing(Sharing::Alone)).unwrap();
+    assert_eq!(d.attach(4, "c3"), held("c3"));
+    d.cancel(3);
+    d.attach(5, "c5").unwrap();
+}
+
+#[test]
+fn a_cancelled_consumer_passes_its_lanes_on_once_it_has_settled_them() {
+    for mode in [Mode::Exclusive, Mode::Failover, Mode::KeyShared] {
+        let mut d = attached(plain(mode));
+        d.feed(7, 0);
+        assert_eq!(receivers(&mut d), [1]);
+        d.cancel(1);
+        d.attach(2, "b").unwrap();
+        d.credit(2, 9);
+        d.feed(7, 0);
+        assert_eq!(receivers(&mut d), [], "{mode:?}");
+        d.ack(range(0, 1));
+        assert_eq!(receivers(&mut d), [2], "{mode:?}");
+    }
+}
+
+#[test]
+fn a_purge_spares_leases_and_dead_letters_and_reads_nothing() {
+    let mut d = with(&[Precedence::default(); 2], 6);
+    assert_eq!(receivers(&mut d).len(), 4);
+    nack(&mut d, range(0, 1), Some(50), 0);
+    d.remove_leased(range(2, 3), &Cause::Expired);
+    assert_eq!(d.available(1_000), 997);
+    let acked = vec![range(0, 1), range(4, 1_000)];
+    assert_eq!(d.purge(1_000), Purged { messages: 997, acked });
+    assert_eq!((d.available(1_000), d.leased(), d.next(), exhausted(&d).len()), (0, 2, 1_000, 1));
+    assert_eq!(d.purge(1_000), Purged { messages: 0, acked: Vec::new() });
+}
+
+#[test]
+fn a_reclaimed_message_is_leased_without_credit_and_not_delivered_again() {
+    let mut d = with(&[Precedence::default(); 2], 3);
+    d.revoke_credit(1);
+    assert!(d.reclaim(1, 1, 0));
+    assert_eq!(offsets(&d.grants(0, 100), 2), [0, 2]);
+    assert!(!d.reclaim(1, 0, 0), "another consumer has it");
+    assert_eq!(d.ack(range(1, 2)), [range(1, 2)]);
+}
+
+#[test]
+fn only_a_first_delivery_is_not_marked_as_redelivered() {
+    let mut d = attached(plain(Mode::Shared));
+    d.assume_delivered_before(1);
+    (0..3).for_each(|_| d.feed(0, 0));
+    d.grants(0, 100);
+    d.take_back(1, &[range(2, 3)]);
+    d.grants(0, 100);
+    assert_eq!([0, 1, 2].map(|offset| d.is_redelivered(offset)), [true, false, true]);
+}

@@ -105,7 +105,7 @@ mutate "a partition with uncommitted records is sealed" scenarios/a_sealed_parti
 mutate "restored cursors are deleted before the commit" scenarios/a_restore_keeps $core/node/maintenance.rs '.filter(|found| found.staged.is_none())' ''
 mutate "retention above the smallest cursor" scenarios/retention_keeps_what $core/node/maintenance.rs 'now_ms, keep);' 'now_ms, keep.and(None));'
 mutate "positions of redrives hold back retention of dead letters" scenarios/retention_keeps_what $core/node/maintenance.rs 'positions.filter(|(id, _)| !exempt.contains(id))' 'positions'
-mutate "scheduled messages are removed before it is known which were published" core/retention:: $core/replica/retention.rs 'let published = !spec.schedule_for.is_empty() && keep_from.is_some();' 'let published = !spec.schedule_for.is_empty();'
+mutate "scheduled messages are removed before it is known which were published" core/retention:: $core/replica/retention.rs 'is_queue && keep_from.is_some()' 'is_queue'
 mutate "a checkpoint whose response was lost is not sent again" scenarios/is_sent_again $core/replica/checkpoint.rs 'self.raft.report_snapshot(id, SnapshotStatus::Failure);' ''
 mutate "a membership change that waits for a lost broker is not replaced" core/metadata:: $core/machine/metadata/plan.rs 'assignment.replicas.iter().any(|r| lost(r.broker))' 'assignment.replicas.iter().any(|r| lost(r.broker)) && false'
 mutate "a removed leader does not step down" scenarios/while_it_is_removed $core/replica/conf_change.rs 'if self.is_leader() && !votes {' 'if self.is_leader() && !votes && false {'
@@ -250,6 +250,15 @@ mutate "origin: a checkpoint lacks the origins" core/origins:: $core/machine/par
 mutate "origin: a report has the position after a seek" scenarios/origins:: $core/node/transactions.rs 'cursor.seeks() == source.seeks' 'cursor.seeks() > 0'
 mutate "origin: a second result is dropped before the first is committed" scenarios/origins:: $core/replica/partition.rs 'by.id >= OWN_PRODUCERS' 'by.origin().is_some()'
 mutate "origin: no report is sent" engine/dead_letter::tests broker/engine/src/publish/forward.rs 'if reports {' 'if reports && false {'
+
+metadata=$core/machine/metadata
+mutate "queue: a repeated deletion takes the next queue" core/tests::queues:: $metadata/queues.rs 'queue.id == change.id' 'queue.id >= change.id'
+mutate "queue: a client deletes what another subscription reads" core/tests::queues:: $metadata/queues.rs 's.id != queue.id' 's.id < queue.id'
+mutate "queue: bindings outlive their queue" core/tests::queues:: $metadata/topics.rs 'self.routes.unbind_topic(name);' ''
+mutate "queue: a checkpoint lacks the routes" scenarios/queues_and_bindings $metadata/encoding.rs 'stored.routes.unwrap_or_default().into()' 'Routes::default()'
+mutate "queue: an exchange in use deletes itself" core/tests::routes:: $metadata/state/routes.rs '&& self.bindings_from(source, "").next().is_none()' ''
+mutate "queue: a pattern that ends with # misses its own words" core/tests::routes:: $metadata/routing.rs '.map(Some).chain([None])' '.map(Some)'
+mutate "queue: a purge takes leased messages" core/delivery:: $core/delivery/queue.rs 'matches!(slot.state, State::Leased { .. })' 'slot.leases > 1'
 
 store=broker/store/src
 mutate "store: a payload file is deleted before its rows are synced" store/files_are_deleted $store/rocks/collect.rs 'store.sync()?;' ''

@@ -10,6 +10,7 @@
 //! | `faults.rs`, `versions.rs` | faults, an administrator, and upgrades |
 //! | `compaction/` | a compacted topic, its keys, and the passes of each broker |
 //! | `policies.rs` | changes of a policy and a user, and the generations that brokers enforce |
+//! | `queues.rs` | declarations of queues, exchanges and bindings |
 //! | `oracle.rs`, `inspect.rs` | what must be true at the end, and the state of the cluster |
 //! | `state.rs` | what these parts remember |
 //! | `single.rs` | one core, whose disk and messages a test controls |
@@ -25,6 +26,7 @@ mod inspect;
 mod network;
 mod oracle;
 mod policies;
+mod queues;
 pub mod restores;
 pub mod single;
 pub mod specs;

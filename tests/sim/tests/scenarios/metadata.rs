@@ -132,7 +132,7 @@ fn a_record_of_a_newer_version_waits_for_all_brokers_and_stops_an_older_one() {
     let Some(Reply::Metadata(Err(MetadataError::Invalid(why)))) = newest(&world) else {
         panic!("{:?}", world.newer);
     };
-    assert!(why.contains("supports feature levels up to 1, not 9; upgrade it first"), "{why}");
+    assert!(why.contains("supports feature levels up to 1, not 10; upgrade it first"), "{why}");
     // All are newer: the level is raised, and newer records are written.
     world.set_version(BrokerId(2), true);
     world.set_version(BrokerId(3), true);
@@ -348,6 +348,22 @@ fn one_of_several_creations_wins_at_all_brokers_and_none_before_level_4() {
         let expected = if level == LEVEL_MAX { (1, 3) } else { (0, 0) };
         assert_eq!((creators.len(), world.creators().count()), expected, "seed {seed}");
     }
+}
+
+#[test]
+fn queues_and_bindings_that_change_during_crashes_are_the_same_at_all_brokers() {
+    let (mut bindings, mut deleted) = (0, 0);
+    for seed in 0..8 {
+        let mut world = World::with_short_logs(seed, 3, 3, LEVEL_MAX);
+        for step in 0..300 {
+            world.change_queues();
+            world.run(100, if step % 10 == 9 { Faults::Crashes } else { Faults::None });
+        }
+        world.finish();
+        let counts = world.check_queues();
+        (bindings, deleted) = (bindings + counts.0, deleted + counts.1);
+    }
+    assert!(bindings > 0 && deleted > 0, "{bindings} bindings, {deleted} deleted queues");
 }
 
 #[test]

@@ -1,0 +1,79 @@
+//! A client that declares, binds and deletes queues, and what brokers must then have in common.
+
+use crate::World;
+use crate::state::Asked;
+use weir_core::ids::{BrokerId, RaftGroupId};
+use weir_core::machine::metadata::command::*;
+use weir_core::machine::metadata::placement;
+use weir_core::machine::metadata::state::*;
+
+impl World {
+    fn any_name(&mut self, kind: &str) -> String {
+        format!("default/{kind}-{}", self.dice.roll(3))
+    }
+
+    fn any_binding(&mut self, destination: String, to_exchange: bool) -> Binding {
+        let source = self.any_name("exchange");
+        Binding { source, destination, to_exchange, ..Default::default() }
+    }
+
+    /// Proposes one command about a queue, an exchange or a binding. It may well be refused.
+    pub fn change_queues(&mut self) {
+        let Some(controller) = self.controller() else { return };
+        let meta = self.hosts[&controller].node.as_ref().expect("it leads").metadata().clone();
+        let name = self.any_name("queue");
+        let exchange = self.any_name("exchange");
+        let kind = match self.dice.roll(12) {
+            0..=2 => {
+                let Ok(placed) = placement::place_topic(&meta, "default/new", 1, 3) else { return };
+                let topic = TopicSpec { partitions: 1, replicas: 3, ..Default::default() };
+                let start = Start::Earliest.into();
+                let binding = self.any_binding(name.clone(), false);
+                CommandKind::DeclareQueue(Box::new(DeclareQueue {
+                    topic: TopicSpec { until_acknowledged: true, ..topic },
+                    subscription: SubscriptionSpec {
+                        topic: name.clone(),
+                        start,
+                        ..Default::default()
+                    },
+                    queue: Queue::default(),
+                    brokers: placed[0].iter().map(|broker| broker.0).collect(),
+                    binding: Some(binding),
+                    name,
+                }))
+            }
+            3 => {
+                let id = meta.subscriptions.get(&name).map_or(0, |queue| queue.id);
+                CommandKind::DeleteQueue(DeleteQueue { name, id })
+            }
+            4..=6 => {
+                let auto_delete = self.dice.roll(2) == 0;
+                let spec = ExchangeSpec { auto_delete, ..Default::default() };
+                CommandKind::DeclareExchange(DeclareExchange { name: exchange, spec })
+            }
+            7 => CommandKind::RetractExchange(RetractExchange { name: exchange, if_unused: false }),
+            8 => CommandKind::Bind(self.any_binding(exchange, true)),
+            9 => CommandKind::Unbind(self.any_binding(name, false)),
+            _ => CommandKind::Bind(self.any_binding(name, false)),
+        };
+        self.propose(controller, Asked::Administer, kind);
+    }
+
+    /// Checks that the brokers of a recovered cluster have the same routes, that these lead to
+    /// queues with leaders, and that no replica of a deleted queue remains. Returns the numbers of
+    /// the bindings and of the deleted queues.
+    pub fn check_queues(&self) -> (usize, usize) {
+        let node = |at: BrokerId| self.hosts[&at].node.as_ref().expect("it has recovered");
+        let meta = node(self.controller().expect("it has recovered")).metadata();
+        for at in self.brokers().into_iter().filter(|at| self.metadata_replica(*at).is_some()) {
+            assert_eq!(node(at).metadata().routes, meta.routes, "routes of broker {at}");
+            let mut deleted = meta.deleted_groups.keys().map(|group| RaftGroupId(*group));
+            assert_eq!(deleted.find(|group| node(at).group(*group).is_some()), None, "at {at}");
+        }
+        for binding in meta.routes.bindings().keys().filter(|binding| !binding.to_exchange) {
+            let queue = meta.group_of(&binding.destination, 0);
+            assert!(queue.and_then(|group| self.leader_of(group)).is_some(), "{binding:?}");
+        }
+        (meta.routes.bindings().len(), meta.deleted_groups.len())
+    }
+}

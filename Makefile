@@ -101,6 +101,14 @@ librdkafka: PACKAGES += libssl-dev libzstd-dev zlib1g-dev rapidjson-dev default-
 librdkafka: build ## run the tests of librdkafka against Weir, and print the share that passes; ONLY=PATTERN selects
 	./tests/compat/librdkafka/run.sh '$(ONLY)'
 
+rabbitmq-clients: PACKAGES += default-jdk-headless maven
+rabbitmq-clients: build ## test RabbitMQ's clients and applications with Weir and with RabbitMQ; ONLY=name selects tests
+	AGAINST=weir ./tests/clients/amqp/run.sh -m '' -k '$(ONLY)'
+	AGAINST=rabbitmq ./tests/clients/amqp/run.sh -m '' -k '$(ONLY)'
+
+rabbitmq-suites: build ## run the integration tests of amqp091-go and kombu against Weir, or AGAINST=rabbitmq; SUITE=name and ONLY=PATTERN select
+	@status=0; for suite in $(or $(SUITE),amqp091 kombu); do ./tests/compat/$$suite/run.sh '$(ONLY)' || status=1; done; exit $$status
+
 # Commit of the last release.
 RELEASED := 75e0bd3
 compat: build ## run the programs of the last release with the new ones: its client, and a roll there and back under load

@@ -1,0 +1,29 @@
+#!/usr/bin/env bash
+# Runs the integration tests of amqp091-go against Weir, or with AGAINST=rabbitmq against RabbitMQ, and prints the
+# outcome of each and the share that passes. An argument selects tests by a regular expression.
+# See ../../clients/README.md.
+set -euo pipefail
+module=github.com/rabbitmq/amqp091-go@v1.17.0
+here=$(cd "$(dirname "$0")" && pwd)
+WEIR_BIN_DIR=$(realpath -m "${WEIR_BIN_DIR:-$here/../../../target/release}")
+# shellcheck source=tests/compat/suite.sh
+. "$here/../suite.sh"
+# shellcheck source=tests/clients/amqp/server.sh
+. "$here/../../clients/amqp/server.sh"
+
+cd "$work"
+source=$(go mod download -json $module | jq -r .Dir)
+go -C "$source" test -vet=off -tags integration -ldflags=-s -c -o "$work/tests" .
+start_server
+# exceptions.txt lists the failures with Weir. With RabbitMQ, each test must pass unless it is skipped.
+[ "$AGAINST" = weir ] || { sed '/^fail /d' "$here/exceptions.txt" >"$work/exceptions.txt" && here=$work; }
+
+run_one() {
+  local output status=0
+  output=$(env -u RABBITMQ_RABBITMQCTL_PATH "$work/tests" -test.v -test.run "^Test$1\$" -test.timeout 120s 2>&1) || status=$?
+  grep -E '_test.go:[0-9]+: |^panic|unexpected goroutines' <<<"$output" | sed -n '$s/^ *//p'
+  if grep -q "^--- SKIP: Test$1 " <<<"$output"; then return 3; fi
+  return $((status != 0))
+}
+# One at a time, because tests share the names of queues.
+grep -l '^//go:build integration' "$source"/*_test.go | xargs sed -n 's/^func Test\(\w*\)(t .*/\1/p' | grep -E "${1:-.}" | run_all 1

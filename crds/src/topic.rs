@@ -187,6 +187,8 @@ impl Topic {
             log_append_time: self.spec.timestamp_type == Some(TimestampType::LogAppendTime),
             publish_bytes_per_second: bytes(limits::PUBLISH_RATE, &rate)?,
             cleanup: self.spec.cleanup.as_ref().map(Cleanup::to_wire).transpose()?,
+            memory: false,
+            until_acknowledged: false,
         };
         limits::check_topic(&spec)?;
         Ok(ValidatedTopic {

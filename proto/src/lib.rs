@@ -38,6 +38,8 @@ pub mod levels {
     pub const PAUSE: u32 = 7;
     /// Brokers coordinate transactions.
     pub const TRANSACTIONS: u32 = 9;
+    /// Brokers have queues, exchanges and memory topics.
+    pub const QUEUES: u32 = 10;
 }
 
 /// Metadata of a publish stream whose client accepts acknowledgements without an outcome. They

@@ -57,7 +57,7 @@ pub const LEVEL_PAYLOAD_FILES: FeatureLevel = FeatureLevel(8);
 /// Partitions remember the origins of dead letters and results.
 pub const LEVEL_TRANSACTIONS: FeatureLevel = FeatureLevel(9);
 
-/// The metadata has queues, exchanges and bindings.
+/// The metadata has queues, exchanges, bindings and memory topics.
 pub const LEVEL_QUEUES: FeatureLevel = FeatureLevel(10);
 
 /// The highest level that this program supports.

@@ -12,6 +12,7 @@ pub mod hash;
 pub mod ids;
 pub mod limits;
 pub mod machine;
+pub mod memory_store;
 pub mod node;
 pub mod rate;
 pub mod replica;

@@ -33,6 +33,10 @@ pub struct Limits {
     pub checkpoints_max: usize,
     /// Recent entries of all groups kept in memory, bytes.
     pub tail_bytes_max: u64,
+    /// Entries of all memory topics here, bytes.
+    pub memory_topics_bytes_max: u64,
+    /// Ticks without a word from a broker after which its memory topics count as lost.
+    pub memory_lost_ticks: u64,
     /// Rounds handed to the disk and not yet confirmed.
     pub rounds_max: usize,
     /// A message whose term is further than this beyond ours is refused.
@@ -113,6 +117,8 @@ impl Default for Limits {
             truncation_state_bytes_max: 56 << 20,
             checkpoints_max: 64,
             tail_bytes_max: 32 << 20,
+            memory_topics_bytes_max: 128 << 20,
+            memory_lost_ticks: 200,
             rounds_max: 32,
             term_jump_max: 1 << 20,
             catch_up_bytes_per_second: 96 << 20,

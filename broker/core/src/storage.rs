@@ -172,6 +172,25 @@ pub enum WriteOp {
     Incarnation { broker: BrokerId, incarnation: Incarnation },
 }
 
+impl WriteOp {
+    /// The group that it changes.
+    pub fn group(&self) -> Option<RaftGroupId> {
+        match self {
+            Self::Create { group, .. }
+            | Self::Append { group, .. }
+            | Self::Rewrite { group, .. }
+            | Self::SetHardState { group, .. }
+            | Self::PutCheckpoint { group, .. }
+            | Self::DropCheckpoint { group, .. }
+            | Self::Truncate { group, .. }
+            | Self::Install { group, .. }
+            | Self::Quarantine { group, .. }
+            | Self::Destroy { group, .. } => Some(*group),
+            Self::Incarnation { .. } => None,
+        }
+    }
+}
+
 /// Data of one group that a store contains at start.
 #[derive(Clone, Debug)]
 pub struct StoredGroup {

@@ -17,7 +17,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use weir_core::ids::RaftGroupId;
+use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::machine::metadata::command::{Command, Placement};
 use weir_core::machine::metadata::placement;
 use weir_core::machine::metadata::state::{MetadataState, TopicSpec};
@@ -42,6 +42,8 @@ pub(crate) const APPLIED_WITHIN: Duration = Duration::from_secs(2);
 /// Longest time for which an isolated leader of a quiescent partition can remain leader. Another
 /// leader may have committed records in this time, so an offset beyond the end may be valid.
 const CUT_OFF_MAX: Duration = Duration::from_millis(1_500);
+/// Interval at which a call to the metadata leader checks whether that was replaced.
+const CONTROLLER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Limit of repetitions of a command whose metadata changed concurrently.
 const STALE_MAX: u32 = 5;
 /// Default limit of a batch, in bytes. It is Kafka's, which its producers can fill by default.
@@ -77,6 +79,8 @@ pub struct Engine {
     pub(crate) append_times: Arc<tokio::sync::Mutex<HashMap<(RaftGroupId, u64), u64>>>,
     /// Indexes of the partitions in which keys were looked up.
     pub(crate) key_indexes: Arc<KeyIndexes>,
+    /// Held while a client creates an object within `quotas.declared`.
+    pub(crate) declaring: Arc<tokio::sync::Mutex<()>>,
     /// Producer ids for callers that need one each.
     pub(crate) producer_block: Arc<tokio::sync::Mutex<Block>>,
 }
@@ -209,7 +213,10 @@ pub(crate) fn placements(
     name: &str,
     spec: &TopicSpec,
 ) -> Result<Vec<Placement>, Error> {
-    let placed = placement::place_topic(meta, name, spec.partitions, spec.replicas)?;
+    let placed = match spec.memory {
+        true => placement::place_in_memory(meta, name, spec.partitions)?,
+        false => placement::place_topic(meta, name, spec.partitions, spec.replicas)?,
+    };
     Ok(placed.iter().map(|p| Placement { brokers: p.iter().map(|b| b.0).collect() }).collect())
 }
 
@@ -236,6 +243,7 @@ impl Engine {
             activities: Arc::default(),
             key_indexes: Arc::new(KeyIndexes::new(budget.indexed_keys.clone())),
             append_times: Arc::default(),
+            declaring: Arc::default(),
             producer_block: Arc::default(),
             unpacker: Unpacker::new(&budget),
             budget,
@@ -338,7 +346,11 @@ impl Engine {
         let controller = controller.and_then(|id| meta.broker(id)).ok_or_else(|| {
             Error::new(ErrorKind::NoController, "the metadata group has no leader; retry")
         })?;
-        let applied = self.remote.propose(controller, command.into()).await;
+        let applied = tokio::select! {
+            biased;
+            applied = self.remote.propose(controller, command.into()) => applied,
+            () = self.replaced(BrokerId(controller.id)) => Err(Error::not_leader(None)),
+        };
         let applied = applied.map_err(|error| match error.kind {
             ErrorKind::LeaderUnreachable => {
                 let address = &controller.peer_address;
@@ -349,10 +361,26 @@ impl Engine {
             _ => moved(error),
         })?;
         // waits until the result is applied here, so that the caller's next request sees it
-        let mut seen = self.view.metadata.subscribe();
-        let is_applied = seen.wait_for(|meta| meta.version >= applied.version);
-        let _ = tokio::time::timeout(APPLIED_WITHIN, is_applied).await;
+        self.await_version(applied.version).await;
         Ok(applied.number)
+    }
+
+    /// Waits until a broker no longer leads the metadata group. A failed machine ends no call.
+    pub(crate) async fn replaced(&self, controller: BrokerId) {
+        loop {
+            tokio::time::sleep(CONTROLLER_CHECK_INTERVAL).await;
+            if self.view.controller() != Some(controller) {
+                return;
+            }
+        }
+    }
+
+    /// Waits briefly until a version of the metadata is applied here. Returns the current one.
+    pub async fn await_version(&self, version: u64) -> u64 {
+        let mut seen = self.view.metadata.subscribe();
+        let is_applied = seen.wait_for(|meta| meta.version >= version);
+        let _ = tokio::time::timeout(APPLIED_WITHIN, is_applied).await;
+        self.view.metadata.borrow().version
     }
 
     /// Proposes the command that `decide` derives from the metadata; repeats both if the metadata

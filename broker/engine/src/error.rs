@@ -163,6 +163,8 @@ kinds! {
     Replaced = "REPLACED",
     /// Another consumer has the exclusive subscription.
     Exclusive = "EXCLUSIVE",
+    /// The queue is temporary, and only the connection that has declared it can use it.
+    Locked = "LOCKED",
     /// The message is not outstanding at this leader.
     NotDelivered = "NOT_DELIVERED",
     /// The lease has ended. Unless the message was settled before, it is redelivered.

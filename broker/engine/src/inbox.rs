@@ -101,6 +101,13 @@ impl Inboxes {
         self.put(&self.resolve(session, address)?, reply)
     }
 
+    /// Returns false for what is no address, or that of a closed inbox at this broker.
+    pub fn may_be_open(&self, address: &str) -> bool {
+        InboxAddress::parse(address).is_ok_and(|place| {
+            place.broker != self.engine.view.broker || self.by_id.lock().contains_key(place.id)
+        })
+    }
+
     fn resolve<'a>(&self, session: &Session, address: &'a str) -> Result<InboxAddress<'a>, Error> {
         self.engine.authorize(session, Action::Publish, Resource::Inboxes)?;
         InboxAddress::parse(address)

@@ -5,6 +5,7 @@
 #![warn(missing_docs)]
 
 pub mod auth;
+mod declarations;
 mod engine;
 pub mod error;
 pub mod facade;
@@ -15,6 +16,7 @@ pub mod metrics;
 pub mod model;
 pub mod names;
 pub mod publish;
+pub mod queues;
 pub mod quota;
 mod read;
 pub mod runtime;
@@ -27,7 +29,8 @@ pub mod transactions;
 pub use engine::{BATCH_BYTES_DEFAULT, Engine};
 pub use facade::broker::Broker;
 pub use facade::messages::{Identity, MESSAGE_ID_BYTES_MAX, Messages};
-pub use facade::routes::{PartitionRoute, TopicRoute};
+pub use facade::routes::PartitionRoute;
 pub use inbox::{Inbox, Inboxes, closed as inbox_closed};
 pub use metrics::status::PartitionStatus;
+pub use publish::TopicRoute;
 pub use runtime::readiness::why_not_ready;

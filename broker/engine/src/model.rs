@@ -2,15 +2,17 @@
 //! are plain data, and all that listeners know of the core.
 
 pub use weir_core::batch::{BatchError, BatchHeader};
-pub use weir_core::delivery::{Lease, Outstanding, Stall};
+pub use weir_core::delivery::{Lease, Mode, Outstanding, Stall};
 pub use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId, SubscriptionId};
 pub use weir_core::machine::metadata::command::{
-    ApplySubscription, ApplyTopic, Delete, RestoreCommit, TakeSnapshot,
+    ApplyExchange, ApplySubscription, ApplyTopic, Delete, RestoreCommit, TakeSnapshot,
 };
+pub use weir_core::machine::metadata::routing::Routed;
 pub use weir_core::machine::metadata::security::{Issuer, Policy, Revoked, Security, User};
 pub use weir_core::machine::metadata::state::{
-    Assignment, BacklogQuota, Broker, Cleanup, CleanupPolicy, DELETE_RETENTION_MS_DEFAULT,
-    DIRTY_PERCENT_DEFAULT, Push, ReplicaRecord, Subscription, SubscriptionSpec, Topic, TopicSpec,
+    Argument, Assignment, BacklogQuota, Binding, BoundBy, Broker, Cleanup, CleanupPolicy,
+    DELETE_RETENTION_MS_DEFAULT, DIRTY_PERCENT_DEFAULT, DeadLetterExchange, Exchange, ExchangeKind,
+    ExchangeSpec, Push, Queue, ReplicaRecord, Subscription, SubscriptionSpec, Topic, TopicSpec,
 };
 pub use weir_core::machine::partition::cursor::OffsetRange;
 pub use weir_core::node::status::{CursorStatus, GroupStatus, ReplicaStatus};

@@ -64,6 +64,10 @@ impl<F: Fn(Forwarded) -> Result<u64, Error> + Send + Sync + 'static> Remote for 
         Box::pin(ready(unreachable()))
     }
 
+    fn await_version(&self, _: &Broker, _: u64) -> BoxFuture<'_, Result<u64, Error>> {
+        Box::pin(ready(unreachable()))
+    }
+
     fn report_demand(&self, _: &Broker, _: &[Demand]) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(ready(unreachable()))
     }

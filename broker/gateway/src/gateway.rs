@@ -33,7 +33,11 @@ impl Gateway {
     /// Creates the gateway of a broker, which reaches the others through `connector`.
     pub fn new(broker: Broker, connector: Connector) -> Self {
         let node = Arc::new(Node { broker, connector });
-        Self { node, producers: Producers::start(), combiner: Combiner::default() }
+        Self {
+            producers: Producers::start(Arc::downgrade(&node)),
+            node,
+            combiner: Combiner::default(),
+        }
     }
 
     /// The facade, for administration and metadata.

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use weir_records::Record;
 use weir_rpc::bounds::is_instant;
 
+pub use weir_engine::subscribe::dead_history::{EXCHANGE, EXPIRATION, ROUTING_KEY};
+
 /// Media type of the value.
 pub const CONTENT_TYPE: &str = "content-type";
 /// Compression that the publisher has applied to the value.
@@ -20,12 +22,26 @@ pub const CORRELATION_ID: &str = "weir-correlation-id";
 pub const REPLY_TO: &str = "weir-reply-to";
 /// A digit; 9 is the most urgent.
 pub const PRIORITY: &str = "weir-priority";
-/// Dotted words by which subscriptions select messages.
-pub const ROUTING_KEY: &str = "weir-routing-key";
 /// End of the message's lifetime, in decimal ms since the epoch.
 pub const EXPIRES_MS: &str = "weir-expires-ms";
 /// Time of publication, in decimal ms since the epoch, for protocols without a field for it.
 pub const DELIVER_AT: &str = "weir-deliver-at";
+/// `1` if the publisher has called the message transient, and `2` if persistent. It has no effect.
+pub const DELIVERY_MODE: &str = "weir-delivery-mode";
+/// Time that the publisher has given the message, in decimal seconds since the epoch.
+pub const TIMESTAMP: &str = "weir-timestamp";
+/// Kind of the message, in the publisher's terms.
+pub const TYPE: &str = "weir-type";
+/// User that has published the message. Only the listener for AMQP checks it.
+pub const USER_ID: &str = "weir-user-id";
+/// Application that has published the message.
+pub const APP_ID: &str = "weir-app-id";
+/// A property of AMQP 0-9-1 that has no meaning.
+pub const CLUSTER_ID: &str = "weir-cluster-id";
+/// A priority above 9 that the publisher has asked for.
+pub const AMQP_PRIORITY: &str = "weir-amqp-priority";
+/// A byte with the type of each header whose name does not begin with `weir-`, in their order.
+pub const TYPES: &str = "weir-types";
 /// Parent span of W3C Trace Context.
 pub const TRACEPARENT: &str = "traceparent";
 /// State of W3C Trace Context.

@@ -1,17 +1,21 @@
-//! Idempotent producers for partitions that other brokers lead. They outlive calls and connections:
-//! all calls of a principal from one address share a producer for each partition. Concurrent calls
-//! therefore share batches, and single calls do not fill the partition's table of producers.
+//! Idempotent producers for queues, and for partitions that other brokers lead. They outlive calls
+//! and connections: all calls of a principal from one address share a producer for each partition.
+//! Concurrent calls therefore share batches, and single calls do not fill the partition's table of
+//! producers.
 
-use crate::links::{Caller, ClientKey, PATIENCE, from_link};
+use crate::links::{Caller, ClientKey, Node, PATIENCE, from_link};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::task::AbortHandle;
 use weir_client::follow::{PartitionBuffer, PartitionSender, ProducerIds};
-use weir_client::producer::Options;
-use weir_engine::Messages;
+use weir_client::producer::{Options, Receipt};
 use weir_engine::error::{Error, ErrorKind};
+use weir_engine::memory::Reservation;
+use weir_engine::{Broker, Messages};
+use weir_records::Record;
 
 /// Limit of the unacknowledged records of one client, in bytes.
 const CLIENT_BYTES_MAX: usize = 8 << 20;
@@ -19,6 +23,8 @@ const CLIENT_BYTES_MAX: usize = 8 << 20;
 const PRODUCERS_MAX: usize = 10_000;
 /// Time after which an unused producer is closed.
 const IDLE_MAX: Duration = Duration::from_secs(300);
+/// Interval at which the producers of deleted queues are looked for.
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Number of producer ids that are allocated at a time.
 const IDS: u32 = 32;
 
@@ -30,11 +36,55 @@ struct Client {
 }
 
 /// Dropping it ends its task, once all batches are answered.
-struct Producer(Arc<PartitionBuffer>);
+pub(crate) struct Producer {
+    buffer: Arc<PartitionBuffer>,
+    /// that of its client
+    memory: Arc<Semaphore>,
+    /// set if its records count as stored once the topic is deleted
+    ends_with_topic: Option<AbortHandle>,
+}
 
 impl Drop for Producer {
     fn drop(&mut self) {
-        self.0.end();
+        self.buffer.end();
+    }
+}
+
+impl Producer {
+    /// Waits until its client has memory for `bytes`.
+    pub(crate) async fn share(&self, bytes: usize) -> SemaphorePermit<'_> {
+        self.memory.acquire_many(bytes.min(CLIENT_BYTES_MAX) as u32).await.expect("never closed")
+    }
+
+    /// Adds records of `bytes` to one batch of at most `batch_bytes_max`, which then holds `share`
+    /// and `budget`.
+    pub(crate) fn push(
+        &self,
+        records: &[Record],
+        (bytes, batch_bytes_max): (usize, usize),
+        share: SemaphorePermit<'_>,
+        budget: Option<Reservation>,
+    ) -> Result<Receipt, Error> {
+        let budget = budget.map(|budget| Box::new(budget) as _);
+        let options = options(batch_bytes_max);
+        self.buffer
+            .push_all(records, bytes, &options, (&self.memory, share), budget)
+            .map_err(from_link)
+    }
+}
+
+fn options(batch_bytes_max: usize) -> Options {
+    let mut options = Options { linger: Duration::ZERO, deadline: PATIENCE, ..Default::default() };
+    options.batch_bytes = options.batch_bytes.min(batch_bytes_max);
+    options
+}
+
+/// Converts the error of a receipt.
+pub(crate) fn failure(error: weir_client::Error) -> Error {
+    match from_link(error) {
+        // the sequence is not the caller's, for which only the outcome is unknown
+        error if error.kind.is_sequence() => Error::new(ErrorKind::LeadershipLost, error.message),
+        error => error,
     }
 }
 
@@ -42,23 +92,32 @@ impl Drop for Producer {
 struct Table {
     clients: HashMap<ClientKey, Client>,
     count: usize,
+    /// number of producers that remained when the least recent ones were last closed
+    kept: usize,
 }
 
 impl Table {
+    /// Closes the producers that were not used recently, unless a publisher holds them.
     fn retain(&mut self, is_recent: impl Fn(Instant) -> bool) {
+        self.retain_by(|_, producer, used| is_recent(used) || Arc::strong_count(producer) > 1);
+    }
+
+    fn retain_by(&mut self, keeps: impl Fn(u64, &Arc<Producer>, Instant) -> bool) {
         self.clients.retain(|_, client| {
-            client.producers.retain(|_, (_, used)| is_recent(*used));
+            client.producers.retain(|(topic, _), (producer, used)| keeps(*topic, producer, *used));
             !client.producers.is_empty()
         });
         self.count = self.clients.values().map(|client| client.producers.len()).sum();
+        self.kept = self.kept.min(self.count);
     }
 
     fn close_least_recent(&mut self) {
-        if self.count >= PRODUCERS_MAX {
+        if self.count >= PRODUCERS_MAX.max(self.kept + PRODUCERS_MAX / 2) {
             let all = self.clients.values().flat_map(|client| client.producers.values());
             let mut times: Vec<Instant> = all.map(|(_, used)| *used).collect();
             let median = *times.select_nth_unstable(self.count / 2).1;
             self.retain(|used| used > median);
+            self.kept = self.count;
         }
     }
 }
@@ -68,9 +127,9 @@ impl Table {
 pub(crate) struct Producers(Mutex<Table>);
 
 impl Producers {
-    pub(crate) fn start() -> Arc<Self> {
+    pub(crate) fn start(node: Weak<Node>) -> Arc<Self> {
         let producers = Arc::default();
-        tokio::spawn(close_idle(Arc::downgrade(&producers)));
+        tokio::spawn(close_unused(Arc::downgrade(&producers), node));
         producers
     }
 
@@ -82,36 +141,28 @@ impl Producers {
         messages: Messages,
         batch_bytes_max: usize,
     ) -> Result<u64, Error> {
-        let mut options =
-            Options { linger: Duration::ZERO, deadline: PATIENCE, ..Default::default() };
-        options.batch_bytes = options.batch_bytes.min(batch_bytes_max);
-        let (producer, memory) = self.find_or_start(caller, &messages, &options);
-        let bytes = weir_records::batch_bytes_max(&messages.records);
+        let Messages { topic, topic_id, partition, records, .. } = messages;
+        let producer = self.find_or_start(caller, &topic, (topic_id, partition));
+        let bytes = weir_records::batch_bytes_max(&records);
         let begun = Instant::now();
-        let share = memory.acquire_many(bytes.min(CLIENT_BYTES_MAX) as u32).await;
-        let share = (&memory, share.expect("never closed"));
-        let budget = Box::new(caller.broker().budget().relayed.take(bytes).await);
-        let receipt = producer.0.push_all(&messages.records, bytes, &options, share, Some(budget));
-        drop(messages);
+        let share = producer.share(bytes).await;
+        let budget = caller.broker().budget().relayed.take(bytes).await;
+        let receipt = producer.push(&records, (bytes, batch_bytes_max), share, Some(budget));
+        drop(records);
         caller.metrics().forwarded(caller.session.origin.protocol);
         caller.count_bytes(bytes);
-        let position = receipt.map_err(from_link)?.await.map_err(from_link);
+        let position = receipt?.await;
         caller.metrics().answered(begun.elapsed());
-        match position {
-            // the sequence is not the caller's, for which only the outcome is unknown
-            Err(error) if error.kind.is_sequence() => {
-                Err(Error::new(ErrorKind::LeadershipLost, error.message))
-            }
-            position => Ok(position?.offset),
-        }
+        Ok(position.map_err(failure)?.offset)
     }
 
-    fn find_or_start(
+    /// Returns the producer for the id of a topic and a partition.
+    pub(crate) fn find_or_start(
         &self,
         caller: &Caller,
-        to: &Messages,
-        options: &Options,
-    ) -> (Arc<Producer>, Arc<Semaphore>) {
+        topic: &str,
+        at: (u64, u32),
+    ) -> Arc<Producer> {
         let table = &mut *self.0.lock();
         let now = Instant::now();
         table.close_least_recent();
@@ -126,25 +177,42 @@ impl Producers {
             let sender = PartitionSender::new(
                 buffer.clone(),
                 caller.clone(),
-                options.clone(),
-                to.topic.clone(),
-                to.partition,
+                options(usize::MAX),
+                topic.to_owned(),
+                at.1,
                 client.ids.clone(),
             );
-            tokio::spawn(sender.only_for(to.topic_id).run());
-            (Arc::new(Producer(buffer)), now)
+            let task = tokio::spawn(sender.only_for(at.0).run());
+            let ends_with_topic = caller.session.is_authorized.then(|| task.abort_handle());
+            (Arc::new(Producer { buffer, memory: client.memory.clone(), ends_with_topic }), now)
         };
-        let (producer, used) =
-            client.producers.entry((to.topic_id, to.partition)).or_insert_with(start);
+        let (producer, used) = client.producers.entry(at).or_insert_with(start);
         *used = now;
-        (producer.clone(), client.memory.clone())
+        producer.clone()
+    }
+
+    /// Fails the records for deleted queues, which would hold their memory until their deadline.
+    fn abort_deleted(&self, broker: &Broker) {
+        self.0.lock().retain_by(|topic, producer, _| {
+            let task = producer.ends_with_topic.as_ref().filter(|_| !broker.has_topic(topic));
+            task.inspect(|task| task.abort()).is_none()
+        });
     }
 }
 
-async fn close_idle(producers: Weak<Producers>) {
+async fn close_unused(producers: Weak<Producers>, node: Weak<Node>) {
+    let mut seen = None;
+    let mut closed = Instant::now();
     loop {
-        tokio::time::sleep(IDLE_MAX / 5).await;
-        let Some(producers) = producers.upgrade() else { return };
-        producers.0.lock().retain(|used| used.elapsed() < IDLE_MAX);
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let Some((producers, node)) = producers.upgrade().zip(node.upgrade()) else { return };
+        let version = node.broker.routes_version();
+        if seen.replace(version) != Some(version) {
+            producers.abort_deleted(&node.broker);
+        }
+        if closed.elapsed() >= IDLE_MAX / 5 {
+            closed = Instant::now();
+            producers.0.lock().retain(|used| used.elapsed() < IDLE_MAX);
+        }
     }
 }

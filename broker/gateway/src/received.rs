@@ -29,6 +29,8 @@ pub struct ReceivedMessage {
     pub offset: u64,
     /// Number of the delivery attempt, 1 for the first.
     pub delivery_attempt: u32,
+    /// Whether it may have been delivered before.
+    pub is_redelivered: bool,
     /// Time at which the leader appended the message, in ms since the epoch.
     pub append_time_ms: u64,
     /// The message.
@@ -166,6 +168,7 @@ impl Source {
             offset: message.offset,
             lease: message.lease,
             delivery_attempt: message.delivery_attempt,
+            is_redelivered: message.redelivered,
             append_time_ms: message.append_time_ms,
             record: message.message.unwrap_or_default().into(),
             ..Default::default()
@@ -187,6 +190,7 @@ impl Source {
                 partition,
                 offset,
                 delivery_attempt,
+                is_redelivered: message.is_redelivered,
                 append_time_ms,
                 record,
             }

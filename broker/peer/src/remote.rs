@@ -123,22 +123,9 @@ impl Remote for RemoteBrokers {
         controller: &Broker,
         command: Command,
     ) -> BoxFuture<'_, Result<Applied, Error>> {
-        let name = controller.name.clone();
-        let address = controller.peer_address.clone();
-        let hello = Some(self.hello_to(BrokerId(controller.id)));
-        let request = v1::ProposeRequest { command: command.to_bytes(), hello };
-        Box::pin(async move {
-            // a new connection, because it notices within a second that the broker is away
-            let unreachable = |error: tonic::transport::Error| {
-                Error::new(ErrorKind::LeaderUnreachable, error.to_string())
-            };
-            let target = Target::named(&name, &address);
-            let mut client =
-                dial::connect(&self.formation.dialer, target).await.map_err(unreachable)?;
-            let response = client.propose(request).await.map_err(|status| refusal(&status))?;
-            let v1::ProposeResponse { number, version } = response.into_inner();
-            Ok(Applied { number, version })
-        })
+        let command = command.to_bytes();
+        let call = call!(self, controller.propose(ProposeRequest { command }));
+        call.map_ok(|v1::ProposeResponse { number, version }| Applied { number, version }).boxed()
     }
 
     fn pass_reply(
@@ -160,6 +147,11 @@ impl Remote for RemoteBrokers {
     fn transact(&self, leader: &Broker, errand: Bytes) -> BoxFuture<'_, Result<Bytes, Error>> {
         let call = call!(self, leader.transact(TransactRequest { errand }));
         call.map_ok(|response| response.answer).boxed()
+    }
+
+    fn await_version(&self, at: &Broker, version: u64) -> BoxFuture<'_, Result<u64, Error>> {
+        let call = call!(self, at.await_version(AwaitVersionRequest { version }));
+        call.map_ok(|response| response.version).boxed()
     }
 
     fn report_demand(&self, to: &Broker, demands: &[Demand]) -> BoxFuture<'_, Result<(), Error>> {

@@ -428,6 +428,17 @@ impl Peer for PeerService {
         Ok(Response::new(v1::CommittedResponse { groups }))
     }
 
+    async fn await_version(
+        &self,
+        request: Request<v1::AwaitVersionRequest>,
+    ) -> RpcResult<v1::AwaitVersionResponse> {
+        let caller = Caller::of(&request)?;
+        let v1::AwaitVersionRequest { hello, version } = request.into_inner();
+        let (context, _) = self.called_by(&caller, hello).await?;
+        let version = context.engine.await_version(version).await;
+        Ok(Response::new(v1::AwaitVersionResponse { version }))
+    }
+
     async fn report_demand(
         &self,
         request: Request<v1::ReportDemandRequest>,

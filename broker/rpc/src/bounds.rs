@@ -143,7 +143,8 @@ pub fn pull(request: &v1::PullRequest) -> Result<(), Error> {
         return Err(Error::new(ErrorKind::InvalidOpen, text));
     }
     number_of_ranges(acks.len() + nacks.len() + extensions.len() + unreadable.len())?;
-    number_of_ranges(started.len())?;
+    number_of_ranges(started.len() + request.reclaims.len())?;
+    request.reclaims.iter().try_for_each(|r| range(r.start, r.end))?;
     if let Some(Kind::DeadlineMs(ms) | Kind::LastingMs(ms)) = lease.and_then(|lease| lease.kind) {
         deadline(ms)?;
     }

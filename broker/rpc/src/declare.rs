@@ -50,7 +50,8 @@ pub fn topic(spec: Option<v1::TopicSpec>) -> Result<core::TopicSpec, Error> {
         quorum_memory: spec.quorum_memory,
         log_append_time: spec.log_append_time,
         schedule_for: String::new(),
-        until_acknowledged: false,
+        until_acknowledged: spec.until_acknowledged,
+        memory: spec.memory,
         annotation: Default::default(),
         publish_bytes_per_second: spec.publish_bytes_per_second.unwrap_or(0),
         cleanup: spec.cleanup.map(|cleanup| core::Cleanup {
@@ -148,6 +149,8 @@ pub fn topic_declared(spec: &core::TopicSpec) -> v1::TopicSpec {
     v1::TopicSpec {
         partitions: spec.partitions,
         replicas: spec.replicas,
+        memory: spec.memory,
+        until_acknowledged: spec.until_acknowledged,
         retention_ms: set(spec.retention_ms),
         retention_bytes: set(spec.retention_bytes),
         message_bytes_max: set(spec.message_bytes_max),
@@ -267,8 +270,7 @@ pub async fn check_forwarded(command: &Command, filters: &Filters) -> Result<(),
             Some(RestoreStep::Begin(()) | RestoreStep::Abort(())) | None => Ok(()),
         },
         Some(CommandKind::DeclareQueue(change)) => {
-            let (mut topic, subscription) = change.parts();
-            topic.spec.until_acknowledged = false;
+            let (topic, subscription) = change.parts();
             check_forwarded_topic(&topic)?;
             check_forwarded_subscription(&subscription, filters).await
         }
@@ -327,6 +329,7 @@ pub async fn check_forwarded(command: &Command, filters: &Filters) -> Result<(),
             | CommandKind::Reassign(_)
             | CommandKind::Settled(_)
             | CommandKind::ExpireSubscription(_)
+            | CommandKind::LoseMemory(_)
             | CommandKind::SetIncarnation(_),
         ) => Err(Error::new(
             ErrorKind::CommandNotForwarded,

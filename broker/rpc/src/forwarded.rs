@@ -35,6 +35,7 @@ pub fn encode(session: &Session, hello: v1::PeerHello) -> Vec<u8> {
         listener: session.origin.listener.to_string(),
         address: session.origin.peer.map(|address| address.to_string()).unwrap_or_default(),
         counted: session.is_counted,
+        authorized: session.is_authorized,
     };
     forwarded.encode_to_vec()
 }
@@ -67,6 +68,7 @@ pub fn decode(
         method: methods.into_iter().find(|name| *name == forwarded.method).unwrap_or("local"),
         via,
         is_counted: forwarded.counted,
+        is_authorized: forwarded.authorized,
     })
 }
 

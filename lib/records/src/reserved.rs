@@ -2,8 +2,12 @@
 
 const PREFIX: &[u8] = b"weir-";
 /// The names after the prefix that mean something in a stored record, apart from `dead-*`.
-const KNOWN: [&str; 7] =
-    ["correlation-id", "expires-ms", "only-for", "priority", "reply-to", "rocketmq", "routing-key"];
+#[rustfmt::skip]
+const KNOWN: [&str; 17] = [
+    "routing-key", "exchange", "delivery-mode", "types", "correlation-id", "expires-ms", "only-for",
+    "priority", "reply-to", "rocketmq", "amqp-priority", "expiration", "timestamp", "type",
+    "user-id", "app-id", "cluster-id",
+];
 
 /// Returns true for a name that begins like a header of Weir, in any letter case, and that has no
 /// effect in a stored record. This includes `weir-deliver-at`: the protocols in which it delays a

@@ -69,6 +69,9 @@ pub struct Session {
     pub via: Option<Arc<str>>,
     /// True within a request that was counted for the quotas, so that its parts are not counted.
     pub is_counted: bool,
+    /// True within a request whose parts need no grants of their own, because it was authorized by
+    /// its exchange or by the owner of its queue. It allows no change of the metadata.
+    pub is_authorized: bool,
 }
 
 impl Default for Session {
@@ -90,7 +93,15 @@ impl Session {
             Channel::Internal(Some(_)) => Mechanism::Certificate.name(),
             _ => Mechanism::Anonymous.name(),
         };
-        Self { principal, origin, namespace, method, via: None, is_counted: false }
+        Self {
+            principal,
+            origin,
+            namespace,
+            method,
+            via: None,
+            is_counted: false,
+            is_authorized: false,
+        }
     }
 
     /// Session of a broker that acts for itself or for another broker.

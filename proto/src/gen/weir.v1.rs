@@ -418,6 +418,9 @@ pub struct ReceivedMessage {
     /// Receive set it.
     #[prost(string, tag = "50")]
     pub ack_id: ::prost::alloc::string::String,
+    /// True if the message may have been delivered before. Only StreamingPull sets it.
+    #[prost(bool, tag = "70")]
+    pub redelivered: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReceiveRequest {
@@ -770,6 +773,16 @@ pub struct PullRequest {
     /// a start.
     #[prost(message, repeated, tag = "10")]
     pub started: ::prost::alloc::vec::Vec<OffsetRange>,
+    /// Messages that the consumer holds from an earlier leader. Those that are ready are leased to it
+    /// without a delivery. This and the next two fields require feature level 10.
+    #[prost(message, repeated, tag = "70")]
+    pub reclaims: ::prost::alloc::vec::Vec<OffsetRange>,
+    /// Makes the consumer passive. It keeps its leases.
+    #[prost(bool, tag = "71")]
+    pub cancel: bool,
+    /// Replaces a question that has no answer yet.
+    #[prost(message, optional, tag = "72")]
+    pub question: ::core::option::Option<PullQuestion>,
 }
 /// Limits of the messages that a consumer holds at one time.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -831,6 +844,16 @@ pub struct PullOpen {
     /// The request is refused if the subscription has another id; 0 accepts any id.
     #[prost(uint64, tag = "7")]
     pub subscription_id: u64,
+    /// Attaches the consumer without credit for anything but questions. It excludes no other consumer,
+    /// and does not count as one. This and the next two fields require feature level 10.
+    #[prost(bool, tag = "70")]
+    pub passive: bool,
+    /// In the mode SHARED, the consumer receives only what no consumer of a higher rank can take.
+    #[prost(sint32, tag = "71")]
+    pub rank: i32,
+    /// Refuses the stream if there is another consumer, and further consumers while it is open.
+    #[prost(bool, tag = "72")]
+    pub alone: bool,
 }
 /// A range of offsets.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -874,6 +897,39 @@ pub struct PullResponse {
     /// A response with a report contains no messages.
     #[prost(message, optional, tag = "52")]
     pub report: ::core::option::Option<LeaseReport>,
+    /// A response with an answer contains no messages.
+    #[prost(message, optional, tag = "70")]
+    pub answer: ::core::option::Option<PullAnswer>,
+}
+/// Asks for the counts of the partition, once the earlier requests of the stream have their effect.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PullQuestion {
+    /// The answer repeats it.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// A passive consumer first receives one message, if there is one. Otherwise the answer waits until
+    /// the earlier acknowledgements are stored.
+    #[prost(bool, tag = "2")]
+    pub get: bool,
+    /// First acknowledges all messages that are not leased. It requires the grant Seek.
+    #[prost(bool, tag = "3")]
+    pub purge: bool,
+}
+/// The answer to a PullQuestion.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PullAnswer {
+    /// From the question.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// Messages that are neither acknowledged nor leased.
+    #[prost(uint64, tag = "2")]
+    pub available: u64,
+    /// Consumers that are not passive.
+    #[prost(uint64, tag = "3")]
+    pub consumers: u64,
+    /// Messages that the purge has acknowledged.
+    #[prost(uint64, tag = "4")]
+    pub purged: u64,
 }
 /// The leases of a consumer after one of its requests.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1216,6 +1272,9 @@ pub struct Topic {
     /// Full name of the destination, if this topic stores scheduled messages.
     #[prost(string, tag = "8")]
     pub scheduled_for: ::prost::alloc::string::String,
+    /// True for the topic of a temporary queue, which ends with the connection that has declared it.
+    #[prost(bool, tag = "9")]
+    pub temporary: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Partition {
@@ -1271,6 +1330,13 @@ pub struct TopicSpec {
     /// Replaces the timestamp of each record by its append time. Requires feature level 6.
     #[prost(bool, tag = "9")]
     pub log_append_time: bool,
+    /// Keeps each partition in the memory of one broker, and loses it with that broker. It needs one
+    /// replica, and cannot be changed. Requires feature level 10.
+    #[prost(bool, tag = "10")]
+    pub memory: bool,
+    /// Removes records once all subscriptions have acknowledged them. Requires feature level 10.
+    #[prost(bool, tag = "11")]
+    pub until_acknowledged: bool,
 }
 /// Cleanup policy of a topic, and the settings of its compaction.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1759,6 +1825,9 @@ pub struct ForwardedSession {
     /// True if the sender has counted the call for the quota of requests.
     #[prost(bool, tag = "8")]
     pub counted: bool,
+    /// True if the sender has authorized the call by an exchange, or by the owner of a queue.
+    #[prost(bool, tag = "9")]
+    pub authorized: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PassReplyRequest {
@@ -1820,6 +1889,21 @@ pub struct PositionedResponse {
     /// Raft groups of the partitions.
     #[prost(uint64, repeated, tag = "1")]
     pub groups: ::prost::alloc::vec::Vec<u64>,
+}
+/// Request of AwaitVersion.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AwaitVersionRequest {
+    #[prost(message, optional, tag = "1")]
+    pub hello: ::core::option::Option<PeerHello>,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+}
+/// Response of AwaitVersion.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AwaitVersionResponse {
+    /// The version that the receiver has applied.
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GroupPositionsRequest {
@@ -7656,6 +7740,31 @@ pub mod peer_client {
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Peer", "Transact"));
             self.inner.unary(req, path, codec).await
         }
+        /// Waits up to two seconds until the receiver has applied a version of the metadata. Requires
+        /// feature level 10.
+        pub async fn await_version(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AwaitVersionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AwaitVersionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Peer/AwaitVersion",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Peer", "AwaitVersion"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -7758,6 +7867,15 @@ pub mod peer_server {
             request: tonic::Request<super::TransactRequest>,
         ) -> std::result::Result<
             tonic::Response<super::TransactResponse>,
+            tonic::Status,
+        >;
+        /// Waits up to two seconds until the receiver has applied a version of the metadata. Requires
+        /// feature level 10.
+        async fn await_version(
+            &self,
+            request: tonic::Request<super::AwaitVersionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AwaitVersionResponse>,
             tonic::Status,
         >;
     }
@@ -8384,6 +8502,49 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TransactSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Peer/AwaitVersion" => {
+                    #[allow(non_camel_case_types)]
+                    struct AwaitVersionSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::AwaitVersionRequest>
+                    for AwaitVersionSvc<T> {
+                        type Response = super::AwaitVersionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AwaitVersionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::await_version(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AwaitVersionSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

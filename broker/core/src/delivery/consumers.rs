@@ -68,6 +68,8 @@ enum Role {
     Standby,
     /// It only holds its leases.
     Cancelled,
+    /// As `Cancelled`, but it has asked for one message.
+    Getting,
 }
 
 /// An attached consumer.
@@ -106,12 +108,21 @@ impl AttachedConsumer {
     }
 
     pub(super) fn is_at_limit(&self) -> bool {
-        self.leased >= self.leased_max || self.role != Role::Active
+        self.leased >= self.leased_max || !self.receives()
+    }
+
+    fn receives(&self) -> bool {
+        matches!(self.role, Role::Active | Role::Getting)
+    }
+
+    /// Returns true unless it is cancelled, or only gets single messages.
+    fn is_subscribed(&self) -> bool {
+        matches!(self.role, Role::Active | Role::Standby)
     }
 
     /// Number of messages that can be leased to the consumer now.
     pub(super) fn capacity(&self) -> u64 {
-        if self.paused || self.role != Role::Active || self.leased_bytes >= self.leased_bytes_max {
+        if self.paused || !self.receives() || self.leased_bytes >= self.leased_bytes_max {
             return 0;
         }
         self.credit.min(self.leased_max.saturating_sub(self.leased))
@@ -185,6 +196,19 @@ impl Consumers {
         }
     }
 
+    /// Lets a cancelled consumer receive one message, before all others.
+    pub(super) fn begin_get(&mut self, id: ConsumerId) {
+        if let Some(consumer) = self.by_id.get_mut(&id).filter(|one| !one.is_subscribed()) {
+            consumer.role = Role::Getting;
+            consumer.precedence = Precedence { rank: i32::MAX, sharing: Sharing::Freely };
+            consumer.credit = 1;
+        }
+    }
+
+    pub(super) fn subscribed(&self) -> usize {
+        self.by_id.values().filter(|consumer| consumer.is_subscribed()).count()
+    }
+
     /// Activates the first of the consumers that take turns.
     fn pass_turn(&mut self) {
         let takes_turns = |consumer: &&mut AttachedConsumer| {
@@ -240,7 +264,7 @@ impl Consumers {
         &self,
         excludes: impl Fn(&AttachedConsumer) -> bool,
     ) -> Result<(), ExclusiveConflict> {
-        let other = self.listening().find(|(_, consumer)| excludes(consumer));
+        let other = self.listening().find(|(_, one)| one.is_subscribed() && excludes(one));
         other.map_or(Ok(()), |(_, other)| Err(ExclusiveConflict { holder: other.name.clone() }))
     }
 

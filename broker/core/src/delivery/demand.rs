@@ -22,7 +22,9 @@ impl Delivery {
         if self.exhausted.len() >= EXHAUSTED_MAX || self.parked.is_full() {
             return 0;
         }
-        self.wants_for_consumers().max(self.wants_for_scan())
+        let reclaimed = self.reclaim_end.saturating_sub(self.next()).min(self.window_capacity());
+        let head = u64::from(self.keeps_head && !self.has_ready()).min(self.window_capacity());
+        self.wants_for_consumers().max(self.wants_for_scan()).max(reclaimed).max(head)
     }
 
     /// The bound that is reached, if a consumer therefore has no message.

@@ -135,6 +135,10 @@ pub struct Delivery {
     reread_end: u64,
     /// See [`Self::assume_delivered_before`].
     assumed_end: u64,
+    /// See [`Self::expect_reclaims`].
+    reclaim_end: u64,
+    /// See [`Self::keep_head_ready`].
+    keeps_head: bool,
 }
 
 impl Delivery {
@@ -156,6 +160,8 @@ impl Delivery {
             scan_end: 0,
             reread_end: 0,
             assumed_end: 0,
+            reclaim_end: 0,
+            keeps_head: false,
         }
     }
 

@@ -42,9 +42,48 @@ impl Delivery {
         self.lanes.reassign(&mut self.consumers);
     }
 
+    /// Attaches a consumer as a cancelled one, which no other consumer excludes.
+    pub fn attach_passive(&mut self, id: ConsumerId, name: &str) {
+        self.consumers.insert(id, name);
+        self.consumers.cancel(id);
+    }
+
+    /// Lets a cancelled consumer receive one message. [`Self::cancel`] ends that.
+    pub fn begin_get(&mut self, id: ConsumerId) {
+        self.consumers.begin_get(id);
+        self.lanes.reassign(&mut self.consumers);
+    }
+
+    /// Returns true if a consumer has credit left.
+    pub fn has_credit(&self, id: ConsumerId) -> bool {
+        self.consumers.get(id).is_some_and(|consumer| consumer.credit > 0)
+    }
+
     /// Number of the consumers that are not cancelled.
     pub fn consumer_count(&self) -> usize {
-        self.consumers.listening().count()
+        self.consumers.subscribed()
+    }
+
+    /// Keeps the oldest message ready without credit, so that it can expire.
+    pub fn keep_head_ready(&mut self) {
+        self.keeps_head = true;
+    }
+
+    /// Makes [`Self::wants`] ask for the messages before `end`, which are to be reclaimed.
+    pub fn expect_reclaims(&mut self, end: u64) {
+        self.reclaim_end = end;
+    }
+
+    /// Returns true if nothing changes as time passes.
+    pub fn is_at_rest(&self) -> bool {
+        !self.has_waiting()
+            && !self.window.may_have_expired(u64::MAX - 1)
+            && self.exhausted.is_empty()
+    }
+
+    /// Log time at which the next message expires that is not leased, ms since the epoch.
+    pub fn next_expiry_ms(&self) -> Option<u64> {
+        self.window.first_expiry().map(|(at_ms, _)| at_ms)
     }
 
     /// Number of the messages before `end`, the end of the log, that wait for a consumer.
@@ -79,17 +118,26 @@ impl Delivery {
     }
 
     /// Leases a ready message to a consumer that has received it from an earlier leader, whatever
-    /// its limits are. Returns false if the message is not ready, or has an order to keep. The
-    /// caller must have [fed](Self::scan_to) it.
+    /// its own limits are. Returns false if the message is not ready, or has an order to keep. The
+    /// caller must have [fed](Self::expect_reclaims) it.
     pub fn reclaim(&mut self, id: ConsumerId, offset: u64, now_ms: u64) -> bool {
         let ready = self.window.get(offset).filter(|slot| slot.state == State::Ready);
-        let Some(slot) = ready.filter(|_| self.is_shared() && self.is_attached(id)) else {
+        let has_place = self.leased() < self.policy.leased_max;
+        let Some(slot) = ready.filter(|_| self.is_shared() && self.is_attached(id) && has_place)
+        else {
             return false;
         };
         self.pool.remove(slot.rank, offset);
         self.credit(id, 1);
         self.lease(id, offset, now_ms);
         true
+    }
+
+    /// As [`Self::reclaim`], for the messages of a range.
+    pub fn reclaim_all(&mut self, id: ConsumerId, range: OffsetRange, now_ms: u64) {
+        for at in self.window.within(range) {
+            self.reclaim(id, self.window.at(at).offset, now_ms);
+        }
     }
 
     /// Notes that an earlier leader or dispatcher may have delivered the messages before `end`.

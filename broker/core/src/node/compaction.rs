@@ -7,10 +7,10 @@ use crate::entry::{Control, disk_bytes};
 use crate::ids::{BrokerId, RaftGroupId, Ticket, TopicId};
 use crate::node::Node;
 use crate::node::cleaner::Compacted;
-use crate::node::maintenance::{exempt_subscriptions, needed_from};
+use crate::node::maintenance::needed_from;
 use crate::replica::Replica;
 use crate::storage::WriteOp;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// Decisions about compaction for which a replica waits after a failed read.
 const FAILED_PAUSE_DECISIONS: u64 = 60;
@@ -89,10 +89,9 @@ impl Node {
         if self.cleaner.groups.is_empty() || !self.takes_part() {
             return;
         }
-        let exempt = exempt_subscriptions(&self.meta);
         let mut reports: BTreeMap<BrokerId, Vec<CleanedReplica>> = BTreeMap::new();
         for id in self.cleaner.groups.keys().copied().collect::<Vec<_>>() {
-            self.decide_compaction(id, &exempt);
+            self.decide_compaction(id);
             if let Some((leader, report)) = self.groups.get(&id).and_then(report_of) {
                 reports.entry(leader).or_default().push(report);
             }
@@ -112,7 +111,7 @@ impl Node {
         }
     }
 
-    fn decide_compaction(&mut self, id: RaftGroupId, exempt: &BTreeSet<u64>) -> Option<()> {
+    fn decide_compaction(&mut self, id: RaftGroupId) -> Option<()> {
         let decides = |g: &&Replica| g.serves() && g.knows_cursors() && !self.is_outdated;
         let group = self.groups.get(&id).filter(decides)?;
         let topic = self.meta.topic_of(id)?;
@@ -135,7 +134,7 @@ impl Node {
             kept_bytes: group.kept_bytes(),
             dirty_bytes: group.bytes_from(limits.records.offset),
             cleaned_offset: cleaned.min()?,
-            position: needed_from(&self.meta, TopicId(topic.id), state, exempt),
+            position: needed_from(&self.meta, TopicId(topic.id), state),
         };
         let compaction = Some(decide(&topic.spec.compaction()?, &situation)?);
         self.control(Ticket::NO_REPLY, id, &Control { compaction, ..Default::default() });

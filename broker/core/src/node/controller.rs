@@ -69,9 +69,11 @@ pub(super) fn is_complete_without(
     broker: BrokerId,
     runs: impl Fn(BrokerId) -> bool,
 ) -> bool {
-    meta.groups.values().filter(|a| a.replica_on(broker).is_some()).all(|assignment| {
-        let voters =
-            || assignment.replicas.iter().filter(|r| !r.learner).map(|r| BrokerId(r.broker));
-        voters().filter(|b| *b != broker && runs(*b)).count() > voters().count() / 2
-    })
+    meta.groups.values().filter(|a| !a.is_volatile && a.replica_on(broker).is_some()).all(
+        |assignment| {
+            let voters =
+                || assignment.replicas.iter().filter(|r| !r.learner).map(|r| BrokerId(r.broker));
+            voters().filter(|b| *b != broker && runs(*b)).count() > voters().count() / 2
+        },
+    )
 }

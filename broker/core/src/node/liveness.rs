@@ -56,6 +56,11 @@ impl Liveness {
         self.contacts.get(&broker).is_some_and(|c| tick - c.tick < self.silence_ticks)
     }
 
+    /// Ticks since a broker's last message, or since the start if it has sent none.
+    pub(super) fn silence(&self, broker: BrokerId, tick: u64) -> u64 {
+        tick - self.contacts.get(&broker).map_or(0, |c| c.tick)
+    }
+
     /// Brokers whose last message was exactly `ticks` ago.
     pub(super) fn silent_for(&self, ticks: u64, tick: u64) -> Vec<BrokerId> {
         let silent = self.contacts.iter().filter(|(_, c)| tick - c.tick == ticks);

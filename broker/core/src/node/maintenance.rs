@@ -5,7 +5,8 @@ use crate::effects::{DamagedReplica, LeaderAnnouncement, PeerMessage, Pulse, Ref
 use crate::entry::{Control, Cut};
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, SubscriptionId, Ticket, TopicId};
 use crate::machine::metadata::index::Metadata;
-use crate::machine::metadata::state::{Assignment, MetadataState, Start, Subscription, Topic};
+use crate::machine::metadata::plan;
+use crate::machine::metadata::state::{Assignment, Start, Subscription, Topic, TopicSpec};
 use crate::machine::partition::PartitionState;
 use crate::machine::partition::cursor::{CursorUpdate, STAGED_IDS, staged_id};
 use crate::node::Node;
@@ -30,6 +31,8 @@ const UNNAMED_TICKS: u64 = 3 * ANNOUNCE_TICKS;
 const FORGOTTEN_TICKS: u64 = 4 * ANNOUNCE_TICKS;
 /// Ticks between two checks of retention.
 const RETENTION_TICKS: u64 = 100;
+/// Time between the checkpoints of a queue with few messages, ms. Each lets it free their space.
+const QUEUE_CUT_MS: u64 = 60_000;
 /// A cut that removes no record is made only if it frees this many bytes of other entries.
 const CUT_BYTES_MIN: u64 = 1 << 20;
 
@@ -52,6 +55,7 @@ impl Node {
             self.run_controller();
             self.progress.observe(self.quiescence.awake(&self.groups), self.now.mono_ms);
             self.enforce_size_limits();
+            self.relieve_memory();
         }
         if is_due(ANNOUNCE_TICKS, tick) {
             self.announce_all();
@@ -60,6 +64,7 @@ impl Node {
             self.adjust_paces();
             self.truncate_logs_without_readers();
             self.doubt_reservations();
+            self.free_acknowledged();
         }
         if is_due(RETENTION_TICKS, tick) {
             self.enforce_retention();
@@ -148,7 +153,15 @@ impl Node {
             return;
         }
         let starts = self.guard.unrecorded_starts(&self.meta);
-        for command in self.controller.commands(&self.meta, starts) {
+        let mut commands = self.controller.commands(&self.meta, starts);
+        if self.ticks.is_multiple_of(PACE_TICKS) {
+            let silence =
+                |b| if b == self.broker { 0 } else { self.liveness.silence(b, self.ticks) };
+            let is_silent = |broker| silence(broker) >= self.limits.memory_lost_ticks;
+            let runs = |broker| silence(broker) < self.limits.silence_ticks;
+            commands.extend(plan::lose_memory(&self.meta, is_silent, runs));
+        }
+        for command in commands {
             self.command(Ticket::NO_REPLY, &command);
         }
     }
@@ -285,6 +298,14 @@ impl Node {
 
 /// Subscriptions and retention of the partitions led here.
 impl Node {
+    /// Gives a new queue its position at once, because its client is about to consume.
+    pub(super) fn start_queue(&mut self, id: RaftGroupId) {
+        let queue = self.meta.topic_of(id).filter(|topic| topic.spec.until_acknowledged);
+        if let Some(topic) = queue.map(|topic| TopicId(topic.id)) {
+            self.reconcile_cursors(id, topic);
+        }
+    }
+
     /// Gives new subscriptions their start position, and removes the cursors of deleted ones.
     fn reconcile_cursors(&mut self, id: RaftGroupId, topic: TopicId) {
         let Some(group) = self.groups.get(&id).filter(|g| g.knows_cursors()) else { return };
@@ -337,19 +358,22 @@ impl Node {
     /// Cuts the logs of partitions led here, and removes entries before the cuts of all others.
     fn enforce_retention(&mut self) {
         let meta = self.meta.clone();
-        let exempt = exempt_subscriptions(&meta);
         for topic in meta.topics.values() {
             for id in topic.groups.iter().map(|g| RaftGroupId(*g)) {
                 let Some(group) = self.groups.get_mut(&id) else { continue };
                 let newest = group.log().checkpoints().back().copied();
-                let interval = (topic.spec.retention_ms / 16).max(1_000);
+                let interval = match topic.spec.retention_ms {
+                    _ if topic.spec.until_acknowledged && group.has_new_records() => QUEUE_CUT_MS,
+                    0 => u64::MAX,
+                    ms => (ms / 16).max(1_000),
+                };
                 let due = |c: CheckpointInfo| {
                     c.append_time_ms.saturating_add(interval) <= self.now.log_ms
                 };
-                if topic.spec.retention_ms > 0 && newest.is_some_and(due) {
+                if newest.is_some_and(due) {
                     group.checkpoint(&mut self.ops);
                 }
-                self.decide_cut(id, topic, &exempt);
+                self.decide_cut(id, topic, None);
                 self.remove_cut(id);
             }
         }
@@ -365,38 +389,53 @@ impl Node {
             return;
         }
         let meta = self.meta.clone();
-        let exempt = exempt_subscriptions(&meta);
         for id in large {
             if let Some(topic) = meta.topic_of(id) {
-                self.decide_cut(id, topic, &exempt);
+                self.decide_cut(id, topic, None);
             }
             self.remove_cut(id);
         }
     }
 
     /// Proposes a cut of a partition's log, if this broker leads the partition. Records expire only
-    /// while a majority of the cluster's clocks confirms the one here.
-    fn decide_cut(&mut self, id: RaftGroupId, topic: &Topic, exempt: &BTreeSet<u64>) {
+    /// while a majority of the cluster's clocks confirms the one here. Records before the last
+    /// `bytes_max` are removed even if subscriptions need them. Returns true if a cut is under way.
+    pub(super) fn decide_cut(
+        &mut self,
+        id: RaftGroupId,
+        topic: &Topic,
+        bytes_max: Option<u64>,
+    ) -> bool {
         let stamp_ms = self.clocks.stamp_ms(self.now.log_ms);
         let now_ms = self.clocks.confirmed_ms(self.now.log_ms);
         let decides = |g: &&mut Replica| g.serves() && g.knows_cursors() && !self.is_outdated;
-        let Some(group) = self.groups.get_mut(&id).filter(decides) else { return };
-        let Some(state) = group.machine().partition() else { return };
-        let keep = needed_from(&self.meta, TopicId(topic.id), state, exempt);
+        let Some(group) = self.groups.get_mut(&id).filter(decides) else { return false };
+        let Some(state) = group.machine().partition() else { return false };
+        let keep = needed_from(&self.meta, TopicId(topic.id), state);
         let points = group.log().checkpoints();
         let sized = group.sized_checkpoints();
         let found = retention::cut(sized, &topic.spec, group.total_bytes(), now_ms, keep);
+        let forced = bytes_max.and_then(|retention_bytes| {
+            let spec = TopicSpec { retention_bytes, ..Default::default() };
+            let open = state.transactions.first_open();
+            retention::cut(points.iter(), &spec, group.total_bytes(), None, open)
+        });
         // Records before the start of the log were deleted on request, and still take space.
         let deleted = points.iter().rfind(|c| c.next_offset <= state.cut.offset);
-        let found = found.max(deleted.filter(|_| state.cut.offset > 0).map(|c| c.index));
-        let Some(point) = points.iter().find(|c| Some(c.index) == found).copied() else { return };
+        let found =
+            found.max(forced).max(deleted.filter(|_| state.cut.offset > 0).map(|c| c.index));
+        let Some(point) = points.iter().find(|c| Some(c.index) == found).copied() else {
+            return false;
+        };
         let freed = point.log_bytes.saturating_sub(group.log().oldest().map_or(0, |c| c.log_bytes));
         // Without a minimum, the record of each cut would be a reason for the next one.
         let is_useful = point.next_offset > state.cut.offset || freed >= CUT_BYTES_MIN;
-        if is_useful && point.index > state.cut.index {
+        let cuts = is_useful && point.index > state.cut.index;
+        if cuts {
             group.propose_cut(Cut { index: point.index, offset: point.next_offset }, stamp_ms);
             self.dirty.insert(id);
         }
+        cuts
     }
 
     /// Moves the start of a partition's log to `offset`, unless a subscription needs a record
@@ -405,8 +444,7 @@ impl Node {
         let decides = |g: &&Replica| g.serves() && g.knows_cursors() && !self.is_outdated;
         let state = self.groups.get(&id).filter(decides).and_then(|g| g.machine().partition());
         let needed = state.zip(self.meta.topic_of(id)).map(|(state, topic)| {
-            let exempt = exempt_subscriptions(&self.meta);
-            let from = needed_from(&self.meta, TopicId(topic.id), state, &exempt);
+            let from = needed_from(&self.meta, TopicId(topic.id), state);
             from.map(|from| from.max(state.cut.offset)).filter(|from| *from < offset)
         });
         let refusal = match needed {
@@ -442,26 +480,19 @@ impl Node {
 
 /// The smallest position of a subscription in a partition, or the start of an open transaction; no
 /// record from there on is removed.
-pub(super) fn needed_from(
-    meta: &Metadata,
-    topic: TopicId,
-    state: &PartitionState,
-    exempt: &BTreeSet<u64>,
-) -> Option<u64> {
+pub(super) fn needed_from(meta: &Metadata, topic: TopicId, state: &PartitionState) -> Option<u64> {
     let readers = meta.subscriptions_of(topic).map(|s| s.0);
     let declared = readers.map(|id| (id, state.cursors.get(id).map_or(0, |c| c.position())));
     // The metadata here may be outdated, so the cursors in the log count, too.
     let positions = declared.chain(state.cursors.iter().map(|(id, c)| (id, c.position())));
-    let held = positions.filter(|(id, _)| !exempt.contains(id)).map(|(_, position)| position);
+    let holds = |id| !meta.subscription_by_id(SubscriptionId(id)).is_some_and(is_exempt);
+    let held = positions.filter(|(id, _)| holds(*id)).map(|(_, position)| position);
     held.chain(state.transactions.first_open()).min()
 }
 
-/// Subscriptions that do not hold back retention: redrives, and adopted groups that do not ask to.
-pub(super) fn exempt_subscriptions(meta: &MetadataState) -> BTreeSet<u64> {
-    let is_exempt = |s: &&Subscription| {
-        s.redrive_of != 0 || s.spec.group.as_ref().is_some_and(|group| !group.holds_retention)
-    };
-    meta.subscriptions.values().filter(is_exempt).map(|s| s.id).collect()
+/// Redrives do not hold back retention, nor do adopted groups that do not ask to.
+fn is_exempt(s: &Subscription) -> bool {
+    s.redrive_of != 0 || s.spec.group.as_ref().is_some_and(|group| !group.holds_retention)
 }
 
 /// Takes one step to the assigned membership. Returns true if it is reached.

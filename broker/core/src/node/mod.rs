@@ -14,6 +14,7 @@
 //! | `controller.rs` | what the metadata leader proposes on its own |
 //! | `coordinators.rs` | requests and deadlines of consumer groups |
 //! | `transactions.rs` | requests about transactions, and the messages of their channels |
+//! | `volatile.rs` | the replicas of memory topics, and their memory |
 //! | `incarnation.rs` | the guard against rolled-back volumes |
 //!
 //! The other files route inputs: `messages.rs` those of other brokers, `requests.rs` those of
@@ -41,6 +42,7 @@ mod rounds;
 pub mod status;
 mod sync_times;
 mod transactions;
+pub mod volatile;
 
 use crate::effects::{Effects, Envelope, Fetch, Now};
 use crate::entry::entry_bytes;
@@ -59,6 +61,7 @@ use crate::node::progress::Progress;
 use crate::node::quiescence::Quiescence;
 use crate::node::rounds::Rounds;
 use crate::node::sync_times::Syncs;
+use crate::node::volatile::Volatile;
 use crate::replica::{PendingPersist, Replica};
 use crate::storage::{Store, StoreError, WriteOp};
 use raft::eraftpb::Entry;
@@ -121,6 +124,7 @@ pub struct Node {
     quiescence: Quiescence,
     rounds: Rounds,
     syncs: Syncs,
+    volatile: Volatile,
 
     /// Writes of the next round that replicas do not wait for.
     ops: Vec<WriteOp>,
@@ -205,6 +209,7 @@ impl Node {
             quiescence: Quiescence::new(&limits),
             rounds: Rounds::default(),
             syncs: Syncs::default(),
+            volatile: Volatile::default(),
             ops: Vec::new(),
             out: Effects::default(),
             limits,
@@ -379,10 +384,13 @@ impl Node {
     /// writes.
     fn process_replicas(&mut self) -> Vec<PendingPersist> {
         let mut parts = Vec::new();
+        self.volatile.write(&mut self.ops, 0);
         // Applied metadata may open replicas, which are then processed in the same call.
         while let Some(id) = self.dirty.pop_first() {
             let Some(group) = self.groups.get_mut(&id) else { continue };
             let replica = group.replica();
+            let is_volatile = group.is_volatile;
+            let (ops, waiting, leaders) = (self.ops.len(), parts.len(), self.out.leaders.len());
             match group.process_ready(&mut self.ops, &mut parts, &mut self.out) {
                 Ok(()) => {
                     self.catch_up.request(group.take_fetches());
@@ -393,6 +401,12 @@ impl Node {
                         self.send_outbox(id, outbox);
                     }
                     failed.into_iter().for_each(|error| self.found_damage(id, error));
+                    if is_volatile {
+                        self.complete_volatile(id, ops, parts.split_off(waiting));
+                    }
+                    if self.out.leaders.len() > leaders {
+                        self.start_queue(id);
+                    }
                 }
                 Err(StoreError::Unsupported(record)) => {
                     self.out.fatal = Some(Box::new(record));

@@ -5,6 +5,7 @@ use crate::effects::Damage;
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId, TopicId};
 use crate::machine::metadata::state::{Assignment, MetadataState};
 use crate::node::Node;
+use crate::node::volatile::Volatile;
 use crate::replica::Replica;
 use crate::storage::{Checkpoint, HardState, StoreError, StoredGroup, WriteOp};
 use bytes::Bytes;
@@ -30,12 +31,17 @@ impl Node {
         replica: ReplicaId,
         checkpoint: Option<Checkpoint>,
     ) {
+        if self.meta.assignment(group).is_some_and(|assignment| assignment.is_volatile) {
+            self.volatile.groups.insert(group);
+        }
+        let from = self.ops.len();
         self.ops.push(WriteOp::Create { group, replica, checkpoint: checkpoint.clone() });
         let term = self.meta.assignment(group).map_or(0, |assignment| assignment.first_term);
         let hard = HardState { term, ..Default::default() };
         if term > 0 {
             self.ops.push(WriteOp::SetHardState { group, hard });
         }
+        self.volatile.write(&mut self.ops, from);
         let last_index = checkpoint.as_ref().map_or(0, |c| c.index);
         let checkpoints = checkpoint.into_iter().collect();
         let stored = StoredGroup {
@@ -52,7 +58,10 @@ impl Node {
     }
 
     pub(super) fn open_group(&mut self, stored: &StoredGroup) {
-        let opened = if stored.quarantined {
+        let is_volatile = self.volatile.groups.contains(&stored.group);
+        let opened = if is_volatile {
+            Replica::open(stored, self.volatile.store.clone(), &Volatile::limits(&self.limits))
+        } else if stored.quarantined {
             let what = "quarantined before".to_owned();
             Err(StoreError::Damaged { group: stored.group, index: 0, what })
         } else {
@@ -60,6 +69,7 @@ impl Node {
         };
         match opened {
             Ok(mut group) => {
+                group.is_volatile = is_volatile;
                 if group.conf().voters == [stored.replica.0] && self.takes_part() {
                     group.campaign(); // no other replica could lead
                 }
@@ -98,7 +108,8 @@ impl Node {
         if !error.is_damage() {
             return self.report(id, Damage::ReadFailed(error));
         }
-        let Some(group) = self.groups.get(&id) else { return };
+        // Memory has no damage: its records were removed during the read.
+        let Some(group) = self.groups.get(&id).filter(|group| !group.is_volatile) else { return };
         let replica = group.replica();
         let oldest = group.log().oldest().map_or(0, |c| c.index);
         let damaged_at = match error {
@@ -149,7 +160,12 @@ impl Node {
         self.out.metadata = Some(meta.clone());
         self.check_metadata_age();
         self.controller.forget_recorded(&meta);
-        let changed = meta.changed_groups(&before);
+        let mut changed = meta.changed_groups(&before);
+        for ids in meta.changed_ranges(&before) {
+            changed.extend(self.groups.range(ids.clone()).map(|(id, _)| id));
+            changed.extend(self.damaged.range(ids).map(|(id, _)| id));
+        }
+        self.volatile.may_create |= self.guard.is_start_recorded(&meta);
         // Most commands only allocate producer ids, which concerns no leader.
         self.recheck_all |= !changed.is_empty()
             || meta.last_id != before.last_id
@@ -175,7 +191,8 @@ impl Node {
                 .assignment(id)
                 .is_some_and(|a| a.is_settled() && a.replica_on(self.broker).is_none());
             let known = self.held_replica(id).is_some_and(|r| r.0 <= meta.last_id);
-            if id != METADATA_GROUP && known && (meta.deleted_groups.contains_key(&id.0) || left) {
+            let is_gone = self.volatile.groups.contains(&id) && meta.assignment(id).is_none();
+            if id != METADATA_GROUP && known && (meta.is_deleted(id) || left || is_gone) {
                 self.destroy(id);
             }
         }
@@ -240,6 +257,7 @@ impl Node {
             Some(newest) if newest >= replica => return,
             // Damaged or not, it may be the only copy until the group's leader calls its successor.
             _ if self.held_replica(id).is_some() => return,
+            None if assignment.is_volatile && !self.volatile.may_create => return,
             None if id == METADATA_GROUP => return, // see `create_metadata_replica`
             _ => {}
         }
@@ -281,7 +299,6 @@ impl Node {
 
     pub(super) fn destroy(&mut self, id: RaftGroupId) {
         let Some(replica) = self.held_replica(id) else { return };
-        self.tombstones.insert(id, replica);
         self.quiescence.remove(id);
         if let Some(mut group) = self.groups.remove(&id) {
             group.fail_waiters(&mut self.out);
@@ -289,8 +306,14 @@ impl Node {
         }
         self.damaged.remove(&id);
         self.not_opened.remove(&id);
-        self.ops.push(WriteOp::Destroy { group: id, replica });
+        if !self.volatile.remove(id, &mut self.ops) {
+            self.tombstones.insert(id, replica);
+            self.ops.push(WriteOp::Destroy { group: id, replica });
+        }
         self.out.opened.push(id);
+        if self.meta.assignment(id).is_none() {
+            self.out.leaders.push(id);
+        }
     }
 }
 

@@ -4,8 +4,9 @@ use crate::batch::BatchHeader;
 use crate::effects::{DiskSpace, Refusal, Reply};
 use crate::entry::{Control, ENTRY_BYTES_MORE};
 use crate::features::{LEVEL_ADMINISTRATION, LEVEL_REACH};
-use crate::ids::{METADATA_GROUP, RaftGroupId, ReplicaId, Ticket};
+use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId, Ticket};
 use crate::machine::metadata::command::Command;
+use crate::machine::metadata::state::Assignment;
 use crate::node::Node;
 use crate::replica::Replica;
 use bytes::Bytes;
@@ -47,6 +48,20 @@ impl Node {
         self.disk.refuse_batch(voters.iter().map(|v| assignment.broker_of(ReplicaId(*v))))
     }
 
+    /// Returns true if the disk of any broker is too full for batches.
+    pub fn is_any_disk_low(&self) -> bool {
+        self.disk.is_low_anywhere()
+    }
+
+    /// Returns true if the leader of a partition, wherever it is, would refuse batches for space.
+    pub fn lacks_space(&self, id: RaftGroupId) -> bool {
+        let stored = self.meta.assignment(id).filter(|assignment| !assignment.is_volatile);
+        stored.is_some_and(|Assignment { replicas, .. }| {
+            let low = replicas.iter().filter(|r| self.disk.is_low_at(BrokerId(r.broker)));
+            replicas.len() - low.count() <= replicas.len() / 2
+        })
+    }
+
     /// Refuses a batch of `count` records that would exceed the quota of a backlog. A batch that
     /// `is_transactional` is taken if only the end of a transaction can shorten that backlog.
     pub(super) fn refuse_for_backlog(
@@ -75,6 +90,13 @@ impl Node {
         }
         let log_ms = self.clocks.stamp_ms(self.now.log_ms);
         let bytes = data.len() as u64;
+        if self.volatile.groups.contains(&id) {
+            let refusal = self.refuse_for_memory(id, bytes).or_else(|| {
+                self.refuse_for_backlog(id, header.count, bytes, header.is_transactional)
+            });
+            return self
+                .with_group(ticket, id, |g| g.publish(ticket, data, header, log_ms, refusal));
+        }
         let mut appended = false;
         self.disk.expect_batch(bytes + ENTRY_BYTES_MORE);
         self.react_to_disk();
@@ -96,7 +118,7 @@ impl Node {
     /// Proposes a control record of a partition.
     pub fn control(&mut self, ticket: Ticket, id: RaftGroupId, control: &Control) {
         let log_ms = self.clocks.stamp_ms(self.now.log_ms);
-        if !self.disk.accepts_control() {
+        if !self.disk.accepts_control() && !self.volatile.groups.contains(&id) {
             return self.with_group(ticket, id, |_| Err(Refusal::Overloaded));
         }
         let level = self.meta.feature_level();

@@ -53,6 +53,12 @@ impl Replica {
         }
     }
 
+    /// Returns true if records were applied after the newest checkpoint.
+    pub(crate) fn has_new_records(&self) -> bool {
+        let end = self.machine().next_offset();
+        self.log().checkpoints().back().is_some_and(|newest| newest.next_offset < end)
+    }
+
     /// Writes a checkpoint of the applied state, unless the newest one already records it.
     pub(crate) fn checkpoint(&mut self, ops: &mut Vec<WriteOp>) {
         let applied = self.applied.index;

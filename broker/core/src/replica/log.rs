@@ -101,6 +101,11 @@ pub struct GroupLog {
 }
 
 impl GroupLog {
+    /// The store that holds it.
+    pub fn store(&self) -> &Arc<dyn Store> {
+        &self.store
+    }
+
     /// A log as the store holds it. Membership and high watermark come from the newest checkpoint.
     pub fn new(
         group: RaftGroupId,

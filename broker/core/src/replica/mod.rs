@@ -104,6 +104,8 @@ pub struct Replica {
     installed: Option<u64>,
     /// Whether entries are acknowledged after the write, before the sync.
     pub(crate) ack_on_write: bool,
+    /// Whether it belongs to a memory topic.
+    pub(crate) is_volatile: bool,
 
     lead: Option<LeaderState>,
     waiters: Waiters,
@@ -186,6 +188,7 @@ impl Replica {
             term_synced: stored.hard.term,
             installed: None,
             ack_on_write: false,
+            is_volatile: false,
             lead: None,
             waiters: Waiters::default(),
             outbox: Outbox::default(),

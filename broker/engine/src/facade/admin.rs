@@ -3,15 +3,14 @@
 //! of the metadata that contains the change. Each authorized request has a line in the audit log.
 
 pub(super) mod backup;
-mod declare;
 mod security;
 
 use crate::auth::access::Needs;
 use crate::auth::audit::Act;
+use crate::declarations::Object;
 use crate::engine::placements;
 use crate::error::{Error, ErrorKind};
 use crate::facade::broker::Broker;
-use std::sync::atomic::Ordering;
 use tokio::sync::MutexGuard;
 use weir_core::effects::Refusal;
 use weir_core::features::{LEVEL_KAFKA, LEVEL_PAUSE};
@@ -22,11 +21,7 @@ use weir_core::machine::metadata::command::{
 use weir_core::machine::metadata::names;
 use weir_core::machine::metadata::placement;
 use weir_core::machine::metadata::state::{self, MetadataState, Phase};
-use weir_security::settings::Protocol;
 use weir_security::{Action, Resource, Session};
-
-/// Elections of a partition that a broker may have missed when it deletes the topic.
-const TERMS_UNSEEN_MAX: u64 = 16;
 
 fn no_broker(id: u64) -> Error {
     Error::new(ErrorKind::UnknownBroker, format!("broker {id} does not exist"))
@@ -169,9 +164,9 @@ impl Broker {
     ) -> Result<u64, Error> {
         self.authorize_owner(session, Resource::Topic(&change.name), &change.owner_uid)?;
         self.check_not_legacy(&change.name)?;
-        let object = declare::Object::Topic { partitions: change.spec.partitions };
+        let object = Object::Topic { partitions: change.spec.partitions };
         let _turn =
-            self.admit_declaration(session, &change.name, &change.owner_uid, object).await?;
+            self.engine.admit_declaration(session, &change.name, &change.owner_uid, object).await?;
         let act = self.act(session, "ApplyTopic", &change.name);
         let changed = self.decide_change(|meta| {
             if expected_spec.is_some_and(|spec| !meta.has_spec(&change.name, spec)) {
@@ -191,8 +186,8 @@ impl Broker {
     pub async fn check_topic(&self, session: &Session, change: &ApplyTopic) -> Result<(), Error> {
         self.authorize_owner(session, Resource::Topic(&change.name), &change.owner_uid)?;
         self.check_not_legacy(&change.name)?;
-        let object = declare::Object::Topic { partitions: change.spec.partitions };
-        self.admit_declaration(session, &change.name, &change.owner_uid, object).await?;
+        let object = Object::Topic { partitions: change.spec.partitions };
+        self.engine.admit_declaration(session, &change.name, &change.owner_uid, object).await?;
         let placed = place(&self.engine.view.metadata(), change.clone())?;
         self.try_command(&CommandKind::ApplyTopic(placed).into())
     }
@@ -212,7 +207,9 @@ impl Broker {
         self.authorize_owner(session, Resource::Topic(&change.name), &change.owner_uid)?;
         let act = self.deletion(session, "Topic", &change);
         let deleted = async {
-            self.raise_first_term(&change).await?;
+            if !change.release {
+                self.engine.raise_first_term(&change.name).await?;
+            }
             let legacy = self.legacy_schedule(&change.name).filter(|_| !change.release);
             let version = self.change(CommandKind::DeleteTopic(change)).await?;
             // the command removes a log of scheduled messages only under its current name
@@ -225,21 +222,6 @@ impl Broker {
     fn legacy_schedule(&self, topic: &str) -> Option<String> {
         let meta = self.engine.view.metadata();
         meta.legacy_schedule_of(meta.topics.get(topic)?).map(|schedule| schedule.name.clone())
-    }
-
-    /// Lets a later topic of the same name begin with higher leader epochs than this one had. Only
-    /// Kafka's clients compare them.
-    async fn raise_first_term(&self, change: &Delete) -> Result<(), Error> {
-        let view = &self.engine.view;
-        let meta = self.engine.view.metadata();
-        let has_kafka =
-            self.engine.settings.borrow().listeners.iter().any(|l| l.protocol == Protocol::Kafka);
-        let deletes = !change.release && meta.topics.contains_key(&change.name);
-        if has_kafka && deletes && meta.feature_level() >= LEVEL_KAFKA {
-            let term = view.term_max.load(Ordering::Relaxed).saturating_add(TERMS_UNSEEN_MAX);
-            self.engine.propose(CommandKind::RaiseFirstTerm(term)).await?;
-        }
-        Ok(())
     }
 
     /// Creates or changes a subscription. It receives everything that is published after the
@@ -337,8 +319,8 @@ impl Broker {
         self.check_filter(change).await?;
         crate::subscribe::selector::Selector::parse(&spec.selector)?;
         self.engine.view.metadata().check_not_expired(change)?;
-        let object = declare::Object::Subscription;
-        self.admit_declaration(session, &change.name, &change.owner_uid, object).await
+        let object = Object::Subscription;
+        self.engine.admit_declaration(session, &change.name, &change.owner_uid, object).await
     }
 
     /// Refuses an invalid filter, and a new one with a mistake. A subscription that already has the

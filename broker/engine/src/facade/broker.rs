@@ -7,6 +7,7 @@ use crate::inbox::Inboxes;
 use crate::memory::budget::Budget;
 use crate::memory::unpack::Unpacker;
 use crate::metrics::Metrics;
+use crate::queues::Queues;
 use crate::quota::Quotas;
 use crate::runtime::readiness::{what_is_lacking, why_not_ready};
 use crate::schedule::Schedules;
@@ -21,8 +22,6 @@ use weir_security::settings::Settings;
 #[derive(Clone)]
 pub struct Broker {
     pub(crate) engine: Engine,
-    /// Held while a client creates an object within `quotas.declared`.
-    pub(crate) declaring: Arc<tokio::sync::Mutex<()>>,
     /// Turns credentials into sessions.
     pub authenticator: Arc<Authenticator>,
     /// Subscriptions in the partitions led here.
@@ -33,6 +32,8 @@ pub struct Broker {
     pub groups: Groups,
     /// Transactions of all coordinators.
     pub transactions: Transactions,
+    /// Queues, exchanges and bindings.
+    pub queues: Queues,
     /// Inboxes of the requesters that are connected here.
     pub inboxes: Arc<Inboxes>,
 }
@@ -44,7 +45,7 @@ impl Broker {
         let groups = Groups::new(engine.clone());
         Self {
             transactions: Transactions::new(engine.clone(), groups.clone(), subscriptions.clone()),
-            declaring: Arc::default(),
+            queues: Queues::new(engine.clone()),
             authenticator: Arc::new(Authenticator::new(engine.clone())),
             subscriptions,
             schedules: Schedules::new(engine.clone()),

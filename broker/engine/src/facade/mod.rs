@@ -21,6 +21,7 @@
 //! | `schedules` | `cancel` a scheduled message |
 //! | `groups` | `find` the coordinator of a consumer group, and pass it a `request` |
 //! | `transactions` | `commit`, half messages, and the calls of Kafka's transactional producers |
+//! | `queues` | `declare`, `find` and `delete` queues; exchanges and bindings; `route` a message |
 //! | `inboxes` | replies to requesters |
 
 pub(crate) mod admin;

@@ -1,43 +1,14 @@
 //! Routes for the gateway: the partitions of topics, and their leaders.
 
 use super::broker::Broker;
-use crate::engine::{batch_bytes_max, check_topic_id, no_key, no_partition};
 use crate::error::Error;
+use crate::publish::TopicRoute;
 use std::time::Duration;
 use weir_core::ids::{BrokerId, RaftGroupId, TopicId};
-use weir_records::Record;
 use weir_security::{Action, Resource, Session};
 
 /// Interval of checking whether the metadata has caught up.
 const CHECK: Duration = Duration::from_millis(10);
-
-/// The properties of a topic by which messages are divided into batches.
-#[derive(Clone, Copy, Debug)]
-pub struct TopicRoute {
-    /// Id of the topic.
-    pub id: u64,
-    /// Number of its partitions.
-    pub partitions: u32,
-    /// Largest accepted batch, in bytes.
-    pub batch_bytes_max: usize,
-    needs_keys: bool,
-}
-
-impl TopicRoute {
-    /// Refuses records without a key if the topic is compacted, as its leaders do.
-    pub fn check_keys(&self, topic: &str, records: &[Record]) -> Result<(), Error> {
-        let keyless = records.iter().position(|record| self.needs_keys && record.key.is_none());
-        keyless.map_or(Ok(()), |at| Err(no_key(topic, at)))
-    }
-
-    /// Checks the id that a request expects, unless it is 0, and the partition that it names.
-    pub fn check(&self, topic: &str, id: u64, partition: Option<u32>) -> Result<(), Error> {
-        check_topic_id(topic, self.id, id)?;
-        let missing = partition.filter(|partition| *partition >= self.partitions);
-        missing
-            .map_or(Ok(()), |missing| Err(no_partition(topic, self.partitions as usize, missing)))
-    }
-}
 
 /// The way to a partition.
 #[derive(Clone, Copy, Debug)]
@@ -73,6 +44,11 @@ impl Broker {
         Some(self.engine.view.metadata.borrow().topic(TopicId(id))?.name.clone())
     }
 
+    /// Returns true if a topic has this id. It is not authorized.
+    pub fn has_topic(&self, id: u64) -> bool {
+        self.engine.view.metadata.borrow().topic(TopicId(id)).is_some()
+    }
+
     /// Returns the address of a broker at one of its further listeners, and its rack. It is not
     /// authorized.
     pub fn address(&self, broker: BrokerId, listener: &str) -> Option<(String, String)> {
@@ -89,12 +65,7 @@ impl Broker {
         topic: &str,
     ) -> Result<TopicRoute, Error> {
         self.engine.authorize_ahead(session, action, Resource::Topic(topic))?;
-        let route = self.engine.view.metadata.borrow().topics.get(topic).map(|found| TopicRoute {
-            id: found.id,
-            partitions: found.groups.len() as u32,
-            batch_bytes_max: batch_bytes_max(&found.spec) as usize,
-            needs_keys: found.spec.compaction().is_some(),
-        });
+        let route = self.engine.view.metadata.borrow().topics.get(topic).map(TopicRoute::of);
         route.ok_or_else(|| self.engine.unknown_topic(topic))
     }
 

@@ -108,7 +108,7 @@ pools! {
     /// Messages that are published here and not yet committed.
     publishes: 32, 128, InOrder;
     /// Messages of clients on their way to another broker, which needs memory for publishes.
-    relayed: 12, 128, InOrder;
+    relayed: 12, 96, InOrder;
     /// Batches of other brokers, such as dead letters. Their senders hold memory for publishes.
     forwarded: 8, 32, InOrder;
     /// Scheduled messages that are due, so that publishers do not wait for them.
@@ -118,9 +118,9 @@ pools! {
     /// Decompressed records in the checks of published batches.
     checked: 16, 64, InOrder;
     /// Decoded records for subscriptions and readers.
-    decoded: 64, 256, InOrder;
+    decoded: 64, 192, InOrder;
     /// Batches for HTTP and RocketMQ readers that are fetched and not yet decoded.
-    undecoded: 12, 96, Shared("too many batches are queued for decoding; retry");
+    undecoded: 12, 64, Shared("too many batches are queued for decoding; retry");
     /// Messages in responses, until they are written, and batches that subscriptions read ahead.
     responses: 68, 128, Responses(RESPONSE_BYTES_MAX);
     /// Outcomes of publishes and settlements, until they are written.
@@ -130,7 +130,7 @@ pools! {
     /// Responses about the status of partitions and about services.
     status: 12, 32, Responses(ANSWER_BYTES_MAX);
     /// Partitions at which pulls and streams wait, without the first of each; 2 KiB each.
-    waiting_partitions: 30, 48, Shared(
+    waiting_partitions: 26, 48, Shared(
         "open pulls and streams read too many partitions through this broker; retry, open fewer, \
          or use another broker"
     ), 2_048;
@@ -142,12 +142,14 @@ pools! {
     indexed_keys: 4, 60, InOrder, 30;
     /// Recent entries of all logs.
     tails: 16, 32, External;
+    /// Records of memory topics and temporary queues.
+    memory_topics: 12, 128, External;
     /// The store's memtables. They use at most 192 MiB of it.
     memtables: 32, 192, External;
     /// The store's cache of blocks.
     block_cache: 6, 64, External;
     /// The program, its connections, the state of its partitions, and what its allocator keeps.
-    process: 64, 131, External;
+    process: 56, 131, External;
 }
 
 /// The memory of a broker. Clones share it.

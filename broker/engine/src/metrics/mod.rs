@@ -293,7 +293,9 @@ impl Metrics {
             meta.groups.get(group).and_then(|a| a.replica_on(status.broker)).is_some()
         };
         let mut all = Vec::new();
-        for topic in meta.topics.values().filter(|topic| !topic.is_internal()) {
+        for topic in
+            meta.topics.values().filter(|topic| !topic.is_internal() && !topic.is_temporary)
+        {
             let has_replica = topic.groups.iter().any(is_here);
             let ends = topic.groups.iter().filter_map(|group| status.high_watermarks.get(group));
             let mut records = ends.fold(0, |sum: u64, end| sum.saturating_add(*end));
@@ -332,6 +334,11 @@ impl Metrics {
                 self.dead_letter_topic_missing.with_label_values(&[&subscription.name]).set(1);
             }
         }
+    }
+
+    /// Removes the series of deleted objects, which otherwise wait for a scrape.
+    pub(crate) fn forget_deleted(&self, current: &dyn Fn() -> Arc<Metadata>) {
+        self.series.keep(&|label, name| series::exists(&current(), label, name));
     }
 
     /// Returns the size of the disk and its free bytes, or zeros before they are measured.

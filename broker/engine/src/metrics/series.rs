@@ -71,10 +71,11 @@ impl Series {
     }
 }
 
-/// Returns false for the label of a topic or subscription that does not exist, or that brokers keep
-/// for themselves.
+/// Returns false for the label of a topic or subscription that does not exist, that is temporary, or
+/// that brokers keep for themselves.
 pub(super) fn exists(meta: &MetadataState, label: &str, name: &str) -> bool {
     match label {
+        "topic" | "subscription" if meta.topics.get(name).is_some_and(|t| t.is_temporary) => false,
         "topic" => meta.topics.contains_key(name) && !meta.is_internal(name),
         // the loss of its backlog must remain visible
         "subscription" if meta.expired.contains_key(name) => true,

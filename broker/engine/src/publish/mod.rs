@@ -17,6 +17,7 @@ pub(crate) mod producer_ids;
 #[cfg(test)]
 mod readable;
 mod request;
+mod route;
 mod stream;
 
 pub use crate::engine::Appended;
@@ -24,4 +25,5 @@ pub(crate) use appender::Appender;
 pub use check::Batch;
 pub(crate) use check::{Encoding, warn_of_header};
 pub use request::{RequestAppender, Stored, Submitted};
+pub use route::TopicRoute;
 pub use stream::{Outcomes, StreamAppender};

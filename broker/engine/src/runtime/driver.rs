@@ -621,7 +621,7 @@ impl CoreLoop {
             self.view.set_pace(group, limit, self.view.now().mono_ms);
         }
         for group in effects.opened.drain(..) {
-            self.view.set_partition(group, self.node.group(group).map(|g| g.log().tail().clone()));
+            self.view.set_partition(group, self.node.group(group).map(Replica::log));
         }
         for (group, offset) in effects.advanced.drain(..) {
             self.view.advanced(group, offset);

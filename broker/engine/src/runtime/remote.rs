@@ -92,6 +92,9 @@ pub trait Remote: Send + Sync {
     /// Passes an encoded request about a transaction to a `leader`, and returns its answer.
     fn transact(&self, leader: &Broker, errand: Bytes) -> BoxFuture<'_, Result<Bytes, Error>>;
 
+    /// Lets another broker wait briefly for a version of the metadata. Returns the one that it has.
+    fn await_version(&self, at: &Broker, version: u64) -> BoxFuture<'_, Result<u64, Error>>;
+
     /// Reports this broker's demand for quotas to another one.
     fn report_demand(&self, to: &Broker, demands: &[Demand]) -> BoxFuture<'_, Result<(), Error>>;
 }

@@ -18,6 +18,7 @@ use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::node::incarnation::Startup;
 use weir_core::rate::Bucket;
+use weir_core::replica::log::GroupLog;
 use weir_core::replica::tail::{Isolation, LogBatch, Tail};
 use weir_core::storage::{Store, StoreError};
 use weir_records::{is_compacted, is_emptied};
@@ -202,6 +203,7 @@ struct Slot {
     progress: watch::Sender<Progress>,
     spans: Spans,
     emptied: Arc<EmptiedRuns>,
+    store: Arc<dyn Store>,
     window: Pool,
 }
 
@@ -392,7 +394,7 @@ impl BrokerView {
             isolation: Isolation::Committed,
             spans: slot.spans.clone(),
             emptied: slot.emptied.clone(),
-            store: self.store.clone(),
+            store: slot.store.clone(),
             report_damage: self.report_damage.clone(),
             read_bytes: self.read_bytes.clone(),
         })
@@ -476,10 +478,11 @@ impl BrokerView {
         self.progressed(group, |progress| progress.serving = serving);
     }
 
-    pub(crate) fn set_partition(&self, group: RaftGroupId, tail: Option<Arc<Tail>>) {
+    pub(crate) fn set_partition(&self, group: RaftGroupId, log: Option<&GroupLog>) {
         let mut partitions = self.partitions.write();
-        let gone = match tail {
-            Some(tail) => {
+        let gone = match log {
+            Some(log) => {
+                let tail = log.tail().clone();
                 let (progress, _) = watch::channel(Progress {
                     high_watermark: tail.high_watermark(),
                     serving: None,
@@ -489,6 +492,7 @@ impl BrokerView {
                     progress,
                     spans: Spans::default(),
                     emptied: Arc::default(),
+                    store: log.store().clone(),
                     window: Pool::of_bytes(WINDOW_BYTES, Rule::InOrder),
                 };
                 partitions.insert(group, slot)

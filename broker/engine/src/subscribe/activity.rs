@@ -18,6 +18,10 @@ pub struct Activity {
     pub skipped: u64,
     /// Number of messages in skipped batches that cannot be decoded.
     pub undecodable: u64,
+    /// Offset after the last message that an ended dispatcher may have delivered.
+    pub(crate) delivered_end: u64,
+    /// Term of that dispatcher.
+    pub(crate) term: u64,
     /// The last push request that has failed.
     pub push_failure: Option<PushFailure>,
 }

@@ -2,7 +2,7 @@
 
 use super::dispatcher::{
     AckOutcome, ConsumerCommand, Probe, PullLease, Pulled, Settle, SettleRange, Settlement,
-    ToPublish, ToReserve, Update, check_rejections,
+    Standing, ToPublish, ToReserve, Update, check_rejections,
 };
 use super::outlet::{self, Inlet};
 use super::{Permitted, Subscriptions};
@@ -88,6 +88,18 @@ impl Subscriptions {
         receives: Receives,
         answers: &Answers,
     ) -> Result<(Consumer, Inlet), Error> {
+        self.attach_as(Standing::default(), place, name, receives, answers).await
+    }
+
+    /// As [`Self::attach`], for a consumer with a standing among the others.
+    pub async fn attach_as(
+        &self,
+        standing: Standing,
+        place: &Permitted,
+        name: &str,
+        receives: Receives,
+        answers: &Answers,
+    ) -> Result<(Consumer, Inlet), Error> {
         let opened = Mutex::new(None);
         let attach = |reply| {
             let (out, inlet) = outlet::open(answers.clone());
@@ -103,6 +115,7 @@ impl Subscriptions {
                 name: place.consumer(name),
                 caller: Box::new(place.1.clone()),
                 messages,
+                standing,
                 out,
                 reply,
             }

@@ -2,6 +2,7 @@
 //! subscription. A message keeps its value, key, time, compression and all headers in order.
 //! Headers that start with `weir-dead-` describe its origin.
 
+use super::dead_history::{self, Death, EXCHANGE, EXPIRATION, HISTORY, ROUTING_KEY};
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
 use crate::publish::forward::{self, Limit, Pending, Published};
@@ -10,9 +11,11 @@ use weir_core::delivery::Cause;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::channel;
 use weir_core::machine::metadata::names;
-use weir_core::machine::metadata::state::Subscription;
+use weir_core::machine::metadata::routing::Routed;
+use weir_core::machine::metadata::state::{DeadLetterExchange, Subscription};
 use weir_core::machine::partition::cursor::Failed;
 use weir_core::machine::partition::origins::Origin;
+use weir_core::pattern::name::{decode, encode};
 use weir_core::replica::tail::LogBatch;
 use weir_records::{self as records, Compression, Record};
 use weir_security::{Action, Resource, Session};
@@ -52,6 +55,7 @@ pub struct Source {
 }
 
 /// A dead letter and the compression of its batch.
+#[derive(Clone)]
 pub struct DeadLetter {
     record: Record,
     compression: Compression,
@@ -129,6 +133,65 @@ pub fn of_message(
         }
     }
     DeadLetter { record, compression, is_circling }
+}
+
+/// The text of a full name, without its namespace.
+fn text_of(name: &str) -> String {
+    decode(name.split_once('/').map_or(name, |(_, short)| short)).into_owned()
+}
+
+/// As [`of_message`], for a dead-letter exchange.
+pub(super) fn for_exchange(
+    to: &DeadLetterExchange,
+    source: &Source,
+    record: Record,
+    failed: Failed,
+    cause: &Cause,
+) -> DeadLetter {
+    let text = |name| record.header(name).map(|text| String::from_utf8_lossy(text).into_owned());
+    let death = Death {
+        queue: text_of(&source.subscription_name),
+        reason: label(cause).to_owned(),
+        count: 1,
+        seconds: records::now_ms() / 1_000,
+        is_first: false,
+        exchange: text(EXCHANGE).unwrap_or_default(),
+        key: text(ROUTING_KEY).unwrap_or_else(|| text_of(&source.topic)),
+        expiration: text(EXPIRATION).unwrap_or_default(),
+    };
+    let key = to.key.clone().unwrap_or_else(|| death.key.clone());
+    let exchange = text_of(&to.exchange);
+    let history = dead_history::with(dead_history::of(&record), death);
+    let mut letter = of_message(source, record, failed, cause, Compression::None);
+    let record = &mut letter.record;
+    record.headers.retain(|(name, _)| name != EXPIRATION && name != EXCHANGE);
+    record.set_header(HISTORY, history);
+    record.set_header(ROUTING_KEY, key);
+    if !exchange.is_empty() {
+        record.set_header(EXCHANGE, exchange);
+    }
+    letter
+}
+
+/// Returns the topics to which a dead-letter exchange routes a dead letter.
+pub(super) fn route(
+    engine: &Engine,
+    to: &DeadLetterExchange,
+    source: &Source,
+    letter: &DeadLetter,
+) -> Vec<String> {
+    let meta = engine.view.metadata();
+    let key = letter.record.header(ROUTING_KEY).map(|key| String::from_utf8_lossy(key));
+    let key = key.unwrap_or_default();
+    if to.exchange.is_empty() {
+        let (namespace, _) = source.subscription_name.split_once('/').unwrap_or_default();
+        let topic = meta.topics.get(&format!("{namespace}/{}", encode(&key)));
+        return Vec::from_iter(topic.filter(|t| !t.is_internal()).map(|t| t.name.clone()));
+    }
+    let headers = letter.record.headers.iter();
+    let headers = Vec::from_iter(headers.map(|(n, v)| (&**n, v.as_deref().unwrap_or_default())));
+    let topics = meta.routes.route(&to.exchange, Routed { keys: &[&key], headers: &headers });
+    topics.into_iter().map(str::to_owned).collect()
 }
 
 /// Builds the dead letter of a batch that cannot be decoded; its value is the unchanged batch.
@@ -227,12 +290,23 @@ pub async fn publish(
     letter: DeadLetter,
     offset: u64,
 ) -> Result<(), Error> {
+    publish_to(engine, &source.dead_letter_topic, source, letter, offset).await
+}
+
+/// As [`publish`], to any topic.
+pub(super) async fn publish_to(
+    engine: &Engine,
+    to: &str,
+    source: &Source,
+    letter: DeadLetter,
+    offset: u64,
+) -> Result<(), Error> {
     let (subscription, group, seeks) = (source.subscription.0, source.group.0, source.seeks);
     let letters = channel::Source { subscription, group, seeks, is_result: false };
     let origin = Origin { source: letters, offset };
     let DeadLetter { record, compression, .. } = letter;
     let pending = if record.header(BATCH).is_some() { Pending::Others } else { Pending::Origin };
-    let (to, records) = (&source.dead_letter_topic, vec![record]);
+    let records = vec![record];
     forward::publish(engine, to, records, compression, origin, pending, Limit::Carried).await?;
     Ok(())
 }

@@ -12,6 +12,7 @@ mod consumers;
 mod dead_letters;
 mod limits;
 mod outgoing;
+mod questions;
 mod read_ahead;
 mod reservations;
 mod results;
@@ -20,10 +21,10 @@ mod settle;
 mod unreadable;
 
 pub(crate) use command::ToReserve;
-pub use command::{AckOutcome, PullLease, Pulled, Release, ToPublish, Update};
+pub use command::{AckOutcome, PullLease, Pulled, Question, Release, Standing, ToPublish, Update};
 pub(crate) use command::{ConsumerCommand, Probe, Running, SeekTo};
 pub use read_ahead::priority;
-pub(crate) use scope::{Resolved, has_limits};
+pub(crate) use scope::{Resolved, needs_dispatchers};
 pub(super) use settle::check_rejections;
 pub use settle::{Settle, SettleRange, Settlement};
 
@@ -39,10 +40,11 @@ use consumers::{Consumers, Out, PendingPull};
 use dead_letters::DeadLetters;
 use limits::Limits;
 use outgoing::Outgoing;
+use questions::{Outlook, Questions};
 use read_ahead::ReadAhead;
 use reservations::Reservations;
 use results::Results;
-use scope::{Scope, TURN, TURN_MESSAGES};
+use scope::{Scope, TURN, TURN_MESSAGES, has_limits};
 use settle::Sorted;
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
@@ -65,6 +67,8 @@ const TICK: Duration = Duration::from_millis(50);
 /// Interval at which limits are applied without consumers. Each time costs one control record at
 /// most, however many batches were published.
 const UNATTENDED_TICK: Duration = Duration::from_millis(250);
+/// Longest interval of the ticks of a queue in which nothing happens. Any event is preceded by one.
+const RESTING_TICK: Duration = Duration::from_secs(2);
 /// A dispatcher without consumers ends after this time. Batches that are in memory for this time
 /// are dropped while memory is scarce.
 const IDLE: Duration = Duration::from_secs(5);
@@ -80,11 +84,16 @@ pub(super) struct Dispatcher {
     dead_letters: DeadLetters,
     unreadable: Unreadable,
     limits: Limits,
+    questions: Questions,
     throttle: Throttle,
     filters: Filters,
     /// time of the last call of `on_tick`
     ticked_at: Instant,
     idle_since: Instant,
+    /// turns of the loop in the previous tick, and in the current one
+    turns: [u32; 2],
+    /// offset after the last message that was delivered here, also by earlier dispatchers
+    delivered_end: u64,
     /// the last arguments of `report_activity`
     reported: (bool, u64),
 }
@@ -123,7 +132,15 @@ impl Dispatcher {
         let (scope, mut delivery, reserved) =
             Scope::open(engine, filters, resolved, ready_max).await?;
         let key = scope.key();
+        let earlier = engine.activities.get(key);
+        delivery.assume_delivered_before(earlier.delivered_end);
+        if scope.queue.is_some() {
+            delivery.keep_head_ready();
+        }
         let dispatcher = Self {
+            questions: Questions::new(earlier.term != scope.term && scope.inherits(&delivery)),
+            turns: [0; 2],
+            delivered_end: earlier.delivered_end,
             consumers: Consumers::new(running.clone()),
             ahead: ReadAhead::new(&scope),
             acks: AckWriter::new(delivery.cursor().losses()),
@@ -154,6 +171,10 @@ impl Dispatcher {
         self.scope.engine.consumer_counts.set_consumers(self.scope.key(), 0);
         self.scope.engine.consumer_counts.set_stall(self.scope.key(), None);
         self.report_activity(false, 0);
+        self.scope.engine.activities.update(self.scope.key(), |activity| {
+            activity.delivered_end = activity.delivered_end.max(self.delivered_end);
+            activity.term = self.scope.term;
+        });
         commands.close(); // callers that find the queue closed start another dispatcher
         self.consumers.fail(&failure);
         self.acks.fail(&failure);
@@ -169,6 +190,7 @@ impl Dispatcher {
         let mut tick = ticks(TICK);
         let mut decisions = partition.progress.clone();
         loop {
+            self.turns[1] = self.turns[1].saturating_add(1);
             let (more, outgoing) = self.read_and_dispatch(&partition).await?;
             if (outgoing == TURN_MESSAGES || more)
                 && commands.is_empty()
@@ -183,6 +205,10 @@ impl Dispatcher {
                 self.ahead.release_permit();
             }
             let pause = self.rate_pause();
+            let rest = if self.turns == [1, 1] { self.rest(&partition) } else { None };
+            if let Some(rest) = rest {
+                tick.reset_after(rest);
+            }
             // Events that are rare or end by themselves come before commands, which a busy consumer
             // sends without end. The order is fixed, so that a simulation can be repeated.
             tokio::select! {
@@ -227,12 +253,38 @@ impl Dispatcher {
                     Box::pin(self.reservations.refresh(&self.scope, &mut self.delivery)).await?;
                 }
                 () = tokio::time::sleep(pause.unwrap_or_default()), if pause.is_some() => {}
-                moved = partition.progress.changed(), if has_demand => {
+                moved = partition.progress.changed(), if has_demand || rest.is_some() => {
                     moved.map_err(|_| self.not_leader())?;
                 }
                 () = tokio::task::yield_now(), if more => {}
             }
+            if rest.is_some() {
+                tick.reset();
+                if self.ticked_at.elapsed() >= TICK && !self.on_tick(&partition).await? {
+                    return Ok(());
+                }
+            }
         }
+    }
+
+    /// Time for which a queue needs no tick, unless something happens.
+    fn rest(&mut self, partition: &PartitionReader) -> Option<Duration> {
+        let Self { scope, delivery, .. } = self;
+        let is_at_rest = scope.queue.is_some()
+            && delivery.is_at_rest()
+            && (delivery.wants() == 0 || delivery.next() >= partition.tail.stable_offset())
+            && !self.acks.is_writing()
+            && self.unreadable.is_empty()
+            && self.questions.is_idle()
+            && self.consumers.are_at_rest();
+        is_at_rest.then(|| {
+            let now_ms = scope.engine.view.stamp_ms();
+            let expiry_ms = delivery.next_expiry_ms().map(|at_ms| at_ms.saturating_sub(now_ms));
+            // its consumers are reported as uses
+            let use_ms = Some(scope.spec.expire_after_ms / 4).filter(|ms| *ms > 0);
+            let ms = expiry_ms.into_iter().chain(use_ms).min().unwrap_or(u64::MAX);
+            Duration::from_millis(ms).clamp(TICK, RESTING_TICK)
+        })
     }
 
     /// Time to wait for the rate limit, if it is the only reason for not delivering.
@@ -252,6 +304,7 @@ impl Dispatcher {
     /// Checks deadlines, leadership and the subscription; returns false if this task should end.
     async fn on_tick(&mut self, partition: &PartitionReader) -> Result<bool, Error> {
         self.ticked_at = Instant::now();
+        self.turns = [self.turns[1], 0];
         // Another leader may have written acknowledgements between two terms of this broker, so the
         // cursor must be read again.
         if partition.serving() != Some(self.scope.term) {
@@ -273,11 +326,12 @@ impl Dispatcher {
         self.consumers.expire(&self.scope, &mut self.delivery);
         self.consumers.expire_leases(&self.scope, &mut self.delivery);
         let has_unread = self.delivery.next() < partition.tail.stable_offset();
-        self.consumers.report(&self.scope, self.delivery.stall().filter(|_| has_unread));
+        let stall = self.delivery.stall().filter(|_| has_unread);
+        self.consumers.report(&self.scope, self.delivery.consumer_count(), stall);
         self.report_activity(!self.scope.policy.paused, self.delivery.leased());
         self.limits.tick();
         // skips messages that retention has removed
-        self.acks.extend(self.delivery.advance_to(partition.tail.start_offset()));
+        self.acks.skip_removed(&self.scope, &mut self.delivery, partition.tail.start_offset());
         self.write_acks();
         let is_needed =
             !self.consumers.is_empty() || self.delivery.leased() > 0 || self.runs_unattended();
@@ -301,12 +355,17 @@ impl Dispatcher {
 
     /// Returns true if limits, delays or suspect messages need this dispatcher without consumers.
     fn runs_unattended(&self) -> bool {
-        has_limits(&self.scope.spec) || self.delivery.has_waiting() || self.delivery.has_suspects()
+        has_limits(&self.scope.spec)
+            || self.scope.dead_letter_exchange().is_some()
+            || self.delivery.has_waiting()
+            || self.delivery.has_suspects()
     }
 
     /// Slows the ticks while the dispatcher runs unattended.
     fn pace(&self, tick: &mut Interval) {
-        let is_unattended = self.consumers.is_empty() && self.runs_unattended();
+        // a queue rests instead
+        let is_unattended =
+            self.consumers.is_empty() && self.scope.queue.is_none() && self.runs_unattended();
         let period = if is_unattended { UNATTENDED_TICK } else { TICK };
         if tick.period() != period {
             *tick = ticks(period);
@@ -374,10 +433,10 @@ impl Dispatcher {
     fn handle(&mut self, command: ConsumerCommand) {
         let Self { scope, delivery, consumers, acks, .. } = self;
         match command {
-            ConsumerCommand::Attach { name, caller, messages, mut out, reply } => {
+            ConsumerCommand::Attach { name, caller, messages, standing, mut out, reply } => {
                 out.wakes(consumers.wake().clone());
                 let out = Out::Stream { to: Box::new(out), messages };
-                let _ = reply.send(consumers.attach(scope, delivery, name, *caller, out));
+                let _ = reply.send(consumers.attach(scope, delivery, name, *caller, standing, out));
             }
             ConsumerCommand::Update(id, update) => self.update(id, update),
             ConsumerCommand::Settle { items, reply } => self.settle(items, reply),
@@ -460,6 +519,25 @@ impl Dispatcher {
             let content = Content::Report(update.report, leased);
             self.send(id, vec![Response::new(0, content)]);
         }
+        if update.cancel {
+            self.delivery.cancel(id);
+        }
+        if !update.reclaims.is_empty() {
+            self.questions.add_reclaims(&mut self.delivery, id, update.reclaims);
+        }
+        if let Some(question) = update.question {
+            self.ask(id, question);
+        }
+    }
+
+    fn ask(&mut self, id: ConsumerId, question: Question) {
+        let Self { scope, delivery, consumers, acks, .. } = self;
+        if let Err(failure) = questions::check(scope, consumers, id, question) {
+            return consumers.evict(delivery, id, failure);
+        }
+        let end = scope.engine.view.partition(scope.group).map_or(0, |at| at.tail.stable_offset());
+        self.questions.ask(scope, delivery, acks, id, question, end);
+        self.limits.tick();
     }
 
     /// Rejects leased messages; returns their number.
@@ -530,9 +608,22 @@ impl Dispatcher {
         if ahead.awaits_permit() {
             return Ok((false, 0));
         }
+        let first = delivery.next();
         let more = ahead.fill(scope, delivery, acks, unreadable, at).await?;
+        let end = at.tail.stable_offset();
+        let is_asked = !self.questions.is_idle();
+        let is_held = is_asked && self.questions.reclaim(scope, delivery, end);
         let scans = limits.apply(scope, delivery, acks, !consumers.is_empty(), at).await?;
-        let outgoing = if ahead.awaits_choice(scope, more) { 0 } else { self.dispatch(at).await? };
+        let lacks_head = !delivery.has_ready() && delivery.next() < end && delivery.wants() > 0;
+        // the messages that were just read have expired
+        let reads_on = lacks_head && delivery.next() > first;
+        let waits = ahead.awaits_choice(scope, more) || is_held;
+        let outgoing = if waits { 0 } else { self.dispatch(at).await? };
+        if is_asked {
+            let may_deliver = self.throttle.available() > 0;
+            let outlook = Outlook { end, is_head_known: !scans && !lacks_head, may_deliver };
+            self.questions.answer(&mut self.delivery, &mut self.consumers, outlook);
+        }
         self.consumers.respond_to_probes(&mut self.delivery, &self.throttle, self.ticked_at);
         let is_behind = has_limits(&self.scope.spec) && !self.consumers.is_empty();
         self.ahead.trim(&self.delivery, self.dead_letters.upcoming(&self.delivery), is_behind);
@@ -540,7 +631,7 @@ impl Dispatcher {
         let is_drained = outgoing > 0
             && self.delivery.next() < at.tail.stable_offset()
             && self.delivery.wants() > 0;
-        Ok(((more || scans || is_drained) && !self.ahead.awaits_permit(), outgoing))
+        Ok(((more || scans || reads_on || is_drained) && !self.ahead.awaits_permit(), outgoing))
     }
 
     /// Delivers messages to consumers; returns their number.
@@ -561,6 +652,7 @@ impl Dispatcher {
             self.ahead.set_delivered(last.offset);
             let mut each: BTreeMap<ConsumerId, Vec<Grant>> = BTreeMap::new();
             for grant in grants {
+                self.delivered_end = self.delivered_end.max(grant.offset + 1);
                 each.entry(grant.consumer).or_default().push(grant);
             }
             for (id, grants) in each {

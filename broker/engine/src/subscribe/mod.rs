@@ -5,6 +5,7 @@ pub mod activity;
 pub(crate) mod adoption;
 mod consumer;
 pub(crate) mod consumer_counts;
+pub mod dead_history;
 pub mod dead_letter;
 pub mod dispatcher;
 pub mod filter;
@@ -19,7 +20,7 @@ mod supervisor;
 pub use weir_filter::selector;
 
 pub use consumer::{Consumer, Receives};
-pub use dispatcher::{PullLease, Settle, SettleRange, Settlement};
+pub use dispatcher::{PullLease, Question, Settle, SettleRange, Settlement, Standing};
 pub(crate) use positions::cursor;
 
 use crate::auth::access::{Caller, Needs};
@@ -207,6 +208,10 @@ impl Subscriptions {
         let meta = self.engine.view.recent_metadata()?;
         let found = self.find(&meta, subscription)?;
         let name = found.name.clone();
+        if found.owner().is_some() && !caller.session.is_authorized {
+            let text = format!("{name} is a temporary queue, which only its connection can use");
+            return Err(Error::new(ErrorKind::Locked, text));
+        }
         let rule = "the new one has its own position and redelivers messages of the earlier one";
         Recreated { kind: ErrorKind::SubscriptionRecreated, noun: "subscription", rule }.check(
             &name,

@@ -29,6 +29,8 @@ pub struct Message {
     pub offset: u64,
     /// Number of the delivery attempt, 1 for the first.
     pub delivery_attempt: u32,
+    /// Whether it may have been delivered before.
+    pub is_redelivered: bool,
     /// Time at which the leader appended the message, in ms since the epoch.
     pub append_time_ms: u64,
     /// Id of the subscription.
@@ -78,6 +80,21 @@ pub enum Content {
     PassedOver(Vec<PassedOver>),
     /// The number of a requested report, and the messages that the consumer holds.
     Report(u64, Outstanding),
+    /// The answer to a question.
+    Answer(Answer),
+}
+
+/// The counts of a partition, after the earlier requests of a stream.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Answer {
+    /// Number of the question.
+    pub number: u64,
+    /// Messages that are neither acknowledged nor leased.
+    pub available: u64,
+    /// Consumers that are not passive.
+    pub consumers: u64,
+    /// Messages that the question has purged.
+    pub purged: u64,
 }
 
 /// A response to a consumer with a stream.
@@ -118,7 +135,7 @@ impl Response {
                 batches + redelivered.len() * REDELIVERED_BYTES
             }
             Content::Messages(messages) => messages.iter().map(Message::bytes_max).sum(),
-            Content::Report(..) => ITEM_BYTES,
+            Content::Report(..) | Content::Answer(_) => ITEM_BYTES,
             Content::PassedOver(ranges) => ranges.iter().map(|r| ITEM_BYTES + r.why.len()).sum(),
         };
         ENVELOPE_BYTES + content
@@ -129,7 +146,7 @@ impl Response {
         match &self.content {
             Content::Batches { offsets, .. } => vec![*offsets],
             Content::Messages(messages) => offsets_of(messages),
-            Content::PassedOver(_) | Content::Report(..) => Vec::new(),
+            Content::PassedOver(_) | Content::Report(..) | Content::Answer(_) => Vec::new(),
         }
     }
 
@@ -151,7 +168,9 @@ impl Response {
                 }
             }
             Content::Messages(messages) => Delivered::of(messages),
-            Content::PassedOver(_) | Content::Report(..) => Delivered::default(),
+            Content::PassedOver(_) | Content::Report(..) | Content::Answer(_) => {
+                Delivered::default()
+            }
         }
     }
 }

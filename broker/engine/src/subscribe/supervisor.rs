@@ -2,7 +2,7 @@
 //! of subscriptions that are not used, and the review of stored filters.
 
 use super::Subscriptions;
-use super::dispatcher::{Resolved, has_limits};
+use super::dispatcher::{Resolved, needs_dispatchers};
 use super::positions::partitions;
 use crate::auth::access::Needs;
 use crate::engine::Engine;
@@ -64,7 +64,7 @@ impl Subscriptions {
             clock::pause(INTERVAL).await;
             let Ok(meta) = view.recent_metadata() else { continue };
             let mut starts = Vec::new();
-            for found in meta.subscriptions.values().filter(|s| has_limits(&s.spec)) {
+            for found in meta.subscriptions.values().filter(|s| needs_dispatchers(s)) {
                 for group in partitions(&meta, found) {
                     let subscription = SubscriptionId(found.id);
                     if view.serves(group)
@@ -128,12 +128,13 @@ impl Expiry {
         let used = self.engine.consumer_counts.take_uses();
         let is_controller = self.is_controller();
         let needs_record = |s: &&Subscription| {
-            let is_used = used.contains(&SubscriptionId(s.id)) || (s.used_ms == 0 && is_controller);
-            s.spec.expire_after_ms > 0
-                && is_used
-                && at_ms.saturating_sub(s.used_ms) >= s.use_interval_ms()
+            let waits = s.queue.as_ref().is_some_and(|queue| queue.waits_for_consumer);
+            let begins = s.used_ms == 0 && is_controller && !waits;
+            let is_used = used.contains(&SubscriptionId(s.id)) || begins;
+            is_used && at_ms.saturating_sub(s.used_ms) >= s.use_interval_ms()
         };
-        let all: Vec<&Subscription> = meta.subscriptions.values().filter(needs_record).collect();
+        let expiring = meta.subscriptions.values().filter(|s| s.spec.expire_after_ms > 0);
+        let all: Vec<&Subscription> = expiring.filter(needs_record).collect();
         for part in all.chunks(USES_MAX) {
             let names = part.iter().map(|s| s.name.clone()).collect();
             let record = CommandKind::RecordUse(RecordUse { names, at_ms });

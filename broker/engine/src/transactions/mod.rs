@@ -23,7 +23,7 @@ pub use stage::StagedPublish;
 pub use status::{Participant, TransactionInfo, TransactionState};
 pub use weir_core::machine::coordinator::transactions::records::{CheckPolicy, ProducerEpoch};
 pub use weir_core::machine::coordinator::transactions::requests::{
-    PARTICIPANTS_MAX, TIMEOUT_MS_MAX,
+    PARTICIPANTS_MAX, STAGED_BYTES_MAX, TIMEOUT_MS_MAX,
 };
 
 use crate::engine::Engine;

@@ -11,11 +11,11 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::model::{BrokerId, Lease, Outstanding};
+use weir_engine::model::{BrokerId, Lease, OffsetRange, Outstanding};
 use weir_engine::subscribe::dispatcher::Update;
 use weir_engine::subscribe::outlet::Inlet;
-use weir_engine::subscribe::response::Content;
-use weir_engine::subscribe::{Consumer, Receives};
+use weir_engine::subscribe::response::{Answer, Content};
+use weir_engine::subscribe::{Consumer, Question, Receives, Settlement, Standing};
 use weir_proto::v1::{self, lease_duration::Kind};
 use weir_rpc::small_buffers::streaming_pull;
 
@@ -33,12 +33,24 @@ pub struct ReceiveSpec {
     /// If true, the consumer extends each lease before its handler starts. Until then, the end of
     /// the lease does not count as a failed delivery.
     pub confirms_starts: bool,
+    /// Set for a consumer of a queue, which settles through its [`Ledger`](super::Ledger).
+    pub queue: Option<OfQueue>,
+}
+
+/// What a consumer of a queue adds to a [`ReceiveSpec`].
+#[derive(Clone, Copy, Debug)]
+pub struct OfQueue {
+    /// Id of the subscription. The consumer ends with it.
+    pub subscription_id: u64,
+    /// Its standing among the other consumers.
+    pub standing: Standing,
 }
 
 pub(super) enum Event {
     Messages(Box<Received>),
     /// The number of a report, and the leases that the consumer holds.
     Report(u64, Amount),
+    Answer(Answer),
 }
 
 pub(super) type Events = BoxStream<'static, Result<Event, Error>>;
@@ -67,6 +79,14 @@ impl Requests {
         }
     }
 
+    /// Sends the settlements, the reclaims, the cancellation and the question of an update.
+    pub(super) async fn post(&self, update: Update) {
+        match self {
+            Self::Local(consumer) => drop(consumer.update(update).await),
+            Self::Remote(to) => drop(to.send(Box::new(to_request(update))).await),
+        }
+    }
+
     pub(super) async fn end(self, is_clean: bool) {
         match self {
             Self::Local(mut consumer) => {
@@ -88,12 +108,16 @@ pub(super) struct Attachment {
 }
 
 /// Makes one attempt to attach at the current leader, without credit.
-pub(super) async fn open(source: &Arc<Source>, spec: &ReceiveSpec) -> Result<Attachment, Error> {
+pub(super) async fn open(
+    source: &Arc<Source>,
+    spec: &ReceiveSpec,
+    standing: Standing,
+) -> Result<Attachment, Error> {
     let (topic, partition) = source.at();
     let route = source.caller.broker().partition_route(topic, partition);
     let deleted = || Error::new(ErrorKind::UnknownTopic, format!("topic {topic} was deleted"));
     let leader = route.ok_or_else(deleted)?.leader.ok_or_else(|| unreachable("it is unknown"))?.0;
-    let attach = |leader: Leader| leader.attach(source.clone(), spec);
+    let attach = |leader: Leader| leader.attach(source.clone(), spec, standing);
     let (requests, events) =
         source.caller.attempt(source.at(), leader, Duration::ZERO, attach).await?;
     Ok(Attachment { leader, requests, events })
@@ -104,20 +128,25 @@ impl Leader {
         self,
         source: Arc<Source>,
         spec: &ReceiveSpec,
+        standing: Standing,
     ) -> Result<(Requests, Events), Error> {
         let ReceiveSpec { lease, one_per_key, confirms_starts: reports_starts, .. } = *spec;
         let Self::Remote(peer) = self else {
             let Source { caller, consumer, answers, .. } = &*source;
             let all = &caller.broker().subscriptions;
-            let (consumer, inlet) =
-                all.attach(&source.permit()?, consumer, Receives::Messages, answers).await?;
+            let (consumer, inlet) = all
+                .attach_as(standing, &source.permit()?, consumer, Receives::Messages, answers)
+                .await?;
             consumer
                 .update(Update { lease, one_per_key, reports_starts, ..Default::default() })
                 .await;
             return Ok((Requests::Local(Box::new(consumer)), local_events(source, inlet)));
         };
         let at = source.place.clone();
-        let open = request!(PullOpen, at, consumer: source.consumer.clone(), messages: true);
+        let open = request!(
+            PullOpen, at, consumer: source.consumer.clone(), messages: true,
+            passive: standing.is_passive, rank: standing.rank, alone: standing.is_alone
+        );
         let first = v1::PullRequest {
             open: Some(open),
             lease: lease.map(to_wire),
@@ -131,6 +160,37 @@ impl Leader {
         let responses = streaming_pull(peer, queued).await.map_err(from_peer)?;
         Ok((Requests::Remote(requests), remote_events(source, responses)))
     }
+}
+
+fn to_request(Update { settlements, reclaims, cancel, question, .. }: Update) -> v1::PullRequest {
+    let range = |OffsetRange { start, end }| v1::OffsetRange { start, end };
+    let mut request = v1::PullRequest {
+        reclaims: reclaims.into_iter().map(range).collect(),
+        cancel,
+        question: question.map(|Question { number, get, purge }| v1::PullQuestion {
+            number,
+            get,
+            purge,
+        }),
+        ..Default::default()
+    };
+    for (offsets @ OffsetRange { start, end }, how) in settlements {
+        let nack = v1::Nacked { start, end, ..Default::default() };
+        match how {
+            Settlement::Ack | Settlement::LateAck => request.acks.push(range(offsets)),
+            Settlement::Nack { delay_ms } => request.nacks.push(v1::Nacked { delay_ms, ..nack }),
+            Settlement::Release | Settlement::Postpone { .. } => {
+                request.nacks.push(v1::Nacked { uncounted: true, ..nack });
+            }
+            Settlement::Reject { reason } => {
+                request.nacks.push(v1::Nacked { reject: Some(reason), ..nack });
+            }
+            Settlement::Extend { deadline_ms } => {
+                request.extensions.push(v1::Extension { start, end, deadline_ms });
+            }
+        }
+    }
+    request
 }
 
 fn to_wire(lease: Lease) -> v1::LeaseDuration {
@@ -154,6 +214,7 @@ fn local_events(source: Arc<Source>, inlet: Inlet) -> Events {
                 return std::future::ready(Ok(Some(Event::Messages(received))));
             }
             Content::Report(number, of) => Some(Event::Report(number, [of.messages, of.bytes])),
+            Content::Answer(answer) => Some(Event::Answer(answer)),
             Content::Batches { .. } | Content::PassedOver(_) => None,
         };
         receipt.complete();
@@ -170,6 +231,9 @@ fn remote_events(source: Arc<Source>, responses: tonic::Streaming<v1::PullRespon
         async move {
             if let Some(v1::LeaseReport { number, messages, bytes }) = response.report {
                 return Ok(Some(Event::Report(number, [messages, bytes])));
+            }
+            if let Some(v1::PullAnswer { number, available, consumers, purged }) = response.answer {
+                return Ok(Some(Event::Answer(Answer { number, available, consumers, purged })));
             }
             if response.messages.is_empty() {
                 return Ok(None);

@@ -2,9 +2,11 @@
 //! leader, adds new partitions, and divides its credit each second.
 
 mod attachment;
+mod ledger;
 mod shares;
 
-pub use attachment::ReceiveSpec;
+pub use attachment::{OfQueue, ReceiveSpec};
+pub use ledger::Ledger;
 pub use shares::Credit;
 
 use crate::gateway::Gateway;
@@ -23,11 +25,12 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use weir_client::follow::{self, BACKOFF_MAX};
-use weir_engine::error::Error;
+use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::Reservation;
 use weir_engine::memory::budget::Answers;
 use weir_engine::model::Lease;
-use weir_engine::subscribe::SubscriptionPartition;
+use weir_engine::subscribe::response::Answer;
+use weir_engine::subscribe::{Standing, SubscriptionPartition};
 use weir_security::{Action, Session};
 
 /// Interval at which credit is divided and new partitions are added.
@@ -39,10 +42,25 @@ const CLOSE_WITHIN: Duration = Duration::from_secs(5);
 /// Number of the report that a closing stream waits for.
 const LAST_REPORT: u64 = u64::MAX;
 
+/// What the task of a consumer passes to its receiver.
+enum Item {
+    Messages(Box<Received>),
+    Answer(Key, Answer),
+}
+
+/// Changes the credit of a [`Receiver`] that another task has.
+pub(crate) struct CreditSetter(Arc<Shared>);
+
+impl CreditSetter {
+    pub(crate) fn set(&self, credit: Credit) {
+        self.0.divide_after(|shares| shares.credit = credit);
+    }
+}
+
 /// Receives the messages of a subscription. Dropping it detaches the consumer.
 pub struct Receiver {
     /// has at most [`TURNS`] responses of each partition
-    received: mpsc::UnboundedReceiver<Result<Box<Received>, Error>>,
+    received: mpsc::UnboundedReceiver<Result<Item, Error>>,
     failure: Option<Error>,
     consumer: Arc<Shared>,
     task: JoinHandle<()>,
@@ -55,17 +73,32 @@ impl Receiver {
         if let Some(failure) = &self.failure {
             return Err(failure.clone());
         }
-        let next = self.received.recv().await.unwrap_or_else(|| Err(Error::stopping()));
-        next.map(|received| *received).inspect_err(|failure| {
-            self.set_clean(true); // the consumer has not failed
-            self.received.close();
-            self.failure = Some(failure.clone());
-        })
+        loop {
+            match self.received.recv().await.unwrap_or_else(|| Err(Error::stopping())) {
+                Ok(Item::Messages(received)) => return Ok(*received),
+                Ok(Item::Answer(key, answer)) => self.consumer.ledger.answered(key, answer),
+                Err(failure) => {
+                    self.set_clean(true); // the consumer has not failed
+                    self.received.close();
+                    self.consumer.ledger.close();
+                    return Err(self.failure.insert(failure).clone());
+                }
+            }
+        }
+    }
+
+    /// The deliveries of a consumer of a queue.
+    pub(crate) fn ledger(&self) -> &Arc<Ledger> {
+        &self.consumer.ledger
+    }
+
+    pub(crate) fn credit_setter(&self) -> CreditSetter {
+        CreditSetter(self.consumer.clone())
     }
 
     /// Changes the credit. Messages that are leased already remain so.
     pub fn set_credit(&self, credit: Credit) {
-        self.consumer.divide_after(|shares| shares.credit = credit);
+        self.credit_setter().set(credit);
     }
 
     /// Sets whether the end releases unsettled messages without counting their deliveries. By
@@ -77,6 +110,11 @@ impl Receiver {
     /// Detaches cleanly, and waits for the leaders, at most 5 s.
     pub async fn close(self) {
         self.set_clean(true);
+        self.detach().await;
+    }
+
+    /// As [`Self::close`], with the choice of [`Self::set_clean`].
+    pub(crate) async fn detach(self) {
         drop(self.received);
         let _ = timeout(CLOSE_WITHIN, self.task).await;
     }
@@ -105,6 +143,7 @@ impl Gateway {
                 answers: answers.clone(),
                 shares: watch::Sender::default(),
                 is_clean: AtomicBool::new(false),
+                ledger: Arc::default(),
                 out,
             });
             let places = once_known(|| consumer.partitions()).await?;
@@ -113,7 +152,7 @@ impl Gateway {
             let mut first = Vec::new();
             for place in places {
                 let source = consumer.source(place);
-                match attachment::open(&source, &consumer.spec).await {
+                match attachment::open(&source, &consumer.spec, consumer.standing()).await {
                     Err(error) if !is_passing(&error) && !is_gone(&error) => return Err(error),
                     attached => first.push((source, attached.ok())),
                 }
@@ -141,16 +180,37 @@ struct Shared {
     answers: Answers,
     shares: watch::Sender<Shares>,
     is_clean: AtomicBool,
-    out: mpsc::UnboundedSender<Result<Box<Received>, Error>>,
+    /// empty unless it consumes a queue
+    ledger: Arc<Ledger>,
+    out: mpsc::UnboundedSender<Result<Item, Error>>,
 }
 
 impl Shared {
     fn partitions(&self) -> Result<Vec<SubscriptionPartition>, Error> {
-        let all = &self.caller.broker().subscriptions;
-        all.partitions(&self.caller.session, Action::Consume, &self.subscription, None, None)
+        let broker = self.caller.broker();
+        if self.spec.queue.is_some_and(|queue| !broker.queues.exists(queue.subscription_id)) {
+            let text = format!("queue {} was deleted", self.subscription);
+            return Err(Error::new(ErrorKind::UnknownSubscription, text));
+        }
+        broker.subscriptions.partitions(
+            &self.caller.session,
+            Action::Consume,
+            &self.subscription,
+            None,
+            None,
+        )
+    }
+
+    fn standing(&self) -> Standing {
+        let mut standing = self.spec.queue.map(|queue| queue.standing).unwrap_or_default();
+        standing.is_passive |= self.ledger.is_cancelled();
+        standing
     }
 
     fn source(&self, place: SubscriptionPartition) -> Arc<Source> {
+        if self.spec.queue.is_some() {
+            self.ledger.add(key(&place));
+        }
         Source::new(&self.caller, place, &self.spec.consumer, &self.answers)
     }
 
@@ -176,9 +236,11 @@ impl Shared {
                 Some((key, error)) = all.next() => {
                     open.remove(&key);
                     seen = None;
-                    // the next interval finds out whether the subscription remains
-                    if !is_gone(&error) {
-                        let _ = self.out.send(Err(error));
+                    // otherwise the next interval finds out whether the subscription remains
+                    let ended = if is_gone(&error) { self.spec.queue.and_then(|_| self.partitions().err()) } else { Some(error) };
+                    match ended.filter(|error| !is_passing(error) && !is_gone(error)) {
+                        Some(error) => drop(self.out.send(Err(error))),
+                        None => self.ledger.remove(key),
                     }
                     continue;
                 }
@@ -215,7 +277,8 @@ impl Shared {
                 sleep(backoff.next().unwrap_or(BACKOFF_MAX)).await;
                 // a consumer that reads nothing gets no further leases
                 drop(turns.acquire().await);
-                let attached = Box::pin(attachment::open(&source, &self.spec)).await?;
+                let attached =
+                    Box::pin(attachment::open(&source, &self.spec, self.standing())).await?;
                 self.divide_after(|shares| shares.open(key));
                 backoff = follow::backoff();
                 Ok(attached)
@@ -244,6 +307,7 @@ impl Shared {
             biased;
             () = self.out.closed() => Error::stopping(),
             error = self.deliver(key, &mut events, turns) => error,
+            error = self.post(key, &requests), if self.spec.queue.is_some() => error,
             error = self.order(key, &requests) => error,
             error = self.caller.replaced(source.at(), leader) => error,
         };
@@ -255,6 +319,9 @@ impl Shared {
             // Messages that were never handed out are released first, so that they do not count.
             // The report follows the last of them.
             let released = async {
+                while let Some(update) = self.ledger.next_update(key) {
+                    requests.post(update).await;
+                }
                 requests.send(Order { window: [0; 2], report: LAST_REPORT }).await;
                 self.deliver(key, &mut events, turns).await;
                 drop(turns.acquire_many(TURNS).await);
@@ -276,14 +343,32 @@ impl Shared {
                         shares.delivered(key, received.messages.len());
                         false
                     });
+                    if self.spec.queue.is_some() {
+                        self.ledger.delivered(key, received.messages.iter().map(|m| m.offset));
+                    }
                     received.handover.0[0].turn = turn;
-                    let _ = self.out.send(Ok(received));
+                    let _ = self.out.send(Ok(Item::Messages(received)));
                 }
+                Ok(Event::Answer(answer)) if answer.number == ledger::RECLAIMED => {
+                    self.ledger.answered(key, answer);
+                }
+                Ok(Event::Answer(answer)) => drop(self.out.send(Ok(Item::Answer(key, answer)))),
                 Ok(Event::Report(LAST_REPORT, _)) => return Error::stopping(),
                 Ok(Event::Report(number, leased)) => {
                     self.shares.send_if_modified(|shares| shares.reported(key, number, leased));
                 }
                 Err(error) => return error,
+            }
+        }
+    }
+
+    /// Sends what the ledger has for a partition. Never returns.
+    async fn post(&self, key: Key, requests: &Requests) -> Error {
+        let (mut first, wake) = self.ledger.attached(key);
+        loop {
+            match first.take().or_else(|| self.ledger.next_update(key)) {
+                Some(update) => Box::pin(requests.post(update)).await,
+                None => wake.notified().await,
             }
         }
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 /// A number of messages and a number of bytes.
 pub(super) type Amount = [u64; 2];
 /// A topic id and a partition.
-pub(super) type Key = (u64, u32);
+pub(crate) type Key = (u64, u32);
 
 /// Limit of a consumer's unsettled messages in all partitions together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

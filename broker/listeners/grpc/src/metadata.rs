@@ -34,6 +34,7 @@ fn partition(cluster: &ClusterView<'_>, partition: u32, group: u64) -> v1::Parti
 
 fn topic(cluster: &ClusterView<'_>, topic: &model::Topic) -> v1::Topic {
     v1::Topic {
+        temporary: topic.is_temporary,
         name: topic.name.clone(),
         id: topic.id,
         spec: Some(declare::topic_declared(&topic.spec)),

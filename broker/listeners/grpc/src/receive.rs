@@ -161,6 +161,7 @@ fn encode(
 /// Converts a delivery of the gateway.
 pub(crate) fn received(message: ReceivedMessage) -> v1::ReceivedMessage {
     v1::ReceivedMessage {
+        redelivered: message.is_redelivered,
         partition: message.partition,
         offset: message.offset,
         delivery_attempt: message.delivery_attempt,

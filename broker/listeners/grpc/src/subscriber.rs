@@ -11,10 +11,10 @@ use tokio::sync::oneshot;
 use tonic::{Request, Response, Status, Streaming};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::{OffsetRange, Outstanding};
-use weir_engine::subscribe::Receives;
 use weir_engine::subscribe::dispatcher::Update;
 use weir_engine::subscribe::outlet::Inlet;
 use weir_engine::subscribe::response::{self as engine, Content, Message};
+use weir_engine::subscribe::{Question, Receives, Standing};
 use weir_gateway::{Leader, PullSpec, Received, Settlement, from_peer};
 use weir_proto::v1;
 use weir_proto::v1::subscriber_client::SubscriberClient;
@@ -34,6 +34,13 @@ fn update(request: v1::PullRequest) -> Update {
         reports_starts: request.reports_starts,
         started: request.started.into_iter().map(range).collect(),
         report: request.report,
+        reclaims: request.reclaims.into_iter().map(range).collect(),
+        cancel: request.cancel,
+        question: request.question.map(|v1::PullQuestion { number, get, purge }| Question {
+            number,
+            get,
+            purge,
+        }),
         credit: request.credit_messages.into(),
         outstanding: request
             .outstanding
@@ -57,6 +64,7 @@ fn message(message: Message) -> v1::ReceivedMessage {
         subscription_id: message.subscription_id,
         ack_id: String::new(),
         lease: message.lease,
+        redelivered: message.is_redelivered,
     }
 }
 
@@ -81,6 +89,10 @@ fn response(response: engine::Response) -> v1::PullResponse {
         Content::Report(number, leased) => {
             let report = v1::LeaseReport { number, messages: leased.messages, bytes: leased.bytes };
             v1::PullResponse { report: Some(report), ..empty }
+        }
+        Content::Answer(engine::Answer { number, available, consumers, purged }) => {
+            let answer = Some(v1::PullAnswer { number, available, consumers, purged });
+            v1::PullResponse { answer, ..empty }
         }
         Content::PassedOver(ranges) => {
             let passed_over = |skipped: engine::PassedOver| {
@@ -150,8 +162,10 @@ impl Subscriber for GrpcContext {
         let place = place_of!(&session, open).or_status()?;
         let place = self.subscriptions.permit(&session, place).or_status()?;
         let receives = if open.messages { Receives::Messages } else { Receives::Batches };
-        let attached = self.subscriptions.attach(&place, &open.consumer, receives, &answers).await;
-        let (mut consumer, inlet) = attached.or_status()?;
+        let standing = Standing { is_passive: open.passive, rank: open.rank, is_alone: open.alone };
+        let attached =
+            self.subscriptions.attach_as(standing, &place, &open.consumer, receives, &answers);
+        let (mut consumer, inlet) = attached.await.or_status()?;
         let (refuse, refused) = oneshot::channel();
         tokio::spawn(async move {
             let mut next = first;
@@ -335,7 +349,7 @@ mod tests {
             let record = Record { key, value, headers, timestamp_ms };
             Message {
                 topic, partition, offset, delivery_attempt, append_time_ms, subscription_id, record,
-                lease: u64::MAX,
+                lease: u64::MAX, is_redelivered: true,
             }
         }
     }

@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use rustls::pki_types::UnixTime;
+use socket2::{SockRef, TcpKeepalive};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,6 +37,9 @@ const ALERT_WITHIN: Duration = Duration::from_millis(200);
 const DISTRUSTED_WITHIN: Duration = Duration::from_secs(1);
 /// Time for the open calls of a connection once the drain of its broker has reached it.
 const DRAINED_WITHIN: Duration = Duration::from_secs(1);
+
+/// Silence after which TCP probes a connection whose protocol may have no pings.
+const PROBED_AFTER: Duration = Duration::from_secs(60);
 
 /// The server of a protocol.
 pub trait Listener: Send + Sync + 'static {
@@ -120,6 +124,12 @@ impl Port {
         {
             // a silent client has not chosen yet, and may be one without a handshake
             timeout(idle_max, stream.peek(&mut [0])).await.ok()?.ok()?;
+        }
+        if let (Incoming::Tcp(stream), Lifetime::Quiet { .. }) = (&incoming, listener.lifetime()) {
+            // without pings, only this notices that the client's machine is gone
+            let probes =
+                TcpKeepalive::new().with_time(PROBED_AFTER).with_interval(PROBED_AFTER / 6);
+            let _ = SockRef::from(stream).set_tcp_keepalive(&probes);
         }
         let transport = self.transport.borrow_and_update().clone();
         let peer = permit.address;

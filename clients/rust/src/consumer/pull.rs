@@ -91,6 +91,7 @@ impl Pull {
                 messages: false,
                 topic_id: cluster.topic(topic).map_or(0, |t| t.id),
                 subscription_id: cluster.subscription(subscription).map_or(0, |s| s.id),
+                ..Default::default()
             }
         };
         let mut tries = 0;

@@ -94,6 +94,7 @@ impl MetadataState {
             CommandKind::DeleteExchange(c) => self.delete_exchange(c),
             CommandKind::Bind(binding) => self.bind(binding),
             CommandKind::Unbind(binding) => self.unbind(binding),
+            CommandKind::LoseMemory(c) => self.lose_memory(c),
         }
     }
 

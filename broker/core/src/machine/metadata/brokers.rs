@@ -4,6 +4,7 @@ use super::command::{Answer, MetadataError, SetIncarnation, SetPhase, not_found}
 use super::placement;
 use super::state::{Assignment, Broker, MetadataState, Phase};
 use crate::features::FeatureLevel;
+use crate::ids::Incarnation;
 
 impl MetadataState {
     pub(super) fn register(&mut self, broker: &Broker) -> Result<Answer, MetadataError> {
@@ -100,7 +101,12 @@ impl MetadataState {
     ) -> Result<Answer, MetadataError> {
         let broker = self.brokers.get_mut(&change.broker);
         let broker = broker.ok_or_else(|| not_found("broker", &change.broker.to_string()))?;
+        let has_restarted =
+            Incarnation(change.incarnation).start() > Incarnation(broker.incarnation).start();
         broker.incarnation = broker.incarnation.max(change.incarnation);
+        if has_restarted {
+            self.replace_memory(change.broker, &[change.broker]);
+        }
         Ok(Answer::Done)
     }
 

@@ -102,6 +102,12 @@ fn topic(change: &ApplyTopic) -> Result<(), MetadataError> {
             change.name
         )));
     }
+    if change.spec.memory && (replicas > 1 || change.spec.compaction().is_some()) {
+        return Err(invalid(format!(
+            "{} has the durability memory, and so one replica and no compaction",
+            change.name
+        )));
+    }
     for placement in &change.placements {
         distinct(&placement.brokers)?;
         if placement.brokers.len() > replicas as usize {
@@ -127,6 +133,14 @@ fn distinct(brokers: &[u64]) -> Result<(), MetadataError> {
 fn subscription(change: &ApplySubscription) -> Result<(), MetadataError> {
     object_name(&change.name)?;
     let SubscriptionSpec { topic, dead_letter_topic: dead, .. } = &change.spec;
+    if let Some(queue) = &change.queue {
+        if *topic != change.name || queue.owner.is_some() {
+            return Err(invalid(
+                "a queue reads the topic of its name, and is not applied as temporary",
+            ));
+        }
+        size(&**queue)?;
+    }
     if !dead.is_empty() {
         object_name(dead)?;
     }

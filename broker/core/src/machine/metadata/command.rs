@@ -3,7 +3,9 @@
 
 mod queues;
 
-pub use queues::{ApplyExchange, DeclareExchange, DeclareQueue, DeleteQueue, RetractExchange};
+pub use queues::{
+    ApplyExchange, DeclareExchange, DeclareQueue, DeleteQueue, LoseMemory, RetractExchange,
+};
 
 use super::names;
 use super::placement::PlacementError;
@@ -67,6 +69,9 @@ pub struct ApplySubscription {
     /// Generation of that resource.
     #[prost(uint64, tag = "4")]
     pub generation: u64,
+    /// Makes a new subscription a queue, as a restore does. Feature level 10.
+    #[prost(message, optional, boxed, tag = "70")]
+    pub queue: Option<Box<Queue>>,
 }
 
 /// Saves the cursors of a subscription under a name.
@@ -254,7 +259,7 @@ pub struct Command {
     #[prost(
         oneof = "CommandKind",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, \
-                25, 26, 27, 28, 35, 50, 60, 70, 71, 72, 73, 74, 75, 76, 77"
+                25, 26, 27, 28, 35, 50, 60, 70, 71, 72, 73, 74, 75, 76, 77, 78"
     )]
     pub kind: Option<CommandKind>,
     /// Feature level of the command; omitted for the first level. An older broker would otherwise
@@ -391,6 +396,9 @@ pub enum CommandKind {
     /// Removes a binding for a client, if it exists.
     #[prost(message, tag = "77")]
     Unbind(Binding),
+    /// See [`LoseMemory`].
+    #[prost(message, tag = "78")]
+    LoseMemory(LoseMemory),
 }
 
 impl Command {

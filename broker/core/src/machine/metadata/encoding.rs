@@ -41,6 +41,8 @@ struct Stored {
     restores: Option<Restores>,
     #[prost(message, optional, tag = "70")]
     routes: Option<StoredRoutes>,
+    #[prost(btree_map = "uint64, uint64", tag = "71")]
+    deleted_ranges: BTreeMap<u64, u64>,
 }
 
 impl MetadataState {
@@ -60,6 +62,7 @@ impl MetadataState {
             groups: stored.groups.into(),
             subscriptions: stored.subscriptions.into(),
             deleted_groups: stored.deleted_groups.into(),
+            deleted_ranges: stored.deleted_ranges.into(),
             expired: stored.expired.into(),
             first_term: stored.first_term,
             restores: stored.restores.unwrap_or_default(),
@@ -84,6 +87,7 @@ impl MetadataState {
             groups: entries(&self.groups),
             subscriptions: entries(&self.subscriptions),
             deleted_groups: entries(&self.deleted_groups),
+            deleted_ranges: entries(&self.deleted_ranges),
             expired: entries(&self.expired),
             first_term: self.first_term,
             restores: Some(self.restores).filter(|ids| *ids != Restores::default()),

@@ -4,7 +4,7 @@
 use super::command::*;
 use super::security::*;
 use super::state::specs::{of_name, of_subscription, of_topic, of_topic_name};
-use super::state::{Argument, Binding, Broker, ExchangeSpec, Queue};
+use super::state::{Argument, Binding, Broker, DeadLetterExchange, ExchangeSpec, Owner, Queue};
 use crate::features::{
     FeatureLevel, LEVEL_BASE, LEVEL_KAFKA, LEVEL_QUEUES, LEVEL_REACH, LEVEL_RESTORE, LEVEL_SECURITY,
 };
@@ -21,10 +21,7 @@ impl CommandKind {
                 let placements = placements.iter().map(|Placement { brokers: _ }| LEVEL_BASE);
                 placements.fold(of_topic(spec).max(of_topic_name(name)), Ord::max)
             }
-            Self::ApplySubscription(change) => {
-                let ApplySubscription { name, spec, owner_uid: _, generation: _ } = change;
-                of_subscription(spec).max(of_name(name))
-            }
+            Self::ApplySubscription(change) => of_applied(change),
             Self::TakeSnapshot(TakeSnapshot { subscription: _, name }) => of_name(name),
             Self::AllocateProducers(_)
             | Self::DeleteTopic(Delete { name: _, owner_uid: _, release: _ })
@@ -54,6 +51,7 @@ impl CommandKind {
             }
             Self::Bind(binding) | Self::Unbind(binding) => of_binding(binding),
             Self::DeleteQueue(DeleteQueue { name: _, id: _ })
+            | Self::LoseMemory(LoseMemory { broker: _, successors: _ })
             | Self::RetractExchange(RetractExchange { name: _, if_unused: _ })
             | Self::DeleteExchange(Delete { name: _, owner_uid: _, release: _ }) => LEVEL_QUEUES,
             Self::ApplyPolicy(policy) => of_policy(policy),
@@ -76,6 +74,12 @@ impl CommandKind {
     }
 }
 
+fn of_applied(change: &ApplySubscription) -> FeatureLevel {
+    let ApplySubscription { name, spec, owner_uid: _, generation: _, queue } = change;
+    let level = of_subscription(spec).max(of_name(name));
+    if queue.is_some() { level.max(LEVEL_QUEUES) } else { level }
+}
+
 fn of_step(step: &RestoreStep) -> FeatureLevel {
     match step {
         RestoreStep::Begin(()) | RestoreStep::Abort(()) => LEVEL_RESTORE,
@@ -83,14 +87,23 @@ fn of_step(step: &RestoreStep) -> FeatureLevel {
             of_topic(&topic.spec).max(LEVEL_RESTORE)
         }
         RestoreStep::Commit(RestoreCommit { topics: _, subscriptions, sealed: _ }) => {
-            subscriptions.iter().map(|s| of_subscription(&s.spec)).fold(LEVEL_RESTORE, Ord::max)
+            subscriptions.iter().map(of_applied).fold(LEVEL_RESTORE, Ord::max)
         }
     }
 }
 
 fn of_queue(change: &DeclareQueue) -> FeatureLevel {
     let DeclareQueue { name: _, topic, subscription, queue, brokers: _, binding } = change;
-    let Queue { arguments: _ } = queue;
+    let Queue {
+        arguments: _,
+        owner: None | Some(Owner { broker: _, connection: _ }),
+        auto_delete: _,
+        waits_for_consumer: _,
+        single_active_consumer: _,
+        priority_max: _,
+        dead_letters: None | Some(DeadLetterExchange { exchange: _, key: _ }),
+        consumer_timeout_ms: _,
+    } = queue;
     let parts = of_topic(topic).max(of_subscription(subscription));
     parts.max(binding.as_ref().map_or(LEVEL_QUEUES, of_binding))
 }

@@ -10,6 +10,7 @@
 //! | `levels.rs` | the feature level of each command |
 //! | `brokers.rs`, `topics.rs`, `subscriptions.rs`, `access.rs` | the effects of commands |
 //! | `queues.rs`, `exchanges.rs` | the effects of the commands of queue protocols |
+//! | `memory.rs` | what happens to memory topics when their broker is gone |
 //! | `routing.rs` | the topics to which an exchange passes a message |
 //! | `coordinators.rs` | the Raft groups that coordinate consumer groups |
 //! | `restore.rs` | the staged topics of a restore, and its commit |
@@ -31,6 +32,7 @@ pub mod index;
 mod legacy;
 mod levels;
 mod machine;
+mod memory;
 pub mod names;
 pub mod placement;
 pub mod plan;

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use thiserror::Error;
 
 /// Limit of the replicas on a broker when partitions or replicas are added. Replicas that move from
-/// a drained or lost broker may exceed it. Kafka recommends the same number.
-pub const REPLICAS_MAX: u32 = 4_000;
+/// a drained or lost broker may exceed it. As many replicas of memory topics may be added to them.
+pub const REPLICAS_MAX: u32 = 16_000;
 
 /// Remedy if there are too few brokers.
 const ADD_FIRST: &str = "add a broker first and start it (`weir cluster add NAME`; \
@@ -50,10 +50,15 @@ pub struct Candidate {
     pub leaders: u32,
 }
 
-/// All active brokers with their loads.
+/// All active brokers with their loads of stored replicas.
 pub fn candidates(meta: &MetadataState) -> Vec<Candidate> {
+    loads(meta, false)
+}
+
+fn loads(meta: &MetadataState, are_volatile: bool) -> Vec<Candidate> {
     let mut loads: BTreeMap<u64, (u32, u32)> = BTreeMap::new();
-    for assignment in meta.groups.values().filter(|a| a.topic != 0) {
+    for assignment in meta.groups.values().filter(|a| a.topic != 0 && a.is_volatile == are_volatile)
+    {
         for (at, replica) in assignment.replicas.iter().enumerate() {
             let load = loads.entry(replica.broker).or_default();
             load.0 += 1;
@@ -109,6 +114,16 @@ pub fn place_topic(
     }
     let had = topic.map_or(0, |t| t.groups.len() as u32);
     place(brokers, partitions.saturating_sub(had), replicas)
+}
+
+/// Chooses brokers for the partitions that a memory topic lacks.
+pub fn place_in_memory(
+    meta: &MetadataState,
+    name: &str,
+    partitions: u32,
+) -> Result<Vec<Vec<BrokerId>>, PlacementError> {
+    let had = meta.topics.get(name).map_or(0, |t| t.groups.len() as u32);
+    place(loads(meta, true), partitions.saturating_sub(had), 1)
 }
 
 /// Adds brokers to `chosen` until a partition has `replicas` of them, or no other broker is active.
@@ -198,7 +213,7 @@ fn movable(
     };
     meta.groups
         .iter()
-        .filter(|(_, a)| a.topic != 0 && a.is_settled())
+        .filter(|(_, a)| a.topic != 0 && a.is_settled() && !a.is_volatile)
         .filter(|(_, a)| a.replica_on(from).is_some() && a.replica_on(to).is_none())
         .filter(|(_, a)| {
             let before = spread(&mut a.replicas.iter().map(|r| r.broker));

@@ -1,7 +1,7 @@
 //! Commands that the metadata leader proposes on its own, so that groups have the replicas that the
 //! topics declare. The plan is empty once all of them have. Pure.
 
-use super::command::{Command, CommandKind, Reassign, SetPhase};
+use super::command::{Command, CommandKind, LoseMemory, Reassign, SetPhase};
 use super::names::COORDINATORS;
 use super::placement::{candidates, lead_step, next_broker, rebalance_step};
 use super::state::{Assignment, METADATA_VOTERS_MAX, MetadataState, Phase};
@@ -46,7 +46,7 @@ pub fn plan(meta: &MetadataState) -> Vec<Command> {
     let mut replicas: BTreeMap<u64, u32> =
         meta.topics.values().map(|t| (t.id, t.spec.replicas)).collect();
     replicas.extend(meta.topics.get(COORDINATORS).map(|t| (t.id, meta.coordinator_replicas())));
-    for (group, assignment) in meta.groups.iter().filter(|(_, a)| a.topic != 0) {
+    for (group, assignment) in meta.groups.iter().filter(|(_, a)| a.topic != 0 && !a.is_volatile) {
         // A change in progress continues, unless it waits for a broker that was lost.
         let under_way = !assignment.is_settled();
         let may = if under_way { waits_for_the_lost(meta, assignment) } else { moving < MOVES_MAX };
@@ -155,6 +155,32 @@ fn rebalance(meta: &MetadataState) -> Option<Command> {
         CommandKind::Reassign(Reassign { group, expected_epoch, brokers, ..Default::default() })
             .into(),
     )
+}
+
+/// Gives up the memory of brokers that are silent or lost, and of draining ones that store no
+/// partition any more. `runs` is true for the brokers that may take it over.
+pub fn lose_memory(
+    meta: &MetadataState,
+    is_silent: impl Fn(BrokerId) -> bool,
+    runs: impl Fn(BrokerId) -> bool,
+) -> Vec<Command> {
+    let stores = |id| {
+        let mut stored = meta.groups.values().filter(|a| a.topic != 0 && !a.is_volatile);
+        stored.any(|a| a.replica_on(id).is_some())
+    };
+    let is_gone = |id, phase| match phase {
+        Phase::Active => is_silent(id),
+        Phase::Draining => is_silent(id) || !stores(id),
+        Phase::Lost | Phase::Expected => true,
+    };
+    let all = || meta.brokers.values().map(|b| (BrokerId(b.id), b.phase()));
+    let active = all().filter(|(id, phase)| *phase == Phase::Active && runs(*id));
+    let successors = Vec::from_iter(active.map(|(id, _)| id.0));
+    let gone = all().filter(|(id, phase)| !successors.is_empty() && is_gone(*id, *phase));
+    gone.filter(|(id, _)| meta.memory_topics_of(*id).next().is_some())
+        .map(|(id, _)| LoseMemory { broker: id.0, successors: successors.clone() })
+        .map(|change| CommandKind::LoseMemory(change).into())
+        .collect()
 }
 
 fn holds_partitions(meta: &MetadataState, id: u64) -> bool {

@@ -28,6 +28,7 @@ impl DeclareQueue {
             && self.subscription.topic == self.name
             && self.subscription.start() == Start::Earliest
             && !self.subscription.outlives_topic
+            && (self.queue.owner.is_none() || self.topic.memory)
             && self.binding.iter().all(|first| is_to_it(first.to_exchange, &first.destination))
     }
 }
@@ -53,6 +54,7 @@ impl MetadataState {
         self.atomically(|state| {
             state.apply_topic(&topic)?;
             state.apply_subscription(&subscription)?;
+            state.topics[name].is_temporary = change.queue.owner.is_some();
             state.subscriptions[name].queue = Some(Box::new(change.queue.clone()));
             change.binding.iter().try_for_each(|binding| state.bind(binding).map(drop))
         })
@@ -67,6 +69,18 @@ impl MetadataState {
         Ok(Answer::Done)
     }
 
+    /// Refuses the name of a temporary queue. It has no snapshots and no further subscriptions, so
+    /// its deletion need not look for any.
+    pub(super) fn check_not_temporary(&self, name: &str) -> Result<(), MetadataError> {
+        if self.topics.get(name).is_some_and(|topic| topic.is_temporary) {
+            return Err(invalid(format!(
+                "{name} is a temporary queue, which belongs to a connection; use another name, or \
+                 delete its topic"
+            )));
+        }
+        Ok(())
+    }
+
     /// Refuses a subscription whose topic must not be deleted with it.
     pub(super) fn check_only_a_queue(&self, queue: &Subscription) -> Result<(), MetadataError> {
         let name = &queue.name;
@@ -77,6 +91,9 @@ impl MetadataState {
             return Err(invalid(format!(
                 "{name} belongs to a resource or an administrator; a client cannot delete it"
             )));
+        }
+        if queue.owner().is_some() {
+            return Ok(());
         }
         let is_other = |s: &&Subscription| {
             s.topic_id == queue.topic_id && s.id != queue.id && s.snapshot_of + s.redrive_of == 0

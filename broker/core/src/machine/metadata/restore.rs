@@ -60,6 +60,7 @@ impl MetadataState {
         if placements.len() != spec.partitions as usize
             || stage.schedule.len() > placements.len()
             || !spec.schedule_for.is_empty()
+            || spec.memory
         {
             return Err(invalid(format!("the partitions of {target} do not fit its spec")));
         }
@@ -116,6 +117,9 @@ impl MetadataState {
         topic.name = name;
         topic.spec = spec;
         if let Some(empty) = self.topics.get(&topic.name).cloned() {
+            if empty.spec.memory {
+                return Err(invalid(format!("{} is a memory topic; delete it first", empty.name)));
+            }
             self.replace_empty(&empty, &topic, sealed)?;
             topic = Topic { id: topic.id, groups: topic.groups, ..empty };
         }

@@ -5,6 +5,7 @@ mod adoption;
 mod assignment;
 mod backlog;
 mod cleanup;
+mod queue;
 mod routes;
 pub(super) mod specs;
 mod staged;
@@ -13,6 +14,7 @@ pub use adoption::AdoptedGroup;
 pub use assignment::{Assignment, ReplicaRecord};
 pub use backlog::{BacklogQuota, Expired};
 pub use cleanup::{Cleanup, CleanupPolicy, DELETE_RETENTION_MS_DEFAULT, DIRTY_PERCENT_DEFAULT};
+pub use queue::{DeadLetterExchange, Owner, Queue};
 pub(crate) use routes::StoredRoutes;
 pub use routes::{
     Argument, Binding, BoundBy, Exchange, ExchangeKind, ExchangeSpec, Routes, predefined,
@@ -28,6 +30,7 @@ use crate::pattern;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 /// Limit of the voters of the metadata group. The other brokers are learners.
 pub const METADATA_VOTERS_MAX: usize = 5;
@@ -124,6 +127,9 @@ pub struct Topic {
     /// Set while a restore writes the topic; feature level 7.
     #[prost(message, optional, boxed, tag = "60")]
     pub staged: Option<Box<Staged>>,
+    /// Whether it belongs to a temporary queue, and so has no other reader; feature level 10.
+    #[prost(bool, tag = "70")]
+    pub is_temporary: bool,
 }
 
 impl Topic {
@@ -138,9 +144,10 @@ impl Topic {
         self.spec.schedule_for == topic.name && self.id > topic.id
     }
 
-    /// Returns true if a pattern of topics selects this one. Internal topics match no pattern.
+    /// Returns true if a pattern of topics selects this one. Internal and temporary topics match no
+    /// pattern.
     pub(crate) fn matches(&self, pattern: &str) -> bool {
-        !self.is_internal() && pattern::matches_topic(pattern, &self.name)
+        !self.is_internal() && !self.is_temporary && pattern::matches_topic(pattern, &self.name)
     }
 }
 
@@ -193,15 +200,12 @@ pub struct Subscription {
     pub queue: Option<Box<Queue>>,
 }
 
-/// What a client has declared about a queue.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct Queue {
-    /// The known flags and arguments as text, by name. Later declarations must have the same.
-    #[prost(btree_map = "string, string", tag = "1")]
-    pub arguments: std::collections::BTreeMap<String, String>,
-}
-
 impl Subscription {
+    /// For a temporary queue, its owner.
+    pub fn owner(&self) -> Option<Owner> {
+        self.queue.as_ref()?.owner
+    }
+
     /// For a snapshot, the name by which users know it; otherwise empty.
     pub fn snapshot(&self) -> &str {
         self.name.split_once('@').map_or(self.snapshot_name.as_str(), |(_, legacy)| legacy)
@@ -228,8 +232,11 @@ pub struct MetadataState {
     pub groups: OrdMap<u64, Assignment>,
     /// Subscriptions by full name.
     pub subscriptions: OrdMap<String, Subscription>,
-    /// Groups whose topic was deleted. Brokers remove data only after such a record.
+    /// Groups whose topic was deleted. Brokers remove stored data only after such a record.
     pub deleted_groups: OrdMap<u64, bool>,
+    /// The same from feature level 10 on: first and last ids of ranges whose groups are all deleted.
+    /// Ranges are joined unless a group lies between them, so their number is bounded.
+    pub deleted_ranges: OrdMap<u64, u64>,
     /// Feature level of the cluster; 0 for the first level.
     pub feature_level: u32,
     /// Policies, users, issuers and revocations; feature level 3.
@@ -257,6 +264,20 @@ impl MetadataState {
             DiffItem::Remove(..) => &[],
         });
         groups.chain(deleted).chain(of_topics.copied()).map(RaftGroupId).collect()
+    }
+
+    /// Ranges of deleted groups that another state does not record in this way.
+    pub(crate) fn changed_ranges(&self, before: &Self) -> Vec<RangeInclusive<RaftGroupId>> {
+        let firsts = before.deleted_ranges.diff(&self.deleted_ranges).map(|item| *key(&item));
+        let range =
+            |first| Some(RaftGroupId(first)..=RaftGroupId(*self.deleted_ranges.get(&first)?));
+        firsts.filter_map(range).collect()
+    }
+
+    /// Returns true if the deletion of a group is recorded.
+    pub fn is_deleted(&self, RaftGroupId(group): RaftGroupId) -> bool {
+        self.deleted_groups.contains_key(&group)
+            || self.deleted_ranges.get_prev(&group).is_some_and(|(_, last)| group <= *last)
     }
 
     /// The highest feature level that all running brokers support, at least the cluster's.

@@ -18,6 +18,7 @@ impl MetadataState {
     ) -> Result<Answer, MetadataError> {
         for name in [&change.name, &change.spec.topic, &change.spec.dead_letter_topic] {
             check_not_internal(name)?;
+            self.check_not_temporary(name)?;
         }
         self.check_not_expired(change)?;
         let topic = if pattern::is_pattern(&change.spec.topic) {
@@ -58,7 +59,7 @@ impl MetadataState {
         };
         let used_ms = existing.as_ref().filter(unchanged).map_or(0, |old| old.used_ms);
         self.expired.remove(&change.name);
-        let queue = existing.as_ref().and_then(|old| old.queue.clone());
+        let queue = existing.as_ref().map_or(&change.queue, |old| &old.queue).clone();
         let id = existing.map(|s| s.id).unwrap_or_else(|| self.take_id());
         let subscription = Subscription {
             id,
@@ -77,6 +78,7 @@ impl MetadataState {
 
     pub(super) fn take_snapshot(&mut self, change: &TakeSnapshot) -> Result<Answer, MetadataError> {
         check_not_internal(&change.subscription)?;
+        self.check_not_temporary(&change.subscription)?;
         let of = self.subscriptions.get(&change.subscription).cloned();
         let of = of.ok_or_else(|| not_found("subscription", &change.subscription))?;
         let name = names::snapshot(of.id, &change.name);
@@ -136,7 +138,7 @@ impl MetadataState {
     fn add_redrive_position(&mut self, of: &Subscription) {
         let Some(topic) = self.topics.get(&of.spec.dead_letter_topic).cloned() else { return };
         let name = names::redrive(of.id, topic.id);
-        if self.subscriptions.contains_key(&name) {
+        if self.subscriptions.contains_key(&name) || topic.is_temporary {
             return;
         }
         let spec = SubscriptionSpec {
@@ -172,6 +174,7 @@ impl MetadataState {
             check_not_internal(&change.name)?;
         }
         check_owner(&change.name, &old.owner_uid, &change.owner_uid)?;
+        self.check_not_temporary(&change.name)?;
         if change.release {
             let released = Subscription { owner_uid: String::new(), ..old.clone() };
             self.subscriptions.insert(change.name.clone(), released);

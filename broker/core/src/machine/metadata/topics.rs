@@ -9,9 +9,10 @@ use super::state::{
     Assignment, MetadataState, Phase, ReplicaRecord, Start, Subscription, SubscriptionSpec, Topic,
     TopicSpec,
 };
-use crate::features::{LEVEL_ADMINISTRATION, LEVEL_ASSIGNMENTS};
+use crate::features::{LEVEL_ADMINISTRATION, LEVEL_ASSIGNMENTS, LEVEL_QUEUES};
 use crate::machine::MachineKind;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// Limit of the first term of a partition. The rest of Kafka's 31 bits remains for its elections.
 const FIRST_TERM_MAX: u64 = 1 << 30;
@@ -36,6 +37,13 @@ impl MetadataState {
         let existing = self.topics.get(&change.name).cloned();
         if let Some(topic) = &existing {
             check_owner(&change.name, &topic.owner_uid, &change.owner_uid)?;
+            self.check_not_temporary(&change.name)?;
+            if topic.spec.memory != change.spec.memory {
+                return Err(MetadataError::Invalid(format!(
+                    "{} cannot change to or from the durability memory; create another topic",
+                    change.name
+                )));
+            }
             let had = topic.spec.partitions;
             let wanted = change.spec.partitions;
             if wanted < had {
@@ -62,10 +70,10 @@ impl MetadataState {
         if topic.id == 0 {
             topic.id = self.take_id();
         }
+        topic.spec = change.spec.clone();
         for placement in &change.placements {
             self.add_partition(&mut topic, placement, MachineKind::Partition);
         }
-        topic.spec = change.spec.clone();
         topic.generation = change.generation;
         if !change.owner_uid.is_empty() {
             topic.owner_uid = change.owner_uid.clone();
@@ -102,6 +110,7 @@ impl MetadataState {
             assignment.kind = kind.stored();
         }
         assignment.first_term = self.first_term;
+        assignment.is_volatile = topic.spec.memory;
         self.groups.insert(group, assignment);
         topic.groups.push(group);
     }
@@ -156,9 +165,10 @@ impl MetadataState {
 
     pub(super) fn remove_topic(&mut self, name: &str) {
         let Some(topic) = self.topics.remove(name) else { return };
-        for group in topic.groups {
-            self.groups.remove(&group);
-            self.deleted_groups.insert(group, true);
+        topic.groups.iter().for_each(|group| self.remove_group(*group));
+        if topic.is_temporary {
+            self.subscriptions.remove(name);
+            return;
         }
         let readers = self.subscriptions.values().filter(|s| s.topic_id == topic.id);
         for reader in readers.cloned().collect::<Vec<_>>() {
@@ -172,6 +182,24 @@ impl MetadataState {
         }
     }
 
+    /// Records the deletion of a group, unless it has no stored data.
+    pub(super) fn remove_group(&mut self, group: u64) {
+        if self.groups.remove(&group).is_some_and(|gone| gone.is_volatile) {
+            return;
+        }
+        if self.feature_level() < LEVEL_QUEUES {
+            self.deleted_groups.insert(group, true);
+            return;
+        }
+        let is_free = |ids: Range<u64>| self.groups.range(ids).next().is_none();
+        let before = self.deleted_ranges.get_prev(&group).filter(|(_, end)| is_free(**end..group));
+        let after = self.deleted_ranges.get_next(&group).filter(|(at, _)| is_free(group..**at));
+        let first = before.map_or(group, |(first, _)| *first);
+        let after = after.map(|(first, _)| *first);
+        let last = after.and_then(|first| self.deleted_ranges.remove(&first)).unwrap_or(group);
+        self.deleted_ranges.insert(first, last);
+    }
+
     pub(super) fn reassign(&mut self, change: &Reassign) -> Result<Answer, MetadataError> {
         let Some(mut assignment) = self.groups.get(&change.group).cloned() else {
             return Err(not_found("group", &change.group.to_string()));
@@ -179,7 +207,7 @@ impl MetadataState {
         if assignment.epoch != change.expected_epoch {
             return Err(MetadataError::Stale);
         }
-        if change.brokers.iter().any(|b| !self.brokers.contains_key(b)) {
+        if assignment.is_volatile || change.brokers.iter().any(|b| !self.brokers.contains_key(b)) {
             return Err(MetadataError::Stale);
         }
         let old: BTreeMap<u64, ReplicaRecord> = assignment

@@ -359,6 +359,9 @@ impl Access {
         action: Action,
         on: Resource<'_>,
     ) -> Result<(), Error> {
+        if session.is_authorized && !is_change(action) {
+            return Ok(());
+        }
         self.enforce(&session.principal, Some(session), action, on, is_change(action))
     }
 
@@ -425,6 +428,9 @@ impl Access {
         action: Action,
         on: Resource<'_>,
     ) -> Result<(), Error> {
+        if session.is_authorized && !is_change(action) {
+            return Ok(());
+        }
         let change = is_change(action).then_some(&*session.origin);
         let by = &session.principal;
         self.verdict(by, action, on, change).result(by, action, on)

@@ -11,7 +11,7 @@ use weir_core::batch::{self, BatchHeader, RECORDS_MAX};
 use weir_core::entry::{CursorUpdate, OffsetRange};
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::metadata::command::{
-    ApplyTopic, Command, CommandKind, Delete, Restore, RestoreCommit, RestoreStage, RestoreStep,
+    ApplyTopic, Command, CommandKind, Restore, RestoreCommit, RestoreStage, RestoreStep,
 };
 use weir_core::machine::metadata::names;
 use weir_core::machine::metadata::state::TopicSpec;
@@ -182,8 +182,7 @@ impl Broker {
         let schedule = names::staged_schedule(&name);
         let act = self.act(session, "StageTopic", &topic.name);
         let staged = async {
-            self.raise_first_term(&Delete { name: topic.name.clone(), ..Default::default() })
-                .await?;
+            self.engine.raise_first_term(&topic.name).await?;
             let stage = self.decide_change(|meta| {
                 let spec = TopicSpec { partitions: schedule_partitions, ..topic.spec.clone() };
                 let schedule = placements(meta, &schedule, &spec)?;

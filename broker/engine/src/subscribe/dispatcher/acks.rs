@@ -92,6 +92,18 @@ impl AckWriter {
         self.unwritten.extend(acked);
     }
 
+    /// Skips the messages before the start of the log. A memory topic has dropped them.
+    pub(super) fn skip_removed(&mut self, scope: &Scope, delivery: &mut Delivery, start: u64) {
+        let position = delivery.cursor().position();
+        let is_in_memory =
+            || scope.engine.view.metadata().assignment(scope.group).is_some_and(|a| a.is_volatile);
+        if position < start && is_in_memory() {
+            let dropped = delivery.cursor().unacked_in(OffsetRange { start: position, end: start });
+            self.count_dropped(scope, &Cause::Overflowed, dropped);
+        }
+        self.extend(delivery.advance_to(start));
+    }
+
     /// Adds a caller that waits for the next control record.
     pub(super) fn confirm(&mut self, caller: Confirm) {
         self.confirm.push(caller);

@@ -70,6 +70,35 @@ pub struct Update {
     pub started: Vec<OffsetRange>,
     /// Asks for a report of the leases with this number, unless it is 0.
     pub report: u64,
+    /// Messages that the consumer holds from an earlier leader.
+    pub reclaims: Vec<OffsetRange>,
+    /// If true, the consumer is passive from now on.
+    pub cancel: bool,
+    /// Replaces a question that has no answer yet.
+    pub question: Option<Question>,
+}
+
+/// Asks for an [`Answer`](crate::subscribe::response::Answer).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Question {
+    /// The answer repeats it.
+    pub number: u64,
+    /// If true, a passive consumer first receives one message, if there is one. Otherwise the
+    /// answer waits until the earlier acknowledgements are in the log.
+    pub get: bool,
+    /// If true, all messages that are not leased are acknowledged first.
+    pub purge: bool,
+}
+
+/// The standing of a consumer among the others.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Standing {
+    /// It receives only what it gets with a [`Question`], and does not count as a consumer.
+    pub is_passive: bool,
+    /// It receives only what no consumer of a higher rank can take.
+    pub rank: i32,
+    /// It allows no other consumer.
+    pub is_alone: bool,
 }
 
 /// A call that waits until a message is ready for a consumer, and leases nothing. A consumer may
@@ -89,6 +118,7 @@ pub(crate) enum ConsumerCommand {
         name: String,
         caller: Box<Caller>,
         messages: bool,
+        standing: Standing,
         out: Outlet,
         reply: oneshot::Sender<Result<ConsumerId, Error>>,
     },
@@ -167,7 +197,8 @@ impl ConsumerCommand {
         };
         match self {
             Self::Update(_, r) => {
-                of(&r.settlements) + RANGE_BYTES * (r.unreadable.len() + r.started.len())
+                of(&r.settlements)
+                    + RANGE_BYTES * (r.unreadable.len() + r.started.len() + r.reclaims.len())
             }
             Self::SettleRanges { ranges, .. } => of(ranges),
             Self::Settle { items, .. } => items.iter().map(Settle::bytes).sum(),

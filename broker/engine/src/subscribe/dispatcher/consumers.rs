@@ -1,6 +1,6 @@
 //! Consumers of a dispatcher: their streams, their pull calls and their probes.
 
-use super::command::{Probe, PullLease, Pulled, Release, Running};
+use super::command::{Probe, PullLease, Pulled, Release, Running, Standing};
 use super::scope::{READ_BYTES, Scope};
 use crate::auth::access::{Caller, Needs};
 use crate::error::{Error, ErrorKind};
@@ -13,7 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
-use weir_core::delivery::{ConsumerId, Delivery, ExclusiveConflict, Lease, Mode, Stall};
+use weir_core::delivery::{
+    ConsumerId, Delivery, ExclusiveConflict, Lease, Mode, Precedence, Sharing, Stall,
+};
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::state::Subscription;
 use weir_core::machine::partition::cursor::OffsetRange;
@@ -90,6 +92,12 @@ fn exclusive(scope: &Scope, session: &Session, mut held: ExclusiveConflict) -> E
     Error::new(ErrorKind::Exclusive, held.to_string())
 }
 
+fn precedence(scope: &Scope, Standing { rank, is_alone, .. }: Standing) -> Precedence {
+    let takes_turns = scope.queue.as_ref().is_some_and(|queue| queue.single_active_consumer);
+    let sharing = if takes_turns { Sharing::InTurn } else { Sharing::Freely };
+    Precedence { rank, sharing: if is_alone { Sharing::Alone } else { sharing } }
+}
+
 impl Consumers {
     pub(super) fn new(running: Running) -> Self {
         Self {
@@ -113,6 +121,29 @@ impl Consumers {
     /// Destination of the messages of a consumer; `None` if it is not attached.
     pub(super) fn out(&self, id: ConsumerId) -> Option<&Out> {
         self.attached.get(&id).map(|consumer| &consumer.out)
+    }
+
+    /// Session of a consumer.
+    pub(super) fn session(&self, id: ConsumerId) -> Option<&Session> {
+        self.attached.get(&id).map(|consumer| &consumer.caller.session)
+    }
+
+    /// Returns true if all consumers are open streams that have taken their responses.
+    pub(super) fn are_at_rest(&mut self) -> bool {
+        self.attached.values_mut().all(|consumer| match &mut consumer.out {
+            Out::Stream { to, .. } => !to.is_full() && to.untaken().next().is_none(),
+            Out::Calls { .. } => false,
+        })
+    }
+
+    /// Sends a response without messages. Returns false if that must be repeated.
+    pub(super) fn try_send(&mut self, id: ConsumerId, response: Response) -> bool {
+        let Some(Attached { out: Out::Stream { to, .. }, .. }) = self.attached.get_mut(&id) else {
+            return true;
+        };
+        let is_sent = to.send(response, &[]);
+        to.is_full(); // the dispatcher is woken once there is place
+        is_sent
     }
 
     /// Notified when a consumer may accept more messages.
@@ -157,6 +188,7 @@ impl Consumers {
         delivery: &mut Delivery,
         name: String,
         mut caller: Caller,
+        standing: Standing,
         out: Out,
     ) -> Result<ConsumerId, Error> {
         // it may have lost its grant since its request began
@@ -169,14 +201,19 @@ impl Consumers {
             return Err(Error::new(ErrorKind::Overloaded, text));
         }
         let id = self.last_id + 1;
-        if scope.policy.mode == Mode::Exclusive {
+        if scope.policy.mode == Mode::Exclusive && !standing.is_passive {
             for (before, consumer) in self.attached.iter_mut().filter(|(_, m)| m.name == name) {
                 if let Out::Stream { to, .. } = &mut consumer.out {
                     delivery.take_back(*before, &to.withdraw());
                 }
             }
         }
-        delivery.attach(id, &name).map_err(|held| exclusive(scope, &caller.session, held))?;
+        if standing.is_passive {
+            delivery.attach_passive(id, &name);
+        } else {
+            let attached = delivery.attach_with(id, &name, precedence(scope, standing));
+            attached.map_err(|held| exclusive(scope, &caller.session, held))?;
+        }
         self.last_id = id;
         // in the exclusive mode, the new stream of a consumer replaces its old one
         let replaced: Vec<ConsumerId> =
@@ -189,7 +226,9 @@ impl Consumers {
             }
         }
         self.attached.insert(id, Attached { name, caller, out });
-        scope.report_use();
+        if !standing.is_passive {
+            scope.report_use();
+        }
         Ok(id)
     }
 
@@ -270,7 +309,7 @@ impl Consumers {
         let is_it = |known: &Attached| known.name == name && matches!(known.out, Out::Calls { .. });
         let Some((id, known)) = self.attached.iter_mut().find(|(_, known)| is_it(known)) else {
             let out = Out::Calls { waiting: None, last: Instant::now() };
-            return self.attach(scope, delivery, name, caller, out);
+            return self.attach(scope, delivery, name, caller, Standing::default(), out);
         };
         known.caller = caller;
         Ok(*id)
@@ -502,8 +541,7 @@ impl Consumers {
     }
 
     /// Reports the number of consumers, and a bound of memory that keeps messages from being read.
-    pub(super) fn report(&mut self, scope: &Scope, stall: Option<Stall>) {
-        let count = self.attached.len();
+    pub(super) fn report(&mut self, scope: &Scope, count: usize, stall: Option<Stall>) {
         if std::mem::replace(&mut self.reported_count, count) != count {
             scope.engine.consumer_counts.set_consumers(scope.key(), count);
         }

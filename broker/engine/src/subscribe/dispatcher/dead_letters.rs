@@ -117,7 +117,7 @@ impl DeadLetters {
         while self.may_start()
             && let Some(failed) = self.choose(delivery, |offset| results.is_pending(offset))
         {
-            if scope.spec.dead_letter_topic.is_empty() {
+            if !scope.has_dead_letters() {
                 drop_message(scope, delivery, acks, failed.offset);
                 continue;
             }
@@ -127,7 +127,7 @@ impl DeadLetters {
             }
             let engine = scope.engine.clone();
             let source = scope.source(delivery);
-            let Some(letter) = build(delivery, ahead, &source, failed) else {
+            let Some(letter) = build(scope, delivery, ahead, &source, failed) else {
                 if partition.tail.start_offset() > failed.offset
                     || ahead.is_superseded(failed.offset)
                 {
@@ -138,7 +138,11 @@ impl DeadLetters {
                 }
                 continue;
             };
-            if letter.is_circling() {
+            let topics = match scope.dead_letter_exchange() {
+                Some(exchange) => dead_letter::route(&engine, exchange, &source, &letter),
+                None => vec![source.dead_letter_topic.clone()],
+            };
+            if letter.is_circling() || topics.is_empty() {
                 drop_message(scope, delivery, acks, failed.offset);
                 continue;
             }
@@ -155,7 +159,13 @@ impl DeadLetters {
                     Some(permit) => permit,
                     None => engine.budget.publishes.take(bytes).await,
                 };
-                (failed, dead_letter::publish(&engine, &source, letter, failed.offset).await)
+                let mut outcome = Ok(());
+                for to in &topics {
+                    let copy = letter.clone();
+                    let moved = dead_letter::publish_to(&engine, to, &source, copy, failed.offset);
+                    outcome = outcome.and(moved.await);
+                }
+                (failed, outcome)
             });
         }
         acks.write(scope, delivery);
@@ -210,6 +220,7 @@ fn drop_message(scope: &Scope, delivery: &mut Delivery, acks: &mut AckWriter, of
 /// Builds the dead letter of a message whose batch is in memory. If the batch cannot be
 /// decoded, the dead letter contains all of it.
 fn build(
+    scope: &Scope,
     delivery: &Delivery,
     ahead: &ReadAhead,
     source: &Source,
@@ -222,7 +233,10 @@ fn build(
     }
     let record = owned(ahead.record(failed.offset)?.clone());
     let cause = delivery.cause(failed.offset)?;
-    Some(dead_letter::of_message(source, record, failed, cause, compression))
+    Some(match scope.dead_letter_exchange() {
+        Some(exchange) => dead_letter::for_exchange(exchange, source, record, failed, cause),
+        None => dead_letter::of_message(source, record, failed, cause, compression),
+    })
 }
 
 #[cfg(test)]

@@ -49,15 +49,17 @@ impl Limits {
         if !std::mem::replace(&mut self.is_current, true) && end != self.measured_end {
             self.measure(scope, end).await?;
         }
-        if !has_consumers {
+        if !has_consumers && has_limits(&scope.spec) {
             end = self.measured_end;
         }
         let before = (self.scan_end, delivery.scan_capacity());
         delivery.expire(scope.engine.view.stamp_ms());
         if has_limits(&scope.spec) {
-            acks.extend(delivery.advance_to(partition.tail.start_offset()));
+            acks.skip_removed(scope, delivery, partition.tail.start_offset());
             let excess_end = self.drop_oldest(scope, delivery, acks, partition, end);
-            let scans = scope.spec.message_ttl_ms > 0 || scope.selection.is_selective();
+            // the messages of a queue expire at its head, which is always read
+            let has_lifetime = scope.spec.message_ttl_ms > 0 && scope.queue.is_none();
+            let scans = has_lifetime || scope.selection.is_selective();
             self.scan_end = if scans { end } else { excess_end };
             delivery.scan_to(self.scan_end);
         }
@@ -95,12 +97,13 @@ impl Limits {
         }
         // Aborted records displace none.
         let aborted = partition.tail.aborted_in(OffsetRange { start, end });
+        let leased = if scope.queue.is_some() { delivery.leased() } else { 0 };
         let excess = delivery.limit(Bound {
-            messages_max: messages_max.saturating_add(aborted),
+            messages_max: messages_max.saturating_add(aborted + leased),
             end: if is_selective { start } else { end },
             keep_from: self.keep_from,
         });
-        if excess.start < excess.end && !is_selective && scope.spec.dead_letter_topic.is_empty() {
+        if excess.start < excess.end && !is_selective && !scope.has_dead_letters() {
             // Nothing is read, so no publisher is too fast for this.
             acks.count_dropped(scope, &Cause::Overflowed, delivery.cursor().unacked_in(excess));
             acks.extend(delivery.skip(excess));

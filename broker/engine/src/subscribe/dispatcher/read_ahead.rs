@@ -165,7 +165,7 @@ impl ReadAhead {
                 let read = self.read(next, partition).await?;
                 let Some(first_offset) = read else { return Ok(false) };
                 if first_offset > next {
-                    acks.extend(delivery.advance_to(first_offset)); // removed by retention
+                    acks.skip_removed(scope, delivery, first_offset);
                 }
                 bytes += self.batches.back().map_or(0, |a| a.batch.data.len());
                 continue;
@@ -379,7 +379,10 @@ impl ReadAhead {
                 continue;
             }
             let key = record.and_then(|r| r.key.as_ref());
-            let urgency = if scope.policy.priorities { record.map_or(0, priority) } else { 0 };
+            let urgency = match record.filter(|_| scope.policy.priorities) {
+                Some(record) => priority(record).min(scope.priority_max()),
+                None => 0,
+            };
             delivery.feed_with(Arrival {
                 key_hash: key.map_or(0, |k| records::hash_of(k)),
                 priority: urgency,

@@ -18,7 +18,9 @@ use weir_core::entry::Reservation;
 use weir_core::features::LEVEL_REACH;
 use weir_core::hash::mix;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
-use weir_core::machine::metadata::state::SubscriptionSpec;
+use weir_core::machine::metadata::state::{
+    DeadLetterExchange, Queue, Subscription, SubscriptionSpec,
+};
 use weir_records::Record;
 
 /// Limit of one read from the log and of one response, in bytes.
@@ -56,6 +58,8 @@ pub(super) struct Scope {
     /// full name of the subscription
     pub(super) name: String,
     pub(super) spec: SubscriptionSpec,
+    /// set if the subscription belongs to a queue
+    pub(super) queue: Option<Box<Queue>>,
     pub(super) policy: Policy,
     pub(super) selection: Arc<Selection>,
     pub(super) counters: DeliveryCounters,
@@ -72,9 +76,15 @@ fn lease_base(group: RaftGroupId, subscription: SubscriptionId, term: u64) -> u6
     parts.into_iter().fold(0, |base, part| mix(base ^ part))
 }
 
-/// Returns true if the dispatchers of a subscription must run without consumers.
-pub(crate) fn has_limits(spec: &SubscriptionSpec) -> bool {
+/// Returns true if a subscription limits the age or the number of its messages.
+pub(super) fn has_limits(spec: &SubscriptionSpec) -> bool {
     spec.message_ttl_ms > 0 || spec.backlog_quota.is_some()
+}
+
+/// Returns true if the dispatchers of a subscription must run without consumers. Any message of a
+/// queue may expire, and its dead letter is expected in time.
+pub(crate) fn needs_dispatchers(of: &Subscription) -> bool {
+    has_limits(&of.spec) || of.queue.as_ref().is_some_and(|queue| queue.dead_letters.is_some())
 }
 
 impl Scope {
@@ -92,7 +102,9 @@ impl Scope {
         let (term, (cursor, reserved)) =
             positions::cursor_with_reservations(engine, group, subscription).await?;
         let policy = Policy { ready_max, ..spec.policy() };
+        let meta = engine.view.metadata();
         let scope = Self {
+            queue: meta.subscription_by_id(subscription).and_then(|found| found.queue.clone()),
             counters: engine.metrics.deliveries.of(&name),
             engine: engine.clone(),
             group,
@@ -165,6 +177,35 @@ impl Scope {
         metrics.delivered(&self.topic, records, bytes);
         self.counters.delivered.inc_by(records);
         self.counters.redelivered.inc_by(redelivered);
+    }
+
+    /// The exchange that receives the dead letters, unless a topic does.
+    pub(super) fn dead_letter_exchange(&self) -> Option<&DeadLetterExchange> {
+        self.queue
+            .as_ref()?
+            .dead_letters
+            .as_ref()
+            .filter(|_| self.spec.dead_letter_topic.is_empty())
+    }
+
+    /// Returns false if messages that are not delivered again are dropped.
+    pub(super) fn has_dead_letters(&self) -> bool {
+        !self.spec.dead_letter_topic.is_empty() || self.dead_letter_exchange().is_some()
+    }
+
+    /// Returns true for a queue with messages that an earlier leader may have delivered.
+    pub(super) fn inherits(&self, delivery: &Delivery) -> bool {
+        let view = &self.engine.view;
+        let first_term =
+            view.metadata().assignment(self.group).map_or(0, |a| a.first_term.max(1) + 1);
+        let end = view.partition(self.group).map_or(0, |partition| partition.tail.high_watermark());
+        self.queue.is_some() && self.term > first_term && delivery.available(end) > 0
+    }
+
+    /// Higher priorities count as this one.
+    pub(super) fn priority_max(&self) -> u8 {
+        let declared = self.queue.as_ref().and_then(|queue| queue.priority_max.try_into().ok());
+        declared.filter(|max| *max > 0).unwrap_or(u8::MAX)
     }
 
     /// Postpones the expiry of the subscription.

@@ -78,3 +78,14 @@ pub struct ApplyExchange {
     #[prost(message, repeated, tag = "5")]
     pub bindings: Vec<Binding>,
 }
+
+/// Gives up the memory topics and temporary queues of a broker that is silent or leaves.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct LoseMemory {
+    /// Broker id.
+    #[prost(uint64, tag = "1")]
+    pub broker: u64,
+    /// Active brokers for the partitions that replace its own.
+    #[prost(uint64, repeated, tag = "2")]
+    pub successors: Vec<u64>,
+}

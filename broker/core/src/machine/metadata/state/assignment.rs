@@ -56,6 +56,9 @@ pub struct Assignment {
     /// this one is settled. Feature level 6.
     #[prost(uint64, tag = "21")]
     pub joining_from: u64,
+    /// Whether its only replica is in memory. It is never reassigned. Feature level 10.
+    #[prost(bool, tag = "70")]
+    pub is_volatile: bool,
 }
 
 impl Assignment {

@@ -46,6 +46,9 @@ pub struct TopicSpec {
     /// Whether records are removed once all subscriptions have acknowledged them; feature level 10.
     #[prost(bool, tag = "70")]
     pub until_acknowledged: bool,
+    /// Whether each partition has one replica, in the memory of its broker; feature level 10.
+    #[prost(bool, tag = "71")]
+    pub memory: bool,
     /// Settings that only the listener reads which declared the topic; feature level 4.
     #[prost(bytes = "bytes", tag = "45")]
     pub annotation: bytes::Bytes,
@@ -212,8 +215,9 @@ pub(crate) fn of_topic(spec: &TopicSpec) -> FeatureLevel {
         cleanup,
         log_append_time,
         until_acknowledged,
+        memory,
     } = spec;
-    if *until_acknowledged {
+    if *until_acknowledged || *memory {
         return LEVEL_QUEUES;
     }
     if *log_append_time {

@@ -87,7 +87,7 @@ pub(super) fn messages(content: Content, unreadable: &mut Vec<u64>) -> Vec<(u64,
                 .map(|m| (m.offset, m.delivery_attempt, m.record))
                 .collect();
         }
-        Content::PassedOver(_) | Content::Report(..) => return Vec::new(),
+        Content::PassedOver(_) | Content::Report(..) | Content::Answer(_) => return Vec::new(),
         Content::Batches { batches, offsets, redelivered } => (batches, offsets, redelivered),
     };
     let delivery = |at| redelivered.iter().find(|(again, _)| *again == at).map_or(1, |r| r.1);

@@ -1,0 +1,232 @@
+//! A store without a disk, for memory topics and for embedded brokers.
+
+use crate::entry::{EntryContext, EntryKind, disk_bytes, entry_bytes};
+use crate::ids::{BrokerId, Incarnation, RaftGroupId, ReplicaId};
+use crate::storage::{BatchTime, Checkpoint, HardState, Store, StoreError, StoredGroup, WriteOp};
+use raft::eraftpb::Entry;
+use std::collections::BTreeMap;
+use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+#[derive(Clone, Debug, Default)]
+struct Group {
+    replica: ReplicaId,
+    quarantined: bool,
+    destroyed: bool,
+    hard: HardState,
+    checkpoints: BTreeMap<u64, Checkpoint>,
+    entries: BTreeMap<u64, Entry>,
+    /// Indexes of the batches, by their end offsets.
+    batches: BTreeMap<u64, u64>,
+    /// Size of the entries.
+    bytes: u64,
+}
+
+fn batch(entry: &Entry) -> Option<EntryContext> {
+    EntryContext::of(entry).filter(|context| context.kind == EntryKind::Batch)
+}
+
+impl Group {
+    /// Returns the entry that had the same index.
+    fn insert(&mut self, entry: &Entry) -> Option<Entry> {
+        let old = self.entries.insert(entry.index, entry.clone());
+        old.iter().for_each(|old| self.forget(old));
+        self.bytes += disk_bytes(std::slice::from_ref(entry));
+        self.batches.extend(batch(entry).map(|context| (context.end_offset(), entry.index)));
+        old
+    }
+
+    fn forget(&mut self, removed: &Entry) {
+        self.bytes -= disk_bytes(std::slice::from_ref(removed));
+        if let Some(context) = batch(removed) {
+            self.batches.remove(&context.end_offset());
+        }
+    }
+
+    fn remove_from(&mut self, index: u64) {
+        self.entries.split_off(&index).values().for_each(|entry| self.forget(entry));
+    }
+
+    /// The batches that end after an offset.
+    fn batches_after(&self, offset: u64) -> impl Iterator<Item = &Entry> {
+        self.batches.range(offset.saturating_add(1)..).map(|(_, index)| &self.entries[index])
+    }
+
+    fn apply(&mut self, op: &WriteOp) {
+        match op {
+            WriteOp::Create { replica, checkpoint, .. } => {
+                let checkpoints = checkpoint.iter().map(|c| (c.index, c.clone())).collect();
+                *self = Self { replica: *replica, checkpoints, ..Self::default() };
+            }
+            WriteOp::Destroy { replica, .. } => {
+                *self = Self { replica: *replica, destroyed: true, ..Self::default() };
+            }
+            WriteOp::Append { entries, replace_from, .. } => {
+                replace_from.iter().for_each(|(index, _)| self.remove_from(*index));
+                entries.iter().for_each(|entry| drop(self.insert(entry)));
+            }
+            WriteOp::Rewrite { entries, .. } => {
+                for entry in entries {
+                    // RocksDB would store an entry that nothing removes again
+                    let old = self.insert(entry).expect("it is in the log");
+                    assert_eq!((old.term, &old.context), (entry.term, &entry.context));
+                }
+            }
+            WriteOp::SetHardState { hard, .. } => self.hard = *hard,
+            WriteOp::PutCheckpoint { checkpoint, .. } => {
+                self.checkpoints.insert(checkpoint.index, checkpoint.clone());
+            }
+            WriteOp::DropCheckpoint { index, .. } => drop(self.checkpoints.remove(index)),
+            WriteOp::Truncate { index, .. } => {
+                let kept = self.entries.split_off(&(index + 1));
+                let removed = std::mem::replace(&mut self.entries, kept);
+                removed.values().for_each(|entry| self.forget(entry));
+                self.checkpoints = self.checkpoints.split_off(index);
+            }
+            WriteOp::Install { checkpoint, .. } => {
+                self.remove_from(0);
+                self.checkpoints = BTreeMap::from([(checkpoint.index, checkpoint.clone())]);
+            }
+            WriteOp::Quarantine { .. } => self.quarantined = true,
+            WriteOp::Incarnation { .. } => {}
+        }
+    }
+}
+
+#[derive(Clone, Default)]
+struct Contents {
+    groups: BTreeMap<RaftGroupId, Group>,
+    incarnations: BTreeMap<BrokerId, Incarnation>,
+    /// Size of all entries.
+    bytes: u64,
+}
+
+/// See the module. A sync does nothing.
+#[derive(Default)]
+pub struct MemoryStore(RwLock<Contents>);
+
+impl Clone for MemoryStore {
+    fn clone(&self) -> Self {
+        Self(RwLock::new(self.contents().clone()))
+    }
+}
+
+impl MemoryStore {
+    fn contents(&self) -> RwLockReadGuard<'_, Contents> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn contents_mut(&self) -> RwLockWriteGuard<'_, Contents> {
+        self.0.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Size of all entries, in bytes.
+    pub fn bytes(&self) -> u64 {
+        self.contents().bytes
+    }
+
+    /// Removes a group without a trace, unlike [`WriteOp::Destroy`].
+    pub fn forget(&self, group: RaftGroupId) {
+        let contents = &mut *self.contents_mut();
+        contents.bytes -= contents.groups.remove(&group).map_or(0, |gone| gone.bytes);
+    }
+
+    /// Applies one change.
+    pub fn apply(&self, op: &WriteOp) {
+        let contents = &mut *self.contents_mut();
+        match op {
+            WriteOp::Incarnation { broker, incarnation } => {
+                contents.incarnations.insert(*broker, *incarnation);
+            }
+            WriteOp::Create { group, .. } | WriteOp::Destroy { group, .. } => {
+                contents.groups.entry(*group).or_default();
+            }
+            _ => {}
+        }
+        if let Some(group) = op.group().and_then(|id| contents.groups.get_mut(&id)) {
+            contents.bytes -= group.bytes;
+            group.apply(op);
+            contents.bytes += group.bytes;
+        }
+    }
+}
+
+impl Store for MemoryStore {
+    fn load(&self) -> Result<Vec<StoredGroup>, StoreError> {
+        let stored = |(group, held): (&RaftGroupId, &Group)| {
+            let last = held.entries.keys().next_back().max(held.checkpoints.keys().next_back());
+            StoredGroup {
+                group: *group,
+                replica: held.replica,
+                quarantined: held.quarantined,
+                destroyed: held.destroyed,
+                hard: held.hard,
+                checkpoints: held.checkpoints.values().cloned().collect(),
+                last_index: last.copied().unwrap_or(0),
+            }
+        };
+        Ok(self.contents().groups.iter().map(stored).collect())
+    }
+
+    fn incarnations(&self) -> Result<Vec<(BrokerId, Incarnation)>, StoreError> {
+        Ok(self.contents().incarnations.clone().into_iter().collect())
+    }
+
+    fn entries(
+        &self,
+        group: RaftGroupId,
+        low: u64,
+        high: u64,
+        bytes_max: u64,
+    ) -> Result<Vec<Entry>, StoreError> {
+        let contents = self.contents();
+        let held = contents.groups.get(&group).into_iter().flat_map(|h| h.entries.range(low..high));
+        let mut out: Vec<Entry> = Vec::new();
+        let mut bytes = 0;
+        for (wanted, (index, entry)) in (low..).zip(held) {
+            bytes += entry_bytes(entry);
+            if *index != wanted || !out.is_empty() && bytes > bytes_max {
+                break;
+            }
+            out.push(entry.clone());
+        }
+        if out.is_empty() {
+            return Err(StoreError::Damaged { group, index: low, what: "missing".to_owned() });
+        }
+        Ok(out)
+    }
+
+    fn locate_offset(&self, group: RaftGroupId, offset: u64) -> Result<Option<u64>, StoreError> {
+        let first = |held: &Group| Some(held.batches_after(offset).next()?.index);
+        Ok(self.contents().groups.get(&group).and_then(first))
+    }
+
+    fn locate_time(&self, group: RaftGroupId, time_ms: u64) -> Result<Option<u64>, StoreError> {
+        let is_later = |entry: &&Entry| batch(entry).is_some_and(|c| c.append_time_ms >= time_ms);
+        let first = |held: &Group| Some(held.batches_after(0).find(is_later)?.index);
+        Ok(self.contents().groups.get(&group).and_then(first))
+    }
+
+    fn batch_times(
+        &self,
+        group: RaftGroupId,
+        offset: u64,
+        count: usize,
+    ) -> Result<Vec<BatchTime>, StoreError> {
+        let contents = self.contents();
+        let later = contents.groups.get(&group).into_iter().flat_map(|h| h.batches_after(offset));
+        Ok(later.filter_map(BatchTime::of).take(count).collect())
+    }
+
+    fn checkpoint(&self, group: RaftGroupId, index: u64) -> Result<Option<Checkpoint>, StoreError> {
+        Ok(self.contents().groups.get(&group).and_then(|h| h.checkpoints.get(&index)).cloned())
+    }
+
+    fn write(&self, ops: &[WriteOp]) -> Result<(), StoreError> {
+        ops.iter().for_each(|op| self.apply(op));
+        Ok(())
+    }
+
+    fn sync(&self) -> Result<(), StoreError> {
+        Ok(())
+    }
+}

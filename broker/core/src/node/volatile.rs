@@ -1,0 +1,164 @@
+//! The replicas of memory topics. They have a store of their own, whose writes belong to no round
+//! and are complete at once. This file also keeps them within their memory.
+
+use crate::effects::Refusal;
+use crate::ids::{RaftGroupId, TopicId};
+use crate::limits::Limits;
+use crate::memory_store::MemoryStore;
+use crate::node::Node;
+use crate::replica::{PendingPersist, Replica};
+use crate::storage::WriteOp;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Size of a partition whose topic declares none, bytes.
+pub const MEMORY_TOPIC_BYTES: u64 = 64 << 20;
+/// Log between two checkpoints, bytes. Records are freed in such steps.
+const CHECKPOINT_BYTES: u64 = 256 << 10;
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct Volatile {
+    pub(super) store: Arc<MemoryStore>,
+    pub(super) groups: BTreeSet<RaftGroupId>,
+    /// Temporary queues that must be deleted, because they are full.
+    overflowed: BTreeSet<RaftGroupId>,
+    /// Whether the metadata records the start of this process. Older metadata names the groups of
+    /// an earlier process, which must not begin again.
+    pub(super) may_create: bool,
+}
+
+impl Volatile {
+    pub(super) fn limits(of_node: &Limits) -> Limits {
+        Limits { checkpoint_bytes: CHECKPOINT_BYTES.min(of_node.checkpoint_bytes), ..*of_node }
+    }
+
+    /// Moves the writes of these replicas from `ops[from..]` to their store. Returns true if one
+    /// was a checkpoint.
+    pub(super) fn write(&self, ops: &mut Vec<WriteOp>, from: usize) -> bool {
+        let mut has_checkpoint = false;
+        if !self.groups.is_empty() {
+            let is_own = |op: &mut WriteOp| op.group().is_some_and(|id| self.groups.contains(&id));
+            for op in ops.extract_if(from.., is_own) {
+                has_checkpoint |= matches!(op, WriteOp::PutCheckpoint { .. });
+                self.store.apply(&op);
+            }
+        }
+        has_checkpoint
+    }
+
+    /// Removes a replica and its pending writes. Returns false if it is not one of these.
+    pub(super) fn remove(&mut self, id: RaftGroupId, ops: &mut Vec<WriteOp>) -> bool {
+        let is_own = self.groups.remove(&id);
+        if is_own {
+            ops.retain(|op| op.group() != Some(id));
+            self.overflowed.remove(&id);
+            self.store.forget(id);
+        }
+        is_own
+    }
+}
+
+impl Node {
+    /// Temporary queues here that must be deleted, because they or this broker's memory are full.
+    pub fn overflowed_queues(&self) -> &BTreeSet<RaftGroupId> {
+        &self.volatile.overflowed
+    }
+
+    /// Size of the memory topics here, bytes.
+    pub fn memory_topics_bytes(&self) -> u64 {
+        self.volatile.store.bytes()
+    }
+
+    /// Returns true if memory topics that are assigned to this broker from now on stay.
+    pub fn holds_memory_topics(&self) -> bool {
+        self.volatile.may_create
+    }
+
+    /// Completes what a replica has just requested: `self.ops[from..]`, and `parts`.
+    pub(super) fn complete_volatile(
+        &mut self,
+        id: RaftGroupId,
+        from: usize,
+        parts: Vec<PendingPersist>,
+    ) {
+        let has_checkpoint = self.volatile.write(&mut self.ops, from);
+        self.confirm(parts);
+        if has_checkpoint {
+            self.free_memory(id, self.size_max(id));
+        }
+    }
+
+    /// Size up to which a replica may grow, bytes. It leaves memory for others.
+    fn size_max(&self, id: RaftGroupId) -> u64 {
+        let declared = self.groups.get(&id).map(|group| group.retention_bytes);
+        let declared = declared.filter(|bytes| *bytes > 0).unwrap_or(MEMORY_TOPIC_BYTES);
+        declared.min(self.limits.memory_topics_bytes_max / 2)
+    }
+
+    /// Returns true if a subscription would rather stop publishers than lose records.
+    fn refuses_when_full(&self, id: RaftGroupId) -> bool {
+        self.meta.any_refusing(id, |_, _| true)
+    }
+
+    /// Refuses a batch for a memory topic that has no place for it.
+    pub(super) fn refuse_for_memory(&self, id: RaftGroupId, bytes: u64) -> Option<Refusal> {
+        let kept = self.groups.get(&id)?.kept_bytes();
+        if kept >= self.size_max(id) && self.refuses_when_full(id) {
+            return Some(Refusal::BacklogFull);
+        }
+        let limit = self.limits.memory_topics_bytes_max;
+        // Memory is freed within a second, but a larger batch would be repeated without end.
+        (self.memory_topics_bytes() + bytes.min(limit / 8) > limit).then_some(Refusal::Overloaded)
+    }
+
+    /// Removes the records that retention allows. Beyond `bytes_max`, a temporary queue is given
+    /// up, and another topic loses its oldest records.
+    fn free_memory(&mut self, id: RaftGroupId, bytes_max: u64) {
+        let meta = self.meta.clone();
+        let Some(topic) = meta.assignment(id).and_then(|a| meta.topic(TopicId(a.topic))) else {
+            return;
+        };
+        let drops = !self.refuses_when_full(id);
+        let has_cut =
+            self.decide_cut(id, topic, (drops && !topic.is_temporary).then_some(bytes_max));
+        let is_full = self.groups.get(&id).is_some_and(|group| group.kept_bytes() > bytes_max);
+        if is_full && drops && topic.is_temporary && !has_cut {
+            self.volatile.overflowed.insert(id);
+        }
+    }
+
+    /// Frees the acknowledged records of the replicas that have not written a checkpoint lately.
+    pub(super) fn free_acknowledged(&mut self) {
+        let has_records = |group: &&Replica| {
+            let end = group.machine().next_offset();
+            group.log().oldest().is_some_and(|oldest| oldest.next_offset < end)
+        };
+        let all = self.volatile.groups.iter().filter_map(|id| self.groups.get(id));
+        for id in Vec::from_iter(all.filter(has_records).map(Replica::id)) {
+            let from = self.ops.len();
+            if let Some(group) = self.groups.get_mut(&id).filter(|g| g.has_new_records()) {
+                group.checkpoint(&mut self.ops);
+            }
+            self.volatile.write(&mut self.ops, from);
+            self.free_memory(id, self.size_max(id));
+        }
+    }
+
+    /// Halves the largest topic that may lose records, if this broker's memory is nearly full.
+    pub(super) fn relieve_memory(&mut self) {
+        let limit = self.limits.memory_topics_bytes_max;
+        if self.volatile.groups.is_empty() || self.memory_topics_bytes() < limit - limit / 8 {
+            return;
+        }
+        self.free_acknowledged();
+        let yielding = self.volatile.groups.iter().filter(|id| !self.refuses_when_full(**id));
+        let size = |id: &RaftGroupId| Some((self.groups.get(id)?.kept_bytes(), *id));
+        let sizes = Vec::from_iter(yielding.filter_map(size));
+        // Otherwise topics that refuse publishes hold the memory, and their publishers must wait.
+        let is_worth_it = sizes.iter().map(|(bytes, _)| bytes).sum::<u64>() >= limit / 4;
+        if let Some((bytes, id)) = sizes.into_iter().max().filter(|_| is_worth_it) {
+            self.free_memory(id, bytes / 2);
+        }
+    }
+}

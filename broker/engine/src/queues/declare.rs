@@ -1,0 +1,259 @@
+//! Finding, creating and deleting queues. Every subscription can be found as a queue.
+
+use super::owners::Ownership;
+use super::state::{Queues, is_generated};
+use super::visibility::{self, PATIENCE};
+use crate::declarations::Object;
+use crate::engine::placements;
+use crate::error::{Error, ErrorKind};
+use futures::StreamExt as _;
+use futures::future::BoxFuture;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use weir_core::ids::BrokerId;
+use weir_core::limits::fields::REPLICAS;
+use weir_core::machine::metadata::command::{CommandKind, DeclareQueue};
+use weir_core::machine::metadata::state::{
+    MetadataState, Owner, Phase, Queue, Subscription, SubscriptionSpec, TopicSpec,
+};
+use weir_core::node::Node;
+use weir_security::{Action, Resource, Session};
+
+/// Largest body of a message in a queue, in bytes.
+pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
+/// What a batch may have beside that body, in bytes.
+const HEADERS_BYTES_MAX: usize = 1 << 20;
+/// Number of queues that are deleted at a time.
+pub(super) const DELETIONS_MAX: usize = 64;
+/// Interval at which a new queue is checked for its leader.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(1);
+
+/// A queue to create.
+#[derive(Clone, Debug, Default)]
+pub struct QueueSpec {
+    /// Whether its messages are synced.
+    pub is_durable: bool,
+    /// Whether it is in memory, and belongs to the connection.
+    pub is_temporary: bool,
+    /// A valid spec, which reads the topic of the queue's name.
+    pub subscription: SubscriptionSpec,
+    /// Its other properties, without an owner.
+    pub queue: Queue,
+}
+
+/// A queue on which an action was authorized.
+#[derive(Clone, Debug)]
+pub struct FoundQueue {
+    /// Its subscription, without the secrets of push delivery.
+    pub subscription: Subscription,
+    /// The session with which to take the action.
+    pub session: Session,
+}
+
+impl FoundQueue {
+    /// What a client has declared, unless a resource or an administrator declares the queue.
+    pub fn declared(&self) -> Option<&Queue> {
+        self.subscription.queue.as_deref().filter(|_| self.subscription.owner_uid.is_empty())
+    }
+}
+
+fn locked(name: &str) -> Error {
+    Error::new(ErrorKind::Locked, format!("queue {name} belongs to another connection"))
+}
+
+impl Queues {
+    /// Finds a queue for an action: `Describe`, `Consume`, `Seek` for a purge, or `Manage`. Fails
+    /// with [`ErrorKind::Locked`] if another connection owns it.
+    pub async fn find(
+        &self,
+        session: &Session,
+        by: &Ownership,
+        action: Action,
+        name: &str,
+    ) -> Result<Option<FoundQueue>, Error> {
+        let found = self.engine.view.metadata().subscriptions.get(name).cloned();
+        let owner = found.as_ref().and_then(Subscription::owner);
+        // nobody can guess such a name, so it reveals nothing
+        if !is_generated(name) || found.is_some() && owner.is_none() {
+            self.engine.authorize(session, action, Resource::Subscription(name))?;
+            if action == Action::Manage {
+                self.engine.authorize(session, action, Resource::Topic(name))?;
+            }
+        }
+        let Some(mut subscription) = found else { return Ok(None) };
+        if let Some(other) = owner.filter(|owner| *owner != by.owner) {
+            if !Box::pin(self.has_ended(other)).await {
+                return Err(locked(name));
+            }
+            return Box::pin(self.remove(name, subscription.id)).await.map(|()| None);
+        }
+        subscription.spec.push = None;
+        // A consumer keeps its own session, which ends with its grant.
+        let is_authorized = owner.is_some() || action != Action::Consume;
+        Ok(Some(FoundQueue { subscription, session: Session { is_authorized, ..session.clone() } }))
+    }
+
+    async fn has_ended(&self, owner: Owner) -> bool {
+        match BrokerId(owner.broker) {
+            here if here == self.engine.view.broker => !self.owners.is_open(owner),
+            there => visibility::is_unreachable(&self.engine, there).await,
+        }
+    }
+
+    /// Creates a queue that [`Self::find`] has not found. Another client may have created it
+    /// meanwhile, so the caller compares the result with what it wanted.
+    pub fn declare<'a>(
+        &'a self,
+        session: &'a Session,
+        by: &'a Ownership,
+        spec: QueueSpec,
+    ) -> BoxFuture<'a, Result<FoundQueue, Error>> {
+        Box::pin(async move {
+            let name = &spec.subscription.topic;
+            self.authorize_declaration(session, &spec)?;
+            if spec.is_temporary {
+                self.owners.admit(by.owner)?;
+                self.await_own_memory().await;
+                self.change(|meta| self.command(meta, &spec, Some(by.owner))).await?;
+            } else {
+                let _turn = self.engine.admit_declaration(session, name, "", Object::Queue).await?;
+                let act = self.engine.metrics.audit.act(session, "DeclareQueue", name);
+                act.end(self.change(|meta| self.command(meta, &spec, None)).await)?;
+            }
+            let found = self.find(session, by, Action::Describe, name).await?;
+            let gone =
+                || Error::new(ErrorKind::Stale, format!("{name} was deleted at once; retry"));
+            let found = found.ok_or_else(gone)?;
+            if found.subscription.owner().is_some() {
+                self.owners.add(by.owner, found.subscription.id, name);
+            }
+            futures::future::join(visibility::spread(&self.engine), self.await_leader(name)).await;
+            Ok(found)
+        })
+    }
+
+    fn authorize_declaration(&self, session: &Session, spec: &QueueSpec) -> Result<(), Error> {
+        let name = &spec.subscription.topic;
+        let authorize = |action, on| self.engine.authorize(session, action, on);
+        if spec.is_temporary && is_generated(name) {
+            authorize(Action::Consume, Resource::Inboxes)?;
+        } else {
+            authorize(Action::Manage, Resource::Topic(name))?;
+            authorize(Action::Manage, Resource::Subscription(name))?;
+        }
+        let Some(to) = &spec.queue.dead_letters else { return Ok(()) };
+        self.authorize_forwarding(session, name, &to.exchange, to.key.as_deref())
+    }
+
+    fn command(
+        &self,
+        meta: &MetadataState,
+        spec: &QueueSpec,
+        owner: Option<Owner>,
+    ) -> Result<CommandKind, Error> {
+        let name = spec.subscription.topic.clone();
+        let is_active = |id: &u64| meta.brokers.get(id).is_some_and(|b| b.phase() == Phase::Active);
+        let is_small = meta.brokers.keys().filter(|id| is_active(id)).count() < 3;
+        let replicas = self.engine.settings.borrow().topic_defaults.replicas;
+        let replicas = replicas.unwrap_or(if is_small { 1 } else { REPLICAS.default as u32 });
+        let topic = TopicSpec {
+            partitions: 1,
+            replicas: if owner.is_some() { 1 } else { replicas | 1 },
+            message_bytes_max: (MESSAGE_BYTES_MAX + HEADERS_BYTES_MAX) as u32,
+            quorum_memory: !spec.is_durable && owner.is_none(),
+            memory: owner.is_some(),
+            until_acknowledged: true,
+            ..Default::default()
+        };
+        let brokers = match owner.map(|owner| owner.broker).filter(is_active) {
+            Some(here) => vec![here],
+            // no topic has this name, so that one which exists gets a placement, too
+            None => placements(meta, "", &topic)?.remove(0).brokers,
+        };
+        Ok(CommandKind::DeclareQueue(Box::new(DeclareQueue {
+            name,
+            topic,
+            subscription: spec.subscription.clone(),
+            queue: Queue { owner, ..spec.queue.clone() },
+            brokers,
+            binding: None,
+        })))
+    }
+
+    /// Waits until the start of this broker is recorded, which deletes its temporary queues.
+    async fn await_own_memory(&self) {
+        let deadline = Instant::now() + PATIENCE;
+        let holds = || self.engine.driver.inspect(Node::holds_memory_topics);
+        while matches!(holds().await, Ok(false)) && Instant::now() < deadline {
+            sleep(visibility::PAUSE).await;
+        }
+    }
+
+    /// Spares the first publisher and the first consumer their backoff.
+    async fn await_leader(&self, name: &str) {
+        let view = &self.engine.view;
+        let Some(group) = view.metadata().group_of(name, 0) else { return };
+        let deadline = Instant::now() + 1_000 * LEADER_CHECK_INTERVAL;
+        while view.leader(group).is_none() && Instant::now() < deadline {
+            sleep(LEADER_CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Deletes a queue with its messages and bindings.
+    pub async fn delete(&self, session: &Session, by: &Ownership, name: &str) -> Result<(), Error> {
+        match self.find(session, by, Action::Manage, name).await? {
+            Some(found) => self.delete_found(session, &found).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Deletes a queue that has lost its last consumer, if it was declared to be deleted then.
+    pub async fn delete_unused(&self, found: &FoundQueue) -> Result<(), Error> {
+        match found.declared() {
+            Some(queue) if queue.auto_delete => self.delete_found(&Session::broker(), found).await,
+            _ => Ok(()),
+        }
+    }
+
+    fn delete_found<'a>(
+        &'a self,
+        session: &'a Session,
+        found: &'a FoundQueue,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let Subscription { name, id, .. } = &found.subscription;
+            if let Some(owner) = found.subscription.owner() {
+                self.owners.remove(owner, *id);
+                self.remove(name, *id).await?;
+            } else if found.declared().is_none() {
+                let text =
+                    format!("a resource or an administrator declares {name}; delete it there");
+                return Err(Error::new(ErrorKind::Denied, text));
+            } else {
+                let act = self.engine.metrics.audit.act(session, "DeleteQueue", name);
+                let deleted = async {
+                    self.engine.raise_first_term(name).await?;
+                    self.remove(name, *id).await
+                };
+                act.end(deleted.await)?;
+            }
+            visibility::spread(&self.engine).await;
+            Ok(())
+        })
+    }
+
+    /// Deletes the queues of a connection that ends. Those that remain are deleted later.
+    pub async fn release(&self, by: Ownership) {
+        let owner = by.owner;
+        let owned = self.owners.queues_of(owner);
+        if owned.is_empty() {
+            return;
+        }
+        let delete = |(id, name): (u64, String)| async move {
+            self.owners.remove(owner, id);
+            let _ = self.remove(&name, id).await;
+        };
+        futures::stream::iter(owned).for_each_concurrent(DELETIONS_MAX, delete).await;
+        visibility::spread(&self.engine).await;
+    }
+}

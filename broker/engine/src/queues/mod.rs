@@ -1,0 +1,24 @@
+//! Queues, exchanges and bindings, for the protocols of message queues. Any broker accepts all
+//! requests. Names are full names whose syntax the listener has checked.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `state.rs` | what the parts share, and the commands that change the metadata |
+//! | `declare.rs` | finding, creating and deleting queues |
+//! | `exchanges.rs` | exchanges and bindings |
+//! | `route.rs` | the topics for a message, and the grant to publish it |
+//! | `owners.rs`, `supervisor.rs` | the connections that own temporary queues, and their end |
+//! | `visibility.rs` | the rule that every broker routes by the declarations that were answered |
+
+mod declare;
+mod exchanges;
+mod owners;
+mod route;
+mod state;
+mod supervisor;
+mod visibility;
+
+pub use declare::{FoundQueue, MESSAGE_BYTES_MAX, QueueSpec};
+pub use owners::Ownership;
+pub use route::{Route, Target};
+pub use state::{GENERATED_PREFIX, Queues, generated_name};

@@ -1,0 +1,136 @@
+//! The topics for a message that is published to an exchange, and the grant that this needs.
+
+use super::state::{Queues, is_generated};
+use crate::error::{Error, ErrorKind};
+use crate::publish::TopicRoute;
+use std::sync::atomic::Ordering;
+use weir_core::ids::{RaftGroupId, TopicId};
+use weir_core::machine::metadata::index::Metadata;
+use weir_core::machine::metadata::routing::Routed;
+use weir_core::machine::metadata::state::Topic;
+use weir_core::pattern::name::encode;
+use weir_security::{Action, Resource, Session};
+
+/// A topic that receives a message.
+#[derive(Clone, Debug)]
+pub struct Target {
+    /// Its full name.
+    pub topic: String,
+    /// Its id and its limits.
+    pub route: TopicRoute,
+    /// Whether a full backlog makes it refuse messages.
+    pub may_refuse: bool,
+}
+
+/// The result of routing a message.
+#[derive(Clone, Debug, Default)]
+pub struct Route {
+    /// Each topic once.
+    pub targets: Vec<Target>,
+    /// Whether a header may delay the message.
+    pub delays: bool,
+}
+
+fn target(meta: &Metadata, topic: &Topic) -> Target {
+    let mut readers =
+        meta.subscriptions_of(TopicId(topic.id)).filter_map(|id| meta.subscription_by_id(id));
+    let may_refuse =
+        readers.any(|s| s.spec.backlog_quota.is_some_and(|quota| quota.refuse_publish));
+    Target { topic: topic.name.clone(), route: TopicRoute::of(topic), may_refuse }
+}
+
+/// Returns true if the keys of an exchange stand for it in grants.
+fn has_named_keys(exchange: &str) -> bool {
+    exchange.is_empty() || exchange.ends_with("/amq.topic")
+}
+
+fn namespace(name: &str) -> &str {
+    name.split_once('/').map_or(name, |(namespace, _)| namespace)
+}
+
+/// The name of the grants for reading what a binding selects.
+pub(super) fn selected_by(exchange: &str, pattern: &str) -> String {
+    if !has_named_keys(exchange) {
+        return exchange.to_owned();
+    }
+    let word = |word| if matches!(word, "*" | "#") { word.into() } else { encode(word) };
+    format!("{}/{}", namespace(exchange), Vec::from_iter(pattern.split('.').map(word)).join("."))
+}
+
+impl Queues {
+    /// Authorizes a message and returns its topics. `exchange` is empty for the default one of
+    /// `namespace`, whose keys name topics. The topics are then published to with a session that
+    /// [is authorized](Session::is_authorized).
+    pub fn route(
+        &self,
+        session: &Session,
+        namespace: &str,
+        exchange: &str,
+        message: Routed<'_>,
+    ) -> Result<Route, Error> {
+        let meta = self.engine.view.metadata();
+        let authorize =
+            |name: &str| self.engine.authorize(session, Action::Publish, Resource::Topic(name));
+        let named = message.keys.iter().map(|key| format!("{namespace}/{}", encode(key)));
+        if exchange.is_empty() {
+            let mut targets: Vec<Target> = Vec::new();
+            for name in named {
+                let topic = meta.topics.get(&name).filter(|topic| !topic.is_internal());
+                if !is_generated(&name) || topic.is_some_and(|topic| !topic.is_temporary) {
+                    authorize(&name)?;
+                }
+                targets.extend(topic.map(|topic| target(&meta, topic)));
+            }
+            targets.sort_by_key(|target| target.route.id);
+            targets.dedup_by_key(|target| target.route.id);
+            return Ok(Route { targets, delays: false });
+        }
+        if has_named_keys(exchange) {
+            named.into_iter().try_for_each(|name| authorize(&name))?;
+        } else {
+            authorize(exchange)?;
+        }
+        if meta.routes.kind_of(exchange).is_none() {
+            let text = format!("exchange {exchange} does not exist");
+            return Err(Error::new(ErrorKind::NotFound, text));
+        }
+        let spec = meta.routes.exchanges().get(exchange).map(|found| &found.spec);
+        if spec.is_some_and(|spec| spec.internal) {
+            let text =
+                format!("exchange {exchange} is internal; publish to one that is bound to it");
+            return Err(Error::new(ErrorKind::InternalName, text));
+        }
+        let topics = meta.routes.route(exchange, message).into_iter();
+        let targets = topics.filter_map(|name| Some(target(&meta, meta.topics.get(name)?)));
+        Ok(Route { targets: targets.collect(), delays: spec.is_some_and(|spec| spec.delays) })
+    }
+
+    /// Authorizes an object to publish to an exchange of its namespace, with one key or with any.
+    pub(super) fn authorize_forwarding(
+        &self,
+        session: &Session,
+        from: &str,
+        exchange: &str,
+        key: Option<&str>,
+    ) -> Result<(), Error> {
+        let name = match has_named_keys(exchange) {
+            true => format!("{}/{}", namespace(from), key.map_or("#".into(), encode)),
+            false => exchange.to_owned(),
+        };
+        self.engine.authorize(session, Action::Publish, Resource::Topic(&name))
+    }
+
+    /// Returns true if the disks of a partition of a route are too full for a message.
+    pub async fn lacks_space(&self, route: &Route) -> bool {
+        if !self.is_any_disk_low.load(Ordering::Relaxed) {
+            return false;
+        }
+        let meta = self.engine.view.metadata();
+        let topics = route.targets.iter().filter_map(|target| meta.topics.get(&target.topic));
+        let groups =
+            Vec::from_iter(topics.flat_map(|topic| &topic.groups).map(|id| RaftGroupId(*id)));
+        let lacks =
+            self.engine.driver.inspect(move |node| groups.iter().any(|g| node.lacks_space(*g)));
+        lacks.await.unwrap_or(false)
+    }
+}

@@ -1,0 +1,114 @@
+//! No broker routes a message by metadata that lacks a declaration which was answered before. The
+//! declaring broker waits for the others, but only for [`LEASE`]. A broker that routes has had the
+//! metadata leader's version within that time, or asks for it first.
+
+use crate::engine::Engine;
+use crate::error::{Error, ErrorKind};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::sync::Mutex;
+use tokio::time::{sleep, timeout};
+use weir_core::ids::BrokerId;
+use weir_core::machine::metadata::state::{Broker, Phase};
+
+const LEASE: Duration = Duration::from_secs(2);
+const LEASE_MS: u64 = LEASE.as_millis() as u64;
+/// Time for which a request waits for a metadata leader.
+pub(super) const PATIENCE: Duration = Duration::from_secs(10);
+/// Pause between two attempts to reach it.
+pub(super) const PAUSE: Duration = Duration::from_millis(50);
+
+/// This broker's lease.
+#[derive(Default)]
+pub(super) struct Visibility {
+    /// Monotonic ms.
+    until_ms: AtomicU64,
+    renewing: Arc<Mutex<()>>,
+}
+
+impl Visibility {
+    fn left_ms(&self, engine: &Engine) -> u64 {
+        self.until_ms.load(Ordering::Acquire).saturating_sub(engine.view.now().mono_ms)
+    }
+
+    /// Waits until the metadata here contains every declaration that was answered.
+    pub(super) async fn catch_up(self: &Arc<Self>, engine: &Engine) -> Result<(), Error> {
+        let view = &engine.view;
+        let leads = || view.controller() == Some(view.broker) && view.is_metadata_current();
+        if leads() {
+            return Ok(());
+        }
+        let left_ms = self.left_ms(engine);
+        if left_ms > 0 {
+            // early enough to last through an election
+            if left_ms < LEASE_MS * 3 / 4
+                && let Ok(turn) = self.renewing.clone().try_lock_owned()
+            {
+                let this = self.clone();
+                let engine = engine.clone();
+                tokio::spawn(async move {
+                    this.renew(&engine).await;
+                    drop(turn);
+                });
+            }
+            return Ok(());
+        }
+        let renewed = async {
+            let _turn = self.renewing.lock().await;
+            while self.left_ms(engine) == 0 && !leads() {
+                self.renew(engine).await;
+            }
+        };
+        Box::pin(timeout(PATIENCE, renewed)).await.map_err(|_| {
+            Error::new(ErrorKind::NoController, "this broker does not reach the metadata leader")
+        })
+    }
+
+    /// Makes one attempt, and pauses if it fails.
+    async fn renew(&self, engine: &Engine) {
+        let asked_ms = engine.view.now().mono_ms;
+        let meta = engine.view.metadata();
+        let other = engine.view.controller().filter(|id| *id != engine.view.broker);
+        let Some(controller) = other.and_then(|id| meta.broker(id)) else {
+            return sleep(PAUSE).await;
+        };
+        let answer = tokio::select! {
+            answer = timeout(LEASE, engine.remote.await_version(controller, 0)) => answer.ok(),
+            () = engine.replaced(BrokerId(controller.id)) => None,
+        };
+        match answer {
+            Some(Ok(version)) if engine.await_version(version).await >= version => {
+                self.until_ms.fetch_max(asked_ms + LEASE_MS, Ordering::Release);
+            }
+            _ => sleep(PAUSE).await,
+        }
+    }
+}
+
+/// Waits until every other broker has the metadata that this one has, or has no lease any more.
+pub(super) async fn spread(engine: &Engine) {
+    let meta = engine.view.metadata();
+    let runs = |b: &&Broker| matches!(b.phase(), Phase::Active | Phase::Draining);
+    let others = meta.brokers.values().filter(runs).filter(|b| b.id != engine.view.broker.0);
+    let version = meta.version;
+    let each = others.map(|broker| async move {
+        let id = BrokerId(broker.id);
+        let is_silent = || engine.driver.inspect(move |node| node.is_silent(id, LEASE_MS));
+        while matches!(is_silent().await, Ok(false)) {
+            let answer = engine.remote.await_version(broker, version).await;
+            if answer.is_ok_and(|applied| applied >= version) {
+                return;
+            }
+            sleep(PAUSE).await;
+        }
+    });
+    let _ = timeout(LEASE, futures::future::join_all(each)).await;
+}
+
+/// Returns true if a broker does not answer.
+pub(super) async fn is_unreachable(engine: &Engine, broker: BrokerId) -> bool {
+    let meta = engine.view.metadata();
+    let Some(broker) = meta.broker(broker) else { return true };
+    !matches!(timeout(LEASE, engine.remote.await_version(broker, 0)).await, Ok(Ok(_)))
+}

@@ -1,0 +1,171 @@
+//! A consumer of a queue. A task passes its messages to a listener, and deletes a queue that is
+//! declared to end with its last consumer.
+
+use super::getter::{Getter, attach};
+use crate::gateway::Gateway;
+use crate::receive::{Credit, CreditSetter, Ledger, Receiver};
+use crate::received::{Received, ReceivedMessage};
+use std::sync::Arc;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+use weir_engine::error::Error;
+use weir_engine::memory::budget::{Answers, Held};
+use weir_engine::queues::FoundQueue;
+use weir_engine::subscribe::Standing;
+
+/// Takes the messages of a consumer.
+pub trait Sink: Send + 'static {
+    /// Waits until it has place for more.
+    fn ready(&self) -> impl Future<Output = ()> + Send;
+
+    /// Takes messages with their memory. Each must be settled in the consumer's [`Ledger`].
+    fn deliver(&mut self, messages: Vec<ReceivedMessage>, held: Held);
+
+    /// Learns that the consumer has ended without being asked to.
+    fn fail(&mut self, error: Error);
+}
+
+/// A consumer to attach.
+#[derive(Clone, Copy, Debug)]
+pub struct ConsumerSpec {
+    /// Its standing among the others.
+    pub standing: Standing,
+    /// Limit of its unsettled messages.
+    pub credit: Credit,
+}
+
+/// Why a consumer leaves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Leaving {
+    /// Its client has asked for that.
+    Asked,
+    /// Its connection is lost, so its unsettled deliveries count as failed.
+    Lost,
+    /// The broker stops. Its client is expected at another one, so the queue remains.
+    Stopping,
+}
+
+/// See the module. Dropping it is [`Leaving::Lost`].
+pub struct Consumer {
+    gateway: Gateway,
+    queue: Arc<FoundQueue>,
+    ledger: Arc<Ledger>,
+    credit: CreditSetter,
+    leave: oneshot::Sender<Leaving>,
+    task: JoinHandle<()>,
+}
+
+impl Consumer {
+    /// Attaches to a queue. `sink` is created before the first message arrives.
+    pub async fn open<S: Sink>(
+        gateway: &Gateway,
+        queue: FoundQueue,
+        ConsumerSpec { standing, credit }: ConsumerSpec,
+        answers: &Answers,
+        sink: impl FnOnce(Arc<Ledger>) -> S,
+    ) -> Result<Self, Error> {
+        let counted = gateway.broker().quotas().count_stream(&queue.session)?;
+        let receiver = attach(gateway, &queue, standing, credit, answers).await?;
+        let ledger = receiver.ledger().clone();
+        let credit = receiver.credit_setter();
+        let sink = sink(ledger.clone());
+        let (leave, leaving) = oneshot::channel();
+        let queue = Arc::new(queue);
+        let task = {
+            let (gateway, queue, answers) = (gateway.clone(), queue.clone(), answers.clone());
+            tokio::spawn(async move {
+                let how = pass_on(receiver, sink, leaving).await;
+                drop(counted);
+                if how != Leaving::Stopping && deletes_itself(&queue) {
+                    let _ = Box::pin(delete_if_unused(&gateway, &queue, &answers)).await;
+                }
+            })
+        };
+        Ok(Self { gateway: gateway.clone(), queue, ledger, credit, leave, task })
+    }
+
+    /// Its deliveries.
+    pub fn ledger(&self) -> &Arc<Ledger> {
+        &self.ledger
+    }
+
+    /// Returns true once it has failed.
+    pub fn has_ended(&self) -> bool {
+        self.task.is_finished()
+    }
+
+    /// Changes the limit of its unsettled messages.
+    pub fn set_credit(&self, credit: Credit) {
+        self.credit.set(credit);
+    }
+
+    /// Waits until its settlements have their effect, or cannot have one.
+    pub async fn sync(&self) {
+        if self.ledger.is_dirty() && !self.has_ended() {
+            let _ = self.ledger.ask_all(false).await;
+        }
+    }
+
+    /// Ends the deliveries, and waits until the sink has those that were under way. The consumer
+    /// keeps its messages.
+    pub async fn cancel(&self) {
+        self.ledger.cancel();
+        if !self.has_ended()
+            && self.ledger.ask_all(false).await.is_ok_and(|left| left.consumers == 0)
+        {
+            let _ = self.gateway.broker().queues.delete_unused(&self.queue).await;
+        }
+    }
+
+    /// Returns the messages that it holds. The result completes once that has its effect.
+    pub fn close(self, how: Leaving) -> JoinHandle<()> {
+        let _ = self.leave.send(how);
+        self.task
+    }
+}
+
+fn deletes_itself(queue: &FoundQueue) -> bool {
+    queue.declared().is_some_and(|declared| declared.auto_delete)
+}
+
+async fn pass_on(
+    mut receiver: Receiver,
+    mut sink: impl Sink,
+    mut leaving: oneshot::Receiver<Leaving>,
+) -> Leaving {
+    let how = loop {
+        let ready = sink.ready();
+        let next = async {
+            ready.await;
+            receiver.next().await
+        };
+        let next = tokio::select! {
+            biased;
+            how = &mut leaving => break how.unwrap_or(Leaving::Lost),
+            next = next => next,
+        };
+        match next {
+            Ok(Received { messages, held, handover }) => {
+                sink.deliver(messages, held);
+                handover.complete();
+            }
+            Err(error) => {
+                sink.fail(error);
+                break Leaving::Asked;
+            }
+        }
+    };
+    receiver.set_clean(how != Leaving::Lost);
+    receiver.detach().await;
+    how
+}
+
+/// If this fails, the queue expires.
+async fn delete_if_unused(
+    gateway: &Gateway,
+    queue: &FoundQueue,
+    answers: &Answers,
+) -> Result<(), Error> {
+    let left = Getter::open(gateway, queue, answers).await?.count(false).await?;
+    if left.consumers == 0 { gateway.broker().queues.delete_unused(queue).await } else { Ok(()) }
+}

@@ -1,0 +1,107 @@
+//! A passive consumer: it counts, purges and gets single messages.
+
+use crate::gateway::Gateway;
+use crate::receive::{Credit, Ledger, OfQueue, ReceiveSpec, Receiver};
+use crate::received::Received;
+use std::sync::Arc;
+use weir_engine::error::Error;
+use weir_engine::memory::budget::Answers;
+use weir_engine::model::Lease;
+use weir_engine::queues::FoundQueue;
+use weir_engine::subscribe::response::Answer;
+use weir_engine::subscribe::{Question, Standing};
+
+/// Attaches to a queue. Its leases last until it leaves, or as long as the queue allows.
+pub(super) async fn attach(
+    gateway: &Gateway,
+    queue: &FoundQueue,
+    standing: Standing,
+    credit: Credit,
+    answers: &Answers,
+) -> Result<Receiver, Error> {
+    let subscription = &queue.subscription;
+    let max_ms = subscription.queue.as_ref().map_or(0, |queue| queue.consumer_timeout_ms);
+    let spec = ReceiveSpec {
+        // with an equal name, it would replace the consumer of an exclusive subscription
+        consumer: weir_engine::queues::generated_name(),
+        credit,
+        lease: Some(Lease::WhileAttached { max_ms }),
+        queue: Some(OfQueue { subscription_id: subscription.id, standing }),
+        ..Default::default()
+    };
+    gateway.receive(&queue.session, &subscription.name, spec, answers).await
+}
+
+/// See the module. Dropping it returns the messages that it holds.
+pub struct Getter {
+    receiver: Receiver,
+    /// messages that have arrived and are not handed out
+    arrived: Vec<Received>,
+}
+
+impl Getter {
+    /// Attaches to a queue.
+    pub async fn open(
+        gateway: &Gateway,
+        queue: &FoundQueue,
+        answers: &Answers,
+    ) -> Result<Self, Error> {
+        let standing = Standing { is_passive: true, ..Standing::default() };
+        let credit = Credit { messages: 0, bytes: None };
+        let receiver = attach(gateway, queue, standing, credit, answers).await?;
+        Ok(Self { receiver, arrived: Vec::new() })
+    }
+
+    /// Its deliveries.
+    pub fn ledger(&self) -> &Arc<Ledger> {
+        self.receiver.ledger()
+    }
+
+    /// Waits for an answer, and keeps the messages that arrive before.
+    async fn wait(
+        &mut self,
+        answer: impl Future<Output = Result<Answer, Error>>,
+    ) -> Result<Answer, Error> {
+        let mut answer = std::pin::pin!(answer);
+        loop {
+            tokio::select! {
+                biased;
+                received = self.receiver.next() => self.arrived.push(received?),
+                answer = &mut answer => return answer,
+            }
+        }
+    }
+
+    /// Counts messages and consumers, with `purge` after removing the messages that no consumer
+    /// holds.
+    pub async fn count(&mut self, purge: bool) -> Result<Answer, Error> {
+        let ledger = self.ledger().clone();
+        self.wait(ledger.ask_all(purge)).await
+    }
+
+    /// Waits until its settlements have their effect, or cannot have one.
+    pub async fn sync(&mut self) {
+        if self.ledger().is_dirty() {
+            let _ = self.count(false).await;
+        }
+    }
+
+    /// Takes one message. Also returns the number of further ones in its partition.
+    pub async fn get(&mut self) -> Result<Option<(Received, u64)>, Error> {
+        let ledger = self.ledger().clone();
+        for partition in ledger.in_turn() {
+            let question = Question { get: self.arrived.is_empty(), ..Question::default() };
+            let answer = self.wait(ledger.ask(&[partition], question)).await?;
+            if let Some(received) = self.arrived.pop() {
+                return Ok(Some((received, answer.available)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the messages that it holds without counting their deliveries, and waits for that.
+    pub async fn close(self) {
+        drop(self.arrived);
+        self.receiver.close().await;
+    }
+}

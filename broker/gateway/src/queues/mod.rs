@@ -1,0 +1,13 @@
+//! What the listeners of queue protocols share. They declare through
+//! [`Queues`](weir_engine::queues::Queues), and move messages through these types.
+
+mod consumer;
+mod getter;
+mod publisher;
+mod transaction;
+
+pub use crate::receive::Ledger;
+pub use consumer::{Consumer, ConsumerSpec, Leaving, Sink};
+pub use getter::Getter;
+pub use publisher::{Destination, Outcome, Publisher};
+pub use transaction::{Transaction, TransactionIds};

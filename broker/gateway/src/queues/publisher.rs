@@ -1,0 +1,229 @@
+//! Publishing to exchanges. Concurrent calls of [`Gateway::publish`] may overtake each other, so
+//! these messages always take the ordered, idempotent producers, also to a leader that is here.
+
+use crate::gateway::Gateway;
+use crate::links::Caller;
+use crate::producers::{Producer, failure};
+use crate::publish::{Outgoing, Publish};
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+use weir_client::producer::Receipt;
+use weir_engine::error::{Error, ErrorKind};
+use weir_engine::model::Routed;
+use weir_engine::queues::{Route, Target};
+use weir_records::{self as records, Record};
+use weir_security::Session;
+
+/// Memory that is reserved at a time, in bytes. A reservation for each message would cost more
+/// than a small message does.
+const RESERVED_BYTES_MIN: usize = 16 << 10;
+
+/// Where a message goes.
+pub struct Destination {
+    route: Route,
+    /// for each target, that of the messages without a key
+    producers: Vec<Arc<Producer>>,
+}
+
+impl Destination {
+    /// The topics, and whether the exchange delays messages.
+    pub fn route(&self) -> &Route {
+        &self.route
+    }
+
+    /// Refuses a message that one of the topics would refuse. Returns the size of its batch.
+    pub fn check(&self, record: &Record) -> Result<usize, Error> {
+        let bytes = records::batch_bytes_max(std::slice::from_ref(record));
+        for Target { topic, route, .. } in &self.route.targets {
+            route.check_keys(topic, std::slice::from_ref(record))?;
+            if bytes > route.batch_bytes_max {
+                let most = route.batch_bytes_max;
+                let text = format!("the message has {bytes} bytes, topic {topic} accepts {most}");
+                return Err(Error::new(ErrorKind::TooLarge, text));
+            }
+        }
+        Ok(bytes)
+    }
+}
+
+/// The copies of a message on their way. They are published even if this is dropped.
+#[derive(Default)]
+pub struct Outcome {
+    /// Keeps its producers open, or later messages could overtake this one.
+    to: Option<Arc<Destination>>,
+    /// Most messages have one copy, which needs no allocation.
+    first: Option<Result<Receipt, Error>>,
+    further: Vec<Result<Receipt, Error>>,
+}
+
+impl Outcome {
+    /// Waits until each topic has committed the message, has refused it, or is deleted.
+    pub async fn wait(self, gateway: &Gateway) -> Result<(), Error> {
+        let targets = self.to.iter().flat_map(|to| &to.route.targets);
+        let mut outcome = Ok(());
+        for (target, receipt) in targets.zip(self.first.into_iter().chain(self.further)) {
+            let stored = match receipt {
+                Ok(receipt) => receipt.await.map(drop).map_err(failure),
+                Err(error) => Err(error),
+            };
+            let Err(error) = stored else { continue };
+            // a full backlog is the answer that its queue has asked for, and must hide no failure
+            let has_failed =
+                outcome.as_ref().is_err_and(|e: &Error| e.kind != ErrorKind::BacklogFull);
+            // the leader may learn of a deletion before this broker does
+            let is_deleted = error.kind == ErrorKind::TopicRecreated
+                || error.kind == ErrorKind::UnknownTopic
+                    && Box::pin(disappears(gateway, target)).await;
+            if !has_failed && !is_deleted && gateway.broker().has_topic(target.route.id) {
+                outcome = Err(error);
+            }
+        }
+        outcome
+    }
+}
+
+/// Waits briefly for the deletion of a topic. A leader that does not know a topic may also be
+/// behind, and then the message is not stored.
+async fn disappears(gateway: &Gateway, target: &Target) -> bool {
+    for _ in 0..20 {
+        if !gateway.broker().has_topic(target.route.id) {
+            return true;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+    }
+    false
+}
+
+/// The last destination, and what it was found for.
+struct Last {
+    exchange: String,
+    key: String,
+    version: (u64, u64),
+    to: Arc<Destination>,
+}
+
+/// Publishes the messages of one connection, in order.
+pub struct Publisher {
+    gateway: Gateway,
+    session: Session,
+    /// acts for the session once a message is authorized
+    caller: Caller,
+    namespace: String,
+    /// selects the partition of messages without a key
+    seed: u32,
+    last: Option<Last>,
+    /// bytes that are reserved and not used yet
+    reserved: usize,
+}
+
+impl Publisher {
+    /// Creates the publisher of a session for the exchanges of a namespace.
+    pub fn new(gateway: &Gateway, session: &Session, namespace: &str) -> Self {
+        Self {
+            gateway: gateway.clone(),
+            session: session.clone(),
+            caller: gateway.caller(Session { is_authorized: true, ..session.clone() }),
+            namespace: namespace.to_owned(),
+            seed: RandomState::new().hash_one(()) as u32,
+            last: None,
+            reserved: 0,
+        }
+    }
+
+    /// Authorizes and routes a message. `exchange` is a full name, or empty for the default one.
+    pub fn route(
+        &mut self,
+        exchange: &str,
+        message: Routed<'_>,
+    ) -> Result<Arc<Destination>, Error> {
+        let broker = self.gateway.broker();
+        let version = broker.routes_version();
+        let only_key = Some(message.keys).filter(|_| message.headers.is_empty());
+        let is_same = |last: &&Last| {
+            last.version == version && last.exchange == exchange && only_key == Some(&[&last.key])
+        };
+        if let Some(last) = self.last.as_ref().filter(is_same) {
+            return Ok(last.to.clone());
+        }
+        let route = broker.queues.route(&self.session, &self.namespace, exchange, message)?;
+        let producers = route.targets.iter().map(|to| self.producer(to, self.partition(to, None)));
+        let to = Arc::new(Destination { producers: producers.collect(), route });
+        if let Some([key]) = only_key {
+            let (exchange, key) = (exchange.to_owned(), (*key).to_owned());
+            self.last = Some(Last { exchange, key, version, to: to.clone() });
+        }
+        Ok(to)
+    }
+
+    /// Chooses the partition of a message.
+    pub(super) fn partition(&self, to: &Target, key: Option<&[u8]>) -> u32 {
+        let count = to.route.partitions;
+        key.map_or(self.seed % count, |key| records::partition_of(key, count))
+    }
+
+    fn producer(&self, to: &Target, partition: u32) -> Arc<Producer> {
+        self.gateway.producers.find_or_start(&self.caller, &to.topic, (to.route.id, partition))
+    }
+
+    /// Publishes a copy of a message to each topic. Waits for memory, and not for the outcome.
+    pub async fn publish(
+        &mut self,
+        to: Arc<Destination>,
+        record: &Record,
+    ) -> Result<Outcome, Error> {
+        let bytes = to.check(record)?;
+        let mut outcome = Outcome::default();
+        for (target, usual) in to.route.targets.iter().zip(&to.producers) {
+            let key = record.key.as_deref().filter(|_| target.route.partitions > 1);
+            let of_key = key.map(|key| self.producer(target, self.partition(target, Some(key))));
+            let producer = of_key.as_ref().unwrap_or(usual);
+            let share = producer.share(bytes).await;
+            let mut budget = None;
+            if self.reserved < bytes {
+                self.reserved = bytes.max(RESERVED_BYTES_MIN);
+                budget = Some(self.gateway.broker().budget().relayed.take(self.reserved).await);
+            }
+            self.reserved -= bytes;
+            // in a batch of its own, its refusal affects no other message
+            let batch_bytes_max = if target.may_refuse { 0 } else { target.route.batch_bytes_max };
+            let record = std::slice::from_ref(record);
+            let receipt = producer.push(record, (bytes, batch_bytes_max), share, budget);
+            match outcome.first {
+                None => outcome.first = Some(receipt),
+                Some(_) => outcome.further.push(receipt),
+            }
+        }
+        outcome.to = Some(to);
+        Ok(outcome)
+    }
+
+    /// Schedules a copy of a message for each topic, and waits until they are stored. `at_ms` is
+    /// the time since the epoch.
+    pub async fn schedule(
+        &self,
+        to: Arc<Destination>,
+        record: &Record,
+        at_ms: u64,
+    ) -> Result<Outcome, Error> {
+        to.check(record)?;
+        weir_rpc::bounds::deliver_at(at_ms, records::now_ms())?;
+        for target in &to.route.targets {
+            let request = Publish {
+                topic: target.topic.clone(),
+                topic_id: target.route.id,
+                partition: Some(self.partition(target, record.key.as_deref())),
+                messages: vec![Outgoing { deliver_at_ms: Some(at_ms), ..record.clone().into() }],
+                ..Default::default()
+            };
+            let stored = self.gateway.publish(&self.caller.session, request).await;
+            if let Err(error) = stored.and_then(|mut results| results.remove(0))
+                && self.gateway.broker().has_topic(target.route.id)
+            {
+                let only = Route { targets: vec![target.clone()], delays: true };
+                let to = Some(Arc::new(Destination { route: only, producers: Vec::new() }));
+                return Ok(Outcome { to, first: Some(Err(error)), further: Vec::new() });
+            }
+        }
+        Ok(Outcome::default())
+    }
+}

@@ -1,0 +1,164 @@
+//! Publishes and acknowledgements that take effect together. They wait here until their commit,
+//! so a rollback never reaches a coordinator.
+
+use super::publisher::{Destination, Publisher};
+use crate::ack_id::AckId;
+use crate::gateway::Gateway;
+use crate::links::{PATIENCE, is_passing};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use tokio::time::{Instant, sleep};
+use weir_client::follow::{self, BACKOFF_MAX};
+use weir_engine::error::{Error, ErrorKind};
+use weir_engine::memory::{CallerKey, Reservation};
+use weir_engine::model::OffsetRange;
+use weir_engine::subscribe::SubscriptionPartition;
+use weir_engine::transactions::{
+    NativeCommit, STAGED_BYTES_MAX, StagedAck, StagedPublish, TransactionName,
+};
+use weir_records::Record;
+use weir_security::Session;
+
+/// Limit of the unused transactional ids of one namespace.
+const IDLE_IDS_MAX: usize = 256;
+
+/// A transactional id that is ready for its next transaction.
+struct Id {
+    name: TransactionName,
+    epoch: u64,
+    sequence: u64,
+}
+
+/// The unused transactional ids of a broker, by namespace.
+#[derive(Default)]
+pub struct TransactionIds(Mutex<HashMap<String, Vec<Id>>>);
+
+/// An open transaction.
+#[derive(Default)]
+pub struct Transaction {
+    /// by the id of the topic and the partition
+    publishes: BTreeMap<(u64, u32), StagedPublish>,
+    /// by the ids of the subscription and of the topic, and the partition
+    acks: BTreeMap<(u64, u64, u32), StagedAck>,
+    bytes: usize,
+    memory: Option<Reservation>,
+}
+
+impl Transaction {
+    /// Counts memory that is held until the commit. Fails beyond the limit of a transaction.
+    pub fn hold(
+        &mut self,
+        gateway: &Gateway,
+        session: &Session,
+        bytes: usize,
+    ) -> Result<(), Error> {
+        self.bytes += bytes;
+        if self.bytes > STAGED_BYTES_MAX {
+            let text =
+                format!("a transaction can have {STAGED_BYTES_MAX} bytes of messages; divide it");
+            return Err(Error::new(ErrorKind::TransactionTooLarge, text));
+        }
+        let pool = &gateway.broker().budget().client_streams;
+        let memory = self.memory.get_or_insert_with(|| pool.empty(Some(CallerKey::of(session))));
+        Ok(memory.try_grow_to(self.bytes)?)
+    }
+
+    /// Adds a copy of a message for each topic. [`Self::hold`] must have counted them.
+    pub fn publish(&mut self, by: &Publisher, to: &Arc<Destination>, record: &Record) {
+        for target in &to.route().targets {
+            let partition = by.partition(target, record.key.as_deref());
+            let staged = self.publishes.entry((target.route.id, partition)).or_insert_with(|| {
+                let topic = target.topic.clone();
+                StagedPublish {
+                    topic,
+                    topic_id: target.route.id,
+                    partition: Some(partition),
+                    records: Vec::new(),
+                }
+            });
+            staged.records.push(record.clone());
+        }
+    }
+
+    /// Adds the acknowledgement of a delivery from the subscription with a full name.
+    pub fn acknowledge(&mut self, subscription: &str, id: AckId) {
+        let AckId { subscription_id, topic_id, partition, offset, .. } = id;
+        let staged = self.acks.entry((subscription_id, topic_id, partition)).or_insert_with(|| {
+            let subscription = subscription.to_owned();
+            let at = SubscriptionPartition {
+                subscription,
+                subscription_id,
+                topic_id,
+                partition,
+                ..Default::default()
+            };
+            StagedAck { at, ..Default::default() }
+        });
+        OffsetRange::one(offset).push_to(&mut staged.offsets);
+    }
+
+    /// Commits, and waits until consumers see the effects. What concerns a deleted queue is left
+    /// out. After an error of the class `Unavailable`, the outcome is unknown.
+    pub async fn commit(
+        self,
+        gateway: &Gateway,
+        ids: &TransactionIds,
+        session: &Session,
+        namespace: &str,
+    ) -> Result<(), Error> {
+        let broker = gateway.broker();
+        let publishes = self.publishes.into_values().filter(|to| broker.has_topic(to.topic_id));
+        let acks = self.acks.into_values().filter(|ack| broker.has_topic(ack.at.topic_id));
+        let commit = NativeCommit {
+            publishes: publishes.collect(),
+            acks: acks.collect(),
+            waits: true,
+            ..Default::default()
+        };
+        if commit.publishes.is_empty() && commit.acks.is_empty() {
+            return Ok(());
+        }
+        let session = &Session { is_authorized: true, ..session.clone() };
+        let deadline = Instant::now() + PATIENCE;
+        let mut backoff = follow::backoff();
+        let mut id = ids.0.lock().get_mut(namespace).and_then(Vec::pop);
+        let mut is_first = true;
+        loop {
+            let attempt = async {
+                let Id { name, epoch, sequence } = match &mut id {
+                    Some(id) => id,
+                    none => {
+                        let name = TransactionName::new(format!(
+                            "{namespace}/amqp-{}",
+                            TransactionName::random_id()
+                        ));
+                        let epoch = broker.transactions.init(session, &name).await?;
+                        none.insert(Id { name, epoch, sequence: 1 })
+                    }
+                };
+                let commit = NativeCommit { epoch: *epoch, sequence: *sequence, ..commit.clone() };
+                broker.transactions.commit(session, name, commit).await
+            };
+            match attempt.await {
+                Ok(()) => break,
+                // nothing was stored under it; after a repetition, something may have been
+                Err(Error {
+                    kind: ErrorKind::TransactionalIdExpired | ErrorKind::ProducerFenced,
+                    ..
+                }) if is_first => id = None,
+                Err(error) if is_passing(&error) && Instant::now() < deadline => {
+                    sleep(backoff.next().unwrap_or(BACKOFF_MAX)).await;
+                }
+                Err(error) => return Err(error),
+            }
+            is_first = false;
+        }
+        let mut all = ids.0.lock();
+        let idle = all.entry(namespace.to_owned()).or_default();
+        if idle.len() < IDLE_IDS_MAX {
+            idle.extend(id.map(|id| Id { sequence: id.sequence + 1, ..id }));
+        }
+        Ok(())
+    }
+}

@@ -304,6 +304,7 @@ fn spawn_tasks(engine: &Engine, api: weir_engine::Broker, shares: files::Shares)
     exit::spawn("the monitor of sessions", api.authenticator.clone().supervise());
     exit::spawn("the scheduler", api.schedules.clone().supervise());
     exit::spawn("the limits of subscriptions", api.subscriptions.clone().supervise());
+    exit::spawn("the supervisor of queues", api.queues.clone().supervise());
     exit::spawn("push", weir_webhook::supervise(api, shares.push));
     exit::spawn("compaction", engine.clone().compact_topics());
     exit::spawn("the adoption of groups", engine.clone().follow_adopted_groups());
@@ -348,7 +349,9 @@ fn open_core(
 ) -> anyhow::Result<Node> {
     let feature_level_max = FeatureLevel::new(config.feature_level_max);
     let tail_bytes_max = budget.tails.limit() as u64;
-    let limits = Limits { feature_level_max, tail_bytes_max, ..Default::default() };
+    let memory_topics_bytes_max = budget.memory_topics.limit() as u64;
+    let limits =
+        Limits { feature_level_max, tail_bytes_max, memory_topics_bytes_max, ..Default::default() };
     let id = identity.broker_id;
     let seed = uuid::Uuid::new_v4().as_u64_pair().0;
     let mut core = match Node::open(BrokerId(id), store, limits, seed, clock.now()) {

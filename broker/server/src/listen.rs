@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{SetOnce, watch};
+use weir_amqp::AmqpServer;
 use weir_engine::memory::budget::Budget;
 use weir_engine::metrics::Metrics;
 use weir_engine::{Broker, runtime::exit};
@@ -31,6 +32,7 @@ struct Servers {
     clients: Later<GrpcServer>,
     web: Later<ApiServer>,
     kafka: Later<KafkaServer>,
+    amqp: Later<AmqpServer>,
     peers: Later<GrpcServer>,
     forwarded: ForwardedServices,
     admins: Later<GrpcServer>,
@@ -151,6 +153,7 @@ impl Ports {
             clients: for_clients,
             web: for_web,
             kafka,
+            amqp,
             admins: for_admins,
             forwarded,
             peers: _,
@@ -161,6 +164,7 @@ impl Ports {
         let web = ApiServer::new(context.gateway().clone(), clients.clone(), config.deadlines);
         let _ = for_web.set(web);
         let _ = kafka.set(KafkaServer::new(Broker::clone(context)));
+        let _ = amqp.set(AmqpServer::new(context.gateway().clone()));
         let _ = for_clients.set(GrpcServer::new(clients, config.deadlines));
         let _ = for_admins.set(GrpcServer::new(admins, config.deadlines));
         Ok(registration)
@@ -179,6 +183,7 @@ fn opener(servers: Servers, limits: Arc<Limits>, of_scrapers: Arc<Limits>) -> Op
             Protocol::Grpc => serve(socket, port, &servers.clients),
             Protocol::Http => serve(socket, port, &servers.web),
             Protocol::Kafka => serve(socket, port, &servers.kafka),
+            Protocol::Amqp => serve(socket, port, &servers.amqp),
         }
     })
 }

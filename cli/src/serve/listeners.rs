@@ -74,7 +74,8 @@ impl Flags {
     }
 
     /// Adds the APIs to the first listener, and further listeners with the same security. With
-    /// `adds_basic`, the HTTP listener also accepts passwords as they are: curl cannot use SCRAM.
+    /// `adds_basic`, the listeners for HTTP and AMQP also accept passwords as they are: their
+    /// clients cannot use SCRAM.
     pub(super) fn apply(
         &self,
         listeners: &mut Vec<Listener>,
@@ -100,6 +101,8 @@ impl Flags {
             };
             if protocol == Protocol::Http {
                 listener.cors.origins.clone_from(&self.cors_origin);
+            }
+            if matches!(protocol, Protocol::Http | Protocol::Amqp) {
                 listener.authentication.extend(adds_basic.then_some(Mechanism::Plain));
             }
             listeners.push(listener);

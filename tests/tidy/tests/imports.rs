@@ -31,7 +31,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("gateway", "client engine proto records rpc security"),
     // listeners know neither the core, the store, the peers nor each other
     ("net", "engine security tls"),
-    ("amqp", ""),
+    ("amqp", "engine gateway net pattern proto records rpc security"),
     ("grpc", "engine gateway net proto records rpc security"),
     ("http", "engine gateway net records rpc security"),
     ("pubsub", "engine gateway proto records rpc security"),
@@ -40,8 +40,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("rocketmq", "engine gateway proto records rpc security"),
     (
         "broker",
-        "core engine gateway grpc http kafka net peer proto pubsub rocketmq rpc security stderr \
-         store tls webhook",
+        "amqp core engine gateway grpc http kafka net peer proto pubsub rocketmq rpc security \
+         stderr store tls webhook",
     ),
     // the operator and clients know brokers only by their wire protocol
     ("crds", "proto security"),

@@ -1,3 +1,60 @@
-//! AMQP 0-9-1, with the extensions of RabbitMQ.
+//! The listener for AMQP 0-9-1, with the extensions and the error texts of RabbitMQ. It translates
+//! methods into calls of [`weir_engine::queues`] and [`weir_gateway::queues`].
+//!
+//! | file | owns |
+//! |---|---|
+//! | `input.rs`, `output.rs` | the bytes of a connection, their memory, and heartbeats |
+//! | `handshake.rs`, `client.rs` | the login, and what all channels know about the client |
+//! | `connection.rs` | the way of a frame to its channel, and the end of a connection |
+//! | `channel/` | the methods of a channel |
+//! | `message/` | the conversion between messages and records |
+//! | `errors.rs` | reply codes |
 
+#![warn(missing_docs)]
+
+mod channel;
+mod client;
 pub mod codec;
+mod connection;
+mod errors;
+mod handshake;
+mod input;
+mod message;
+mod output;
+
+use futures::future::BoxFuture;
+use std::sync::Arc;
+use std::time::Duration;
+use weir_gateway::Gateway;
+use weir_gateway::queues::TransactionIds;
+use weir_net::{Accepted, Lifetime, Listener};
+
+/// Time after which a silent connection is closed, unless it is open. An open one counts as a call.
+const IDLE_MAX: Duration = Duration::from_secs(60);
+
+/// The server of all AMQP listeners of a broker.
+pub struct AmqpServer {
+    gateway: Gateway,
+    transaction_ids: Arc<TransactionIds>,
+}
+
+impl AmqpServer {
+    /// Creates the server of a running broker.
+    pub fn new(gateway: Gateway) -> Arc<Self> {
+        Arc::new(Self { gateway, transaction_ids: Arc::default() })
+    }
+}
+
+impl Listener for AmqpServer {
+    fn protocol(&self) -> &'static str {
+        "amqp"
+    }
+
+    fn lifetime(&self) -> Lifetime {
+        Lifetime::Quiet { idle_max: IDLE_MAX }
+    }
+
+    fn connection(&self, accepted: Accepted) -> BoxFuture<'_, ()> {
+        Box::pin(connection::serve(self, accepted))
+    }
+}

@@ -68,6 +68,11 @@ protocols! {
         name: "kafka", title: "Kafka", clients: "Kafka's clients", flag: "kafka", port: 9092,
         alpn: &[], app_protocol: "tcp", creates_topics: true, may_be_main: false,
     }
+    /// AMQP 0-9-1, the protocol of RabbitMQ.
+    Amqp {
+        name: "amqp", title: "AMQP", clients: "RabbitMQ's clients", flag: "amqp", port: 5672,
+        alpn: &[], app_protocol: "tcp", creates_topics: true, may_be_main: false,
+    }
 }
 
 impl Protocol {

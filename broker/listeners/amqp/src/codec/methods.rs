@@ -36,6 +36,13 @@ macro_rules! methods {
                 }
             }
 
+            /// Its name, such as `QueueDeclare`.
+            pub fn name(&self) -> &'static str {
+                match self {
+                    $(Self::$name(_) => stringify!($name),)*
+                }
+            }
+
             pub(super) fn read(from: &mut Reader<'a>) -> Result<Self, Malformed> {
                 match (from.read()?, from.read()?) {
                     $(($class, $id) => Ok(Self::$name($name { $($field: from.read()?,)* })),)*

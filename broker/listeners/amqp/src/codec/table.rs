@@ -112,6 +112,11 @@ impl Value<'_> {
 }
 
 impl<'a> Table<'a> {
+    /// Takes what [`Value::encode_as`] has written.
+    pub(crate) fn encoded(bytes: &'a [u8]) -> Self {
+        Self(bytes)
+    }
+
     /// Checks the entries of a table, without the length before them.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, Malformed> {
         Value::Table(Self(bytes)).check(0).map(|()| Self(bytes))
@@ -135,6 +140,11 @@ impl<'a> Table<'a> {
 }
 
 impl<'a> Array<'a> {
+    /// Takes what [`Value::encode`] has written.
+    pub(crate) fn encoded(bytes: &'a [u8]) -> Self {
+        Self(bytes)
+    }
+
     /// Checks the values of an array, without the length before them.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, Malformed> {
         Value::Array(Self(bytes)).check(0).map(|()| Self(bytes))

@@ -5,6 +5,7 @@ use thiserror::Error;
 
 /// Why received bytes are not a frame. Each reason ends the connection.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the texts describe the fields")]
 pub enum Malformed {
     /// The frame is larger than the peers have agreed.
     #[error("a frame has {bytes} bytes, more than the frame_max of {max}")]

@@ -1,0 +1,257 @@
+//! The consumers and the gets of a channel.
+
+use super::Channel;
+use super::deliveries::{Outlet, Source, Verdict};
+use super::queues::{explain, require, saturated};
+use crate::client::Client;
+use crate::codec::Short;
+use crate::codec::methods::{BasicCancel, BasicCancelOk, BasicConsume, BasicConsumeOk};
+use crate::codec::methods::{BasicGet, BasicGetEmpty, BasicQos, BasicQosOk};
+use crate::errors::{Code, Result, refuse};
+use crate::message::{REPLY_QUEUE, integer, type_name};
+use futures::future::join_all;
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::sync::Arc;
+use tokio::task::JoinHandle;
+use weir_engine::queues::{GENERATED_PREFIX, generated_name};
+use weir_engine::subscribe::Standing;
+use weir_gateway::queues::{Consumer, ConsumerSpec, Getter, Leaving};
+use weir_gateway::{Credit, Received};
+use weir_security::Action;
+
+/// Limit of the consumers of a connection. A queue from which a channel has unsettled gets counts
+/// as one.
+const CONSUMERS_MAX: usize = 4_096;
+
+struct Attached {
+    consumer: Consumer,
+    source: Arc<Source>,
+    /// Its own limit of unsettled deliveries; 0 for none.
+    prefetch: u16,
+    _counted: Arc<()>,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct Consumers {
+    by_tag: HashMap<Vec<u8>, Attached>,
+    /// They keep their deliveries until those are settled.
+    cancelled: Vec<Attached>,
+    leaving: Vec<JoinHandle<()>>,
+    /// by the ids of their subscriptions
+    getters: HashMap<u64, (Getter, Arc<()>)>,
+    /// The limit of each later consumer, and that of all together; 0 for none.
+    prefetch: u16,
+    shared_prefetch: u16,
+}
+
+fn count_consumer(client: &Client) -> Result<Arc<()>> {
+    if Arc::strong_count(&client.consumers) > CONSUMERS_MAX {
+        let text = format!("a connection may have {CONSUMERS_MAX} consumers; open another one");
+        return Err(Code::NotAllowed.because(text));
+    }
+    Ok(client.consumers.clone())
+}
+
+impl Consumers {
+    fn credit(&self, prefetch: u16, no_ack: bool) -> Credit {
+        let limits =
+            [prefetch, self.shared_prefetch].into_iter().filter(|most| *most > 0 && !no_ack);
+        Credit { messages: limits.min().unwrap_or(u16::MAX).into(), bytes: None }
+    }
+
+    /// Detaches the cancelled consumers that have no deliveries left.
+    fn dismiss(&mut self) {
+        if self.cancelled.is_empty() {
+            return;
+        }
+        self.leaving.retain(|task| !task.is_finished());
+        let is_done = |one: &mut Attached| one.source.ledger.is_empty() || one.source.has_failed();
+        for Attached { consumer, .. } in self.cancelled.extract_if(.., is_done) {
+            self.leaving.push(tokio::spawn(async move {
+                consumer.sync().await;
+                let _ = consumer.close(Leaving::Asked).await;
+            }));
+        }
+    }
+
+    /// Waits until all settlements have their effect.
+    pub(super) async fn sync(&mut self) {
+        self.by_tag.retain(|_, one| !one.source.has_failed());
+        let attached = self.by_tag.values().chain(&self.cancelled);
+        let unsynced = attached.filter(|one| one.source.ledger.is_dirty());
+        tokio::join!(
+            join_all(unsynced.map(|one| one.consumer.sync())),
+            join_all(self.getters.values_mut().map(|(getter, _)| getter.sync())),
+            join_all(self.leaving.drain(..)),
+        );
+        self.getters.retain(|_, (getter, _)| !getter.ledger().is_empty());
+    }
+
+    pub(super) async fn close(self, how: Leaving) {
+        let attached = self.by_tag.into_values().chain(self.cancelled);
+        let getters = self.getters.into_values().filter(|_| how != Leaving::Lost);
+        tokio::join!(
+            join_all(attached.map(|one| one.consumer.close(how))),
+            join_all(getters.map(|(getter, _)| getter.close())),
+        );
+    }
+}
+
+impl Channel {
+    pub(super) fn set_prefetch(&mut self, client: &Client, qos: BasicQos) -> Result {
+        if qos.prefetch_size != 0 {
+            return Err(
+                Code::NotImplemented.because(format!("prefetch_size!=0 ({})", qos.prefetch_size))
+            );
+        }
+        self.answer(false, BasicQosOk {})?;
+        let consumers = &mut self.consumers;
+        if qos.global {
+            consumers.shared_prefetch = qos.prefetch_count;
+            self.deliveries.set_prefetch(qos.prefetch_count);
+        } else {
+            consumers.prefetch = qos.prefetch_count;
+            if !client.capabilities.changes_prefetch {
+                return Ok(());
+            }
+            consumers.by_tag.values_mut().for_each(|one| one.prefetch = qos.prefetch_count);
+        }
+        for one in consumers.by_tag.values() {
+            one.consumer.set_credit(consumers.credit(one.prefetch, one.source.no_ack));
+        }
+        Ok(())
+    }
+
+    pub(super) async fn consume(&mut self, client: &Client, method: BasicConsume<'_>) -> Result {
+        let tag = match method.consumer_tag.bytes() {
+            b"" => generated_name().replace(GENERATED_PREFIX, "amq.ctag-").into_bytes(),
+            tag => tag.to_vec(),
+        };
+        if self.consumers.by_tag.contains_key(&tag)
+            || self.replies.as_ref().is_some_and(|r| r.tag == tag)
+        {
+            let text = format!("attempt to reuse consumer tag '{}'", String::from_utf8_lossy(&tag));
+            return Err(Code::NotAllowed.because(text));
+        }
+        let consumer_tag = Short::new(&tag).unwrap_or_default();
+        let name = self.queue_name(method.queue)?;
+        if name == REPLY_QUEUE {
+            self.consume_replies(client, consumer_tag, method.no_ack)?;
+            return self.answer(method.nowait, BasicConsumeOk { consumer_tag });
+        }
+        let queue = require(client, Action::Consume, name).await?;
+        let rank = match method.arguments.get("x-priority").map(|value| integer(value).ok_or(value))
+        {
+            None => 0,
+            Some(Ok(rank)) => rank.clamp(i32::MIN.into(), i32::MAX.into()) as i32,
+            Some(Err(other)) => {
+                let object = client.describe("queue", name);
+                let found = type_name(other);
+                return refuse(format!(
+                    "invalid arg 'x-priority' for {object}: \"expected integer, got {found}\""
+                ));
+            }
+        };
+        let _counted = count_consumer(client)?;
+        let prefetch = self.consumers.prefetch;
+        let spec = ConsumerSpec {
+            standing: Standing { is_passive: false, rank, is_alone: method.exclusive },
+            credit: self.consumers.credit(prefetch, method.no_ack),
+        };
+        let mut source = None;
+        let outlet = |ledger| {
+            let _ = self.answer(method.nowait, BasicConsumeOk { consumer_tag });
+            let source = source
+                .insert(Source::new(&queue, ledger, Some(tag.clone()), method.no_ack))
+                .clone();
+            Outlet {
+                deliveries: self.deliveries.clone(),
+                source,
+                takes_cancel: client.capabilities.takes_cancel,
+            }
+        };
+        let consumer =
+            Consumer::open(&client.gateway, queue.clone(), spec, &client.answers, outlet).await;
+        let consumer = consumer.map_err(|error| explain(client, name, error))?;
+        let source = source.expect("a consumer has its sink");
+        self.consumers.by_tag.insert(tag, Attached { consumer, source, prefetch, _counted });
+        Ok(())
+    }
+
+    pub(super) async fn cancel(
+        &mut self,
+        BasicCancel { consumer_tag, nowait }: BasicCancel<'_>,
+    ) -> Result {
+        if let Some(replies) = self.replies.take_if(|replies| replies.tag == consumer_tag.bytes()) {
+            replies.close().await;
+        } else if let Some(one) = self.consumers.by_tag.remove(consumer_tag.bytes()) {
+            one.source.expect_end();
+            one.consumer.cancel().await;
+            self.deliveries.release_waiting(&one.source);
+            self.consumers.cancelled.push(one);
+            self.consumers.dismiss();
+        }
+        self.answer(nowait, BasicCancelOk { consumer_tag })
+    }
+
+    pub(super) async fn get(&mut self, client: &Client, method: BasicGet<'_>) -> Result {
+        let name = self.queue_name(method.queue)?.to_owned();
+        let explain = |error| explain(client, &name, error);
+        let queue = require(client, Action::Consume, &name).await?;
+        let id = queue.subscription.id;
+        let (getter, _) = match self.consumers.getters.entry(id) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => {
+                let counted = count_consumer(client)?;
+                new.insert((
+                    Getter::open(&client.gateway, &queue, &client.answers)
+                        .await
+                        .map_err(explain)?,
+                    counted,
+                ))
+            }
+        };
+        let Some((Received { messages, held, handover }, left)) =
+            getter.get().await.map_err(explain)?
+        else {
+            self.consumers
+                .getters
+                .retain(|other, (getter, _)| *other != id || !getter.ledger().is_empty());
+            return self.answer(false, BasicGetEmpty::default());
+        };
+        let source = Source::new(&queue, getter.ledger().clone(), None, method.no_ack);
+        self.deliveries.send(&source, messages, held, saturated(left));
+        handover.complete();
+        Ok(())
+    }
+
+    pub(super) fn settle(&mut self, tag: u64, multiple: bool, verdict: Verdict) -> Result {
+        let taken = self.deliveries.take(tag, multiple)?;
+        match &mut self.transaction {
+            Some(open) => open.settle(taken, verdict),
+            None => self.end_deliveries(&taken, Some(verdict)),
+        }
+        Ok(())
+    }
+
+    pub(super) fn recover(&mut self, requeue: bool) -> Result {
+        if !requeue {
+            return Err(Code::NotImplemented.because("requeue=false"));
+        }
+        let taken = self.deliveries.take(0, true)?;
+        self.end_deliveries(&taken, Some(Verdict::Recover));
+        Ok(())
+    }
+
+    /// As [`Deliveries::settle`](super::Deliveries::settle).
+    pub(super) fn end_deliveries(
+        &mut self,
+        taken: &[(u64, super::deliveries::Unsettled)],
+        verdict: Option<Verdict>,
+    ) {
+        self.deliveries.settle(taken, verdict);
+        self.consumers.dismiss();
+    }
+}

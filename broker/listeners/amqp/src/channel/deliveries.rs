@@ -1,0 +1,325 @@
+//! The messages that a channel has delivered, by their tags, until the client settles them. The
+//! tasks of its consumers share this with the connection.
+
+use super::arguments::is_quorum;
+use crate::codec::methods::{BasicCancel, BasicDeliver, BasicGetOk};
+use crate::codec::{Method, Short};
+use crate::errors::{Result, is_deletion, refuse};
+use crate::message::{Address, write_message};
+use crate::output::Output;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use weir_engine::error::Error;
+use weir_engine::memory::budget::Held;
+use weir_engine::queues::FoundQueue;
+use weir_gateway::queues::{Ledger, Sink};
+use weir_gateway::{AckId, ReceivedMessage, Settlement};
+use weir_records::Record;
+
+/// Bytes of the frames of a delivery beside its body, for most messages.
+const FRAMES_BYTES: usize = 160;
+
+/// What a client decides about a delivery.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Ack,
+    Requeue,
+    Reject,
+    /// It returns, and does not count as failed.
+    Recover,
+}
+
+/// A consumer, or the gets of a channel from one queue.
+pub(super) struct Source {
+    pub(super) ledger: Arc<Ledger>,
+    /// Full name of the subscription.
+    pub(super) subscription: String,
+    /// `None` for gets.
+    pub(super) tag: Option<Vec<u8>>,
+    /// Whether its messages are acknowledged as they are sent.
+    pub(super) no_ack: bool,
+    requeue: Settlement,
+    shows_failures: bool,
+    is_cancelled: AtomicBool,
+    has_failed: AtomicBool,
+}
+
+impl Source {
+    pub(super) fn new(
+        queue: &FoundQueue,
+        ledger: Arc<Ledger>,
+        tag: Option<Vec<u8>>,
+        no_ack: bool,
+    ) -> Arc<Self> {
+        let requeue = match queue.declared() {
+            None => Settlement::Nack { delay_ms: None },
+            Some(declared) if is_quorum(declared) => Settlement::Nack { delay_ms: Some(0) },
+            Some(_) => Settlement::Release,
+        };
+        Arc::new(Self {
+            ledger,
+            subscription: queue.subscription.name.clone(),
+            tag,
+            no_ack,
+            shows_failures: requeue != Settlement::Release,
+            requeue,
+            is_cancelled: AtomicBool::new(false),
+            has_failed: AtomicBool::new(false),
+        })
+    }
+
+    /// From now on, the client is not told that the queue is deleted.
+    pub(super) fn expect_end(&self) {
+        self.is_cancelled.store(true, Ordering::Release);
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.has_failed.load(Ordering::Acquire)
+    }
+
+    /// Returns true if its deliveries count for the prefetch of the channel.
+    fn is_limited(&self) -> bool {
+        self.tag.is_some() && !self.no_ack
+    }
+}
+
+/// A delivery that is not settled.
+pub(super) struct Unsettled {
+    pub(super) source: Arc<Source>,
+    pub(super) id: AckId,
+}
+
+#[derive(Default)]
+struct State {
+    last_tag: u64,
+    unsettled: BTreeMap<u64, Unsettled>,
+    /// Limit of the unsettled deliveries of all consumers together; 0 for none.
+    prefetch: u16,
+    limited: usize,
+    /// The messages beyond that limit.
+    waiting: VecDeque<(Arc<Source>, ReceivedMessage, Arc<Held>)>,
+    is_closed: bool,
+}
+
+impl State {
+    fn has_room(&self) -> bool {
+        self.prefetch == 0 || self.limited < self.prefetch.into()
+    }
+}
+
+/// See the module. Frames are sent under its lock, so that their tags ascend.
+pub(super) struct Deliveries {
+    /// The channel, and the limit of its frames.
+    to: (u16, u32),
+    output: Arc<Output>,
+    state: Mutex<State>,
+}
+
+impl Deliveries {
+    pub(super) fn new(channel: u16, output: &Arc<Output>) -> Self {
+        Self { to: (channel, output.frame_max()), output: output.clone(), state: Mutex::default() }
+    }
+
+    /// Encodes a delivery. `left` is the number of further messages that a get reports.
+    fn write(
+        &self,
+        state: &mut State,
+        source: &Arc<Source>,
+        message: &ReceivedMessage,
+        left: u32,
+        out: &mut Vec<u8>,
+    ) {
+        state.last_tag += 1;
+        let delivery_tag = state.last_tag;
+        if !source.no_ack {
+            state
+                .unsettled
+                .insert(delivery_tag, Unsettled { source: source.clone(), id: message.ack_id });
+            state.limited += usize::from(source.is_limited());
+        }
+        let topic =
+            weir_proto::names::decode(message.topic.split_once('/').map_or("", |(_, name)| name));
+        let Address { exchange, routing_key } = Address::of(&message.record, &topic);
+        let redelivered = message.is_redelivered;
+        let method: Method<'_> = match source.tag.as_deref().and_then(Short::new) {
+            Some(consumer_tag) => {
+                BasicDeliver { consumer_tag, delivery_tag, redelivered, exchange, routing_key }
+                    .into()
+            }
+            None => {
+                BasicGetOk { delivery_tag, redelivered, exchange, routing_key, message_count: left }
+                    .into()
+            }
+        };
+        let failures =
+            if source.shows_failures { message.delivery_attempt.saturating_sub(1) } else { 0 };
+        write_message(self.to, method, &message.record, failures, out);
+    }
+
+    /// Sends messages. After the end of the channel, they stay in their ledger until it is closed.
+    pub(super) fn send(
+        &self,
+        source: &Arc<Source>,
+        mut messages: Vec<ReceivedMessage>,
+        held: Held,
+        left: u32,
+    ) {
+        let state = &mut *self.state.lock();
+        if state.is_closed || self.output.has_ended() {
+            return;
+        }
+        let mut held = Some(held);
+        let room = match state.prefetch {
+            most @ 1.. if source.is_limited() => usize::from(most).saturating_sub(state.limited),
+            _ => usize::MAX,
+        };
+        if let Some(held) = held.take_if(|_| room < messages.len()).map(Arc::new) {
+            state
+                .waiting
+                .extend(messages.drain(room..).map(|later| (source.clone(), later, held.clone())));
+        }
+        let bodies = messages
+            .iter()
+            .map(|message| message.record.value.as_ref().map_or(0, |body| body.len()));
+        let mut frames = Vec::with_capacity(bodies.sum::<usize>() + messages.len() * FRAMES_BYTES);
+        for message in &messages {
+            self.write(state, source, message, left, &mut frames);
+        }
+        self.output.append(held, frames);
+        if source.no_ack {
+            source.ledger.settle(messages.iter().map(|message| message.ack_id), &Settlement::Ack);
+        }
+    }
+
+    /// Sends a reply to the consumer with a tag. `key` is its routing key.
+    pub(super) fn send_reply(
+        &self,
+        consumer_tag: Short<'_>,
+        key: &str,
+        reply: &Record,
+        held: Held,
+    ) {
+        let state = &mut *self.state.lock();
+        if !state.is_closed {
+            state.last_tag += 1;
+            let routing_key = Short::truncated(key);
+            let method = BasicDeliver {
+                consumer_tag,
+                delivery_tag: state.last_tag,
+                routing_key,
+                ..Default::default()
+            };
+            self.output
+                .push(Some(held), |out| write_message(self.to, method.into(), reply, 0, out));
+        }
+    }
+
+    fn send_waiting(&self, state: &mut State) {
+        while state.has_room()
+            && let Some((source, message, _held)) = state.waiting.pop_front()
+        {
+            self.output.push(None, |out| self.write(state, &source, &message, 0, out));
+        }
+    }
+
+    pub(super) fn set_prefetch(&self, count: u16) {
+        let state = &mut *self.state.lock();
+        state.prefetch = count;
+        self.send_waiting(state);
+    }
+
+    /// Returns the messages of a consumer that wait for the prefetch of the channel.
+    pub(super) fn release_waiting(&self, of: &Arc<Source>) {
+        self.state.lock().waiting.retain(|(source, message, _)| {
+            let is_own = Arc::ptr_eq(source, of);
+            of.ledger.settle(is_own.then_some(message.ack_id), &Settlement::Release);
+            !is_own
+        });
+    }
+
+    /// Takes the delivery with a tag, and with `multiple` all earlier ones. Then 0 stands for all.
+    pub(super) fn take(&self, tag: u64, multiple: bool) -> Result<Vec<(u64, Unsettled)>> {
+        let unsettled = &mut self.state.lock().unsettled;
+        if multiple && tag == 0 {
+            return Ok(std::mem::take(unsettled).into_iter().collect());
+        }
+        let Some(last) = unsettled.remove_entry(&tag) else {
+            return refuse(format!("unknown delivery tag {tag}"));
+        };
+        let earlier = || {
+            Some(
+                unsettled
+                    .first_entry()
+                    .filter(|first| multiple && *first.key() < tag)?
+                    .remove_entry(),
+            )
+        };
+        Ok(std::iter::from_fn(earlier).chain([last]).collect())
+    }
+
+    /// Reverses [`Self::take`].
+    pub(super) fn put_back(&self, taken: impl IntoIterator<Item = (u64, Unsettled)>) {
+        self.state.lock().unsettled.extend(taken);
+    }
+
+    /// Ends taken deliveries. Without a verdict, a transaction has acknowledged them.
+    pub(super) fn settle(&self, taken: &[(u64, Unsettled)], verdict: Option<Verdict>) {
+        let state = &mut *self.state.lock();
+        for same in taken.chunk_by(|(_, a), (_, b)| Arc::ptr_eq(&a.source, &b.source)) {
+            let source = &same[0].1.source;
+            state.limited -= if source.is_limited() { same.len() } else { 0 };
+            let ids = same.iter().map(|(_, delivery)| delivery.id);
+            match verdict {
+                None => ids.for_each(|id| source.ledger.forget(&id)),
+                Some(Verdict::Ack) => source.ledger.settle(ids, &Settlement::Ack),
+                Some(Verdict::Requeue) => source.ledger.settle(ids, &source.requeue),
+                Some(Verdict::Reject) => {
+                    source.ledger.settle(ids, &Settlement::Reject { reason: String::new() })
+                }
+                Some(Verdict::Recover) => source.ledger.settle(ids, &Settlement::Release),
+            }
+        }
+        self.send_waiting(state);
+    }
+
+    /// Sends nothing from now on.
+    pub(super) fn close(&self) {
+        *self.state.lock() = State { is_closed: true, ..State::default() };
+    }
+}
+
+/// Passes the messages of a consumer to its channel.
+pub(super) struct Outlet {
+    pub(super) deliveries: Arc<Deliveries>,
+    pub(super) source: Arc<Source>,
+    pub(super) takes_cancel: bool,
+}
+
+impl Sink for Outlet {
+    async fn ready(&self) {
+        self.deliveries.output.room_for_deliveries().await;
+    }
+
+    fn deliver(&mut self, messages: Vec<ReceivedMessage>, held: Held) {
+        self.deliveries.send(&self.source, messages, held, 0);
+    }
+
+    fn fail(&mut self, error: Error) {
+        let Deliveries { to: (channel, _), output, state } = &*self.deliveries;
+        self.deliveries.release_waiting(&self.source);
+        self.source.has_failed.store(true, Ordering::Release);
+        let state = state.lock();
+        if state.is_closed || self.source.is_cancelled.load(Ordering::Acquire) {
+            return;
+        }
+        if !is_deletion(&error) {
+            output.fail(error.into());
+        } else if let Some(consumer_tag) =
+            self.source.tag.as_deref().and_then(Short::new).filter(|_| self.takes_cancel)
+        {
+            output.send(*channel, BasicCancel { consumer_tag, nowait: true });
+        }
+    }
+}

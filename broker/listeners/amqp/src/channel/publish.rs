@@ -1,0 +1,212 @@
+//! A message from the client: its method, its content header and the frames of its body.
+
+use super::Channel;
+use crate::client::{Client, text};
+use crate::codec::methods::{BasicPublish, BasicReturn, ConnectionBlocked, ConnectionUnblocked};
+use crate::codec::{ContentHeader, Method, Payload, Short};
+use crate::errors::{Code, Exception, Result, refuse};
+use crate::message::{Incoming, inbox_of, write_message};
+use bytes::Bytes;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+use weir_engine::error::ErrorKind;
+use weir_engine::memory::{CallerKey, Reservation};
+use weir_engine::model::Routed;
+use weir_engine::queues::MESSAGE_BYTES_MAX;
+use weir_gateway::queues::{Destination, Outcome};
+
+/// The only incomplete message of a connection may have this size outside of the budget, in bytes.
+const UNRESERVED_BYTES_MAX: usize = 16 << 10;
+/// Bytes of memory for each byte of a table, at most: an entry of two bytes becomes a header.
+const TABLE_GROWTH: usize = 32;
+/// Bytes of memory for the other properties, at most.
+const PROPERTIES_BYTES_MAX: usize = 4 << 10;
+/// Time for which a message waits for memory.
+const MEMORY_WITHIN: Duration = Duration::from_secs(30);
+/// Interval at which a blocked connection checks the disks.
+const BLOCKED_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A message that is incomplete.
+pub(super) struct Publish {
+    message: Incoming,
+    is_mandatory: bool,
+    /// known from the content header on
+    body_bytes: Option<usize>,
+    body: Vec<u8>,
+    memory: Option<Reservation>,
+    _counted: Arc<()>,
+}
+
+impl Publish {
+    pub(super) fn holds_memory(&self) -> bool {
+        self.memory.is_some()
+    }
+
+    async fn take_header(
+        &mut self,
+        client: &Client,
+        header: &ContentHeader<'_>,
+        inbox: Option<&str>,
+    ) -> Result {
+        let claimed = header.body_bytes;
+        let Some(body_bytes) = usize::try_from(claimed).ok().filter(|n| *n <= MESSAGE_BYTES_MAX)
+        else {
+            return refuse(format!(
+                "message size {claimed} is larger than configured max size {MESSAGE_BYTES_MAX}"
+            ));
+        };
+        let table = header.properties.headers.unwrap_or_default();
+        let table_bytes = (table.bytes().len() * TABLE_GROWTH)
+            .min(2 * table.bytes().len() + 128 * table.entries().count());
+        let bytes = body_bytes + table_bytes + PROPERTIES_BYTES_MAX;
+        if bytes > UNRESERVED_BYTES_MAX || Arc::strong_count(&client.incomplete) > 2 {
+            let empty =
+                client.broker().budget().client_streams.empty(Some(CallerKey::of(&client.session)));
+            let memory = Box::pin(timeout(MEMORY_WITHIN, empty.grown_to(bytes))).await;
+            let lacking =
+                |_| Code::ResourceError.because("the broker has no memory for the message; retry");
+            self.memory = Some(memory.map_err(lacking)?);
+        }
+        self.body_bytes = Some(body_bytes);
+        self.message.describe(&header.properties, &client.user, inbox)
+    }
+
+    /// Takes a frame. Returns true if that completes the message.
+    async fn take(
+        &mut self,
+        client: &Client,
+        frame: &Payload<'_>,
+        inbox: Option<&str>,
+    ) -> Result<bool> {
+        let unexpected = |text| Err(Code::UnexpectedFrame.because(text));
+        match (self.body_bytes, frame) {
+            (None, Payload::Header(header)) => self.take_header(client, header, inbox).await?,
+            (None, _) => {
+                return unexpected(
+                    "expected content header for class 60, got non content header frame instead",
+                );
+            }
+            (Some(bytes), Payload::Body(part)) if self.body.len() + part.len() <= bytes => {
+                // it grows with what is received, and never beyond its reservation
+                let wanted = (2 * self.body.len()).max(self.body.len() + part.len()).min(bytes);
+                if self.body.capacity() < self.body.len() + part.len() {
+                    self.body.reserve_exact(wanted - self.body.len());
+                }
+                self.body.extend_from_slice(part);
+            }
+            _ => return unexpected("expected content body, got non content body frame instead"),
+        }
+        Ok(self.body_bytes == Some(self.body.len()))
+    }
+}
+
+fn route(client: &mut Client, message: &Incoming) -> Result<Arc<Destination>> {
+    let name = &message.exchange;
+    let exchange = client.full_name(name)?;
+    let only = [message.key.as_str()];
+    let with_copies = (!message.copies.is_empty())
+        .then(|| Vec::from_iter(only.into_iter().chain(message.copies.iter().map(String::as_str))));
+    let headers = if name.is_empty() { Vec::new() } else { message.routed_headers() };
+    let routed = Routed { keys: with_copies.as_deref().unwrap_or(&only), headers: &headers };
+    client.publisher.route(&exchange, routed).map_err(|error| match error.kind {
+        ErrorKind::NotFound => client.not_found("exchange", name),
+        ErrorKind::InternalName => Code::AccessRefused
+            .because(format!("cannot publish to internal {}", client.describe("exchange", name))),
+        _ => error.into(),
+    })
+}
+
+/// Stops reading while a disk is too full for a message.
+async fn await_space(client: &Client, to: &Destination) {
+    let tell = |method: Method<'_>| {
+        if client.capabilities.takes_blocked {
+            client.output.send(0, method);
+        }
+    };
+    tell(ConnectionBlocked { reason: Short::truncated("low on disk") }.into());
+    while client.queues().lacks_space(to.route()).await && !client.output.has_ended() {
+        sleep(BLOCKED_INTERVAL).await;
+    }
+    tell(ConnectionUnblocked {}.into());
+}
+
+impl Channel {
+    pub(super) fn begin_publish(&mut self, client: &Client, method: BasicPublish<'_>) -> Result {
+        if method.immediate {
+            return Err(Code::NotImplemented.because("immediate=true"));
+        }
+        self.publish = Some(Publish {
+            message: Incoming::new(text(method.exchange)?, text(method.routing_key)?),
+            is_mandatory: method.mandatory,
+            body_bytes: None,
+            body: Vec::new(),
+            memory: None,
+            _counted: client.incomplete.clone(),
+        });
+        Ok(())
+    }
+
+    pub(super) async fn continue_publish(
+        &mut self,
+        client: &mut Client,
+        frame: &Payload<'_>,
+    ) -> Result {
+        let of_publish = |why: Exception| why.of(&BasicPublish::default().into());
+        let Some(publish) = &mut self.publish else { return Ok(()) };
+        let inbox = self.replies.as_ref().map(|replies| replies.address.as_str());
+        let is_complete = publish.take(client, frame, inbox).await.map_err(of_publish)?;
+        match self.publish.take_if(|_| is_complete) {
+            Some(publish) => self.end_publish(client, publish).await.map_err(of_publish),
+            None => Ok(()),
+        }
+    }
+
+    async fn end_publish(&mut self, client: &mut Client, mut publish: Publish) -> Result {
+        let message = &mut publish.message;
+        let body = Bytes::from(std::mem::take(&mut publish.body));
+        let now_ms = weir_records::now_ms();
+        if let Some(inbox) = inbox_of(&message.key).filter(|_| message.exchange.is_empty()) {
+            let inbox = inbox.to_owned();
+            message.complete(body, now_ms, 0);
+            return Box::pin(self.reply(client, inbox, std::mem::take(&mut message.record))).await;
+        }
+        client.catch_up().await?;
+        let to = route(client, message)?;
+        let delay_ms = if to.route().delays { message.delay_ms } else { 0 };
+        let at_ms = weir_rpc::bounds::deliver_at(now_ms.saturating_add(delay_ms), now_ms)?;
+        message.complete(body, now_ms, delay_ms);
+        if to.route().targets.is_empty() && publish.is_mandatory {
+            Box::pin(self.send_back(client, message)).await;
+        }
+        if client.queues().lacks_space(to.route()).await {
+            Box::pin(await_space(client, &to)).await;
+        }
+        let record = &message.record;
+        let outcome = match &mut self.transaction {
+            Some(_) if delay_ms > 0 => {
+                return refuse("a transaction cannot have a delayed message");
+            }
+            Some(open) => return open.publish(client, &to, record),
+            None if to.route().targets.is_empty() => Outcome::default(),
+            None if delay_ms > 0 => Box::pin(client.publisher.schedule(to, record, at_ms)).await?,
+            None => client.publisher.publish(to, record).await?,
+        };
+        self.confirms.add(client, outcome).await;
+        Ok(())
+    }
+
+    /// Returns a message that no queue receives.
+    async fn send_back(&self, client: &Client, message: &Incoming) {
+        let held = client.answers.take(weir_records::encoded_bytes_max(&message.record)).await;
+        let method = BasicReturn {
+            reply_code: Code::NoRoute as u16,
+            reply_text: Short::truncated(Code::NoRoute.name()),
+            exchange: Short::truncated(&message.exchange),
+            routing_key: Short::truncated(&message.key),
+        };
+        let to = (self.number, self.output.frame_max());
+        self.output
+            .push(Some(held), |out| write_message(to, method.into(), &message.record, 0, out));
+    }
+}

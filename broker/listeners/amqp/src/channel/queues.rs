@@ -1,0 +1,165 @@
+//! Declaring, purging and deleting queues.
+
+use super::Channel;
+use super::arguments::Arguments;
+use crate::client::{Client, text};
+use crate::codec::Short;
+use crate::codec::methods::{
+    QueueDeclare, QueueDeclareOk, QueueDelete, QueueDeleteOk, QueuePurge, QueuePurgeOk,
+};
+use crate::errors::{Code, Exception, Result, is_deletion, refuse};
+use crate::message::{REPLY_QUEUE, inbox_of};
+use weir_engine::error::{Error, ErrorKind};
+use weir_engine::queues::{FoundQueue, generated_name};
+use weir_engine::subscribe::response::Answer;
+use weir_gateway::queues::Getter;
+use weir_security::Action;
+
+fn locked(client: &Client, name: &str) -> Exception {
+    Code::ResourceLocked.because(format!(
+        "cannot obtain exclusive access to locked {}. It could be originally declared on another \
+         connection or the exclusive property value does not match that of the original declaration.",
+        client.describe("queue", name)
+    ))
+}
+
+/// Gives an error about a queue the text of RabbitMQ.
+pub(super) fn explain(client: &Client, name: &str, error: Error) -> Exception {
+    match error.kind {
+        ErrorKind::Locked => locked(client, name),
+        ErrorKind::Exclusive => Code::AccessRefused
+            .because(format!("{} in exclusive use", client.describe("queue", name))),
+        _ if is_deletion(&error) => client.not_found("queue", name),
+        _ => error.into(),
+    }
+}
+
+async fn find(client: &Client, action: Action, name: &str) -> Result<Option<FoundQueue>> {
+    let full = client.full_name(name)?;
+    let found = client.queues().find(&client.session, &client.ownership, action, &full).await;
+    found.map_err(|error| explain(client, name, error))
+}
+
+pub(super) async fn require(client: &Client, action: Action, name: &str) -> Result<FoundQueue> {
+    find(client, action, name).await?.ok_or_else(|| client.not_found("queue", name))
+}
+
+/// Returns `None` if the queue was deleted meanwhile.
+async fn count(client: &Client, queue: &FoundQueue, purge: bool) -> Result<Option<Answer>> {
+    let counted =
+        async { Getter::open(&client.gateway, queue, &client.answers).await?.count(purge).await };
+    match Box::pin(counted).await {
+        Err(error) if is_deletion(&error) => Ok(None),
+        counted => Ok(Some(counted?)),
+    }
+}
+
+pub(super) fn saturated(count: u64) -> u32 {
+    count.try_into().unwrap_or(u32::MAX)
+}
+
+/// Finds or creates a queue, and returns its counts.
+async fn declare(client: &Client, name: &str, declare: &QueueDeclare<'_>) -> Result<Answer> {
+    if declare.queue.bytes().starts_with(b"amq.") {
+        return Err(Code::AccessRefused
+            .because(format!("queue name '{name}' contains reserved prefix 'amq.*'")));
+    }
+    let arguments = Arguments::read(declare, client.describe("queue", name))?;
+    loop {
+        let (queue, is_new) = match find(client, Action::Describe, name).await? {
+            Some(queue) => (queue, false),
+            None => {
+                let spec = arguments.spec(client, &client.full_name(name)?)?;
+                let created =
+                    client.queues().declare(&client.session, &client.ownership, spec).await;
+                (created.map_err(|error| explain(client, name, error))?, true)
+            }
+        };
+        if let Some(declared) = queue.declared() {
+            if declared.owner.is_some() != declare.exclusive {
+                return Err(locked(client, name));
+            }
+            arguments.check_equal(declared)?;
+        }
+        if is_new {
+            return Ok(Answer::default());
+        }
+        if let Some(counts) = count(client, &queue, false).await? {
+            return Ok(counts);
+        }
+        // its leader has learned of the deletion first
+        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+    }
+}
+
+impl Channel {
+    /// The queue that a method names.
+    pub(super) fn queue_name<'a>(&'a self, name: Short<'a>) -> Result<&'a str> {
+        match text(name)? {
+            "" => self
+                .last_queue
+                .as_deref()
+                .ok_or_else(|| Code::NotFound.because("no previously declared queue")),
+            name => Ok(name),
+        }
+    }
+
+    pub(super) async fn declare_queue(
+        &mut self,
+        client: &Client,
+        method: QueueDeclare<'_>,
+    ) -> Result {
+        let name = match text(method.queue)? {
+            "" if !method.passive => generated_name(),
+            _ => self.queue_name(method.queue)?.to_owned(),
+        };
+        let inbox = inbox_of(&name);
+        let counts = if name == REPLY_QUEUE || inbox.is_some() {
+            let is_open = inbox.is_none_or(|address| client.broker().inboxes.may_be_open(address));
+            is_open.then(|| Answer { consumers: 1, ..Answer::default() })
+        } else if method.passive {
+            count(client, &require(client, Action::Describe, &name).await?, false).await?
+        } else {
+            Some(declare(client, &name, &method).await?)
+        };
+        let counts = counts.ok_or_else(|| client.not_found("queue", &name))?;
+        let declared = QueueDeclareOk {
+            queue: Short::truncated(&name),
+            message_count: saturated(counts.available),
+            consumer_count: saturated(counts.consumers),
+        };
+        self.answer(method.nowait, declared)?;
+        self.last_queue = Some(name);
+        Ok(())
+    }
+
+    pub(super) async fn purge_queue(&self, client: &Client, method: QueuePurge<'_>) -> Result {
+        let name = self.queue_name(method.queue)?;
+        let counts = count(client, &require(client, Action::Seek, name).await?, true).await?;
+        let counts = counts.ok_or_else(|| client.not_found("queue", name))?;
+        self.answer(method.nowait, QueuePurgeOk { message_count: saturated(counts.purged) })
+    }
+
+    pub(super) async fn delete_queue(&self, client: &Client, method: QueueDelete<'_>) -> Result {
+        let name = self.queue_name(method.queue)?;
+        let mut counts = Answer::default();
+        if let Some(queue) = find(client, Action::Manage, name).await? {
+            counts = match count(client, &queue, false).await {
+                // a queue that has no leader can be deleted, too
+                Err(_) if !method.if_unused && !method.if_empty => counts,
+                counted => counted?.unwrap_or(counts),
+            };
+            if method.if_unused && counts.consumers > 0 {
+                return refuse(format!("{} in use", client.describe("queue", name)));
+            }
+            if method.if_empty && counts.available > 0 {
+                return refuse(format!("{} not empty", client.describe("queue", name)));
+            }
+            client
+                .queues()
+                .delete(&client.session, &client.ownership, &queue.subscription.name)
+                .await?;
+        }
+        self.answer(method.nowait, QueueDeleteOk { message_count: saturated(counts.available) })
+    }
+}

@@ -1,0 +1,239 @@
+//! A connection. Its frames are handled one after the other. A publish or a settlement does not
+//! wait for its effect; a request with an answer waits for the earlier ones of its channel.
+
+use crate::AmqpServer;
+use crate::channel::Channel;
+use crate::client::Client;
+use crate::codec::methods::{ChannelClose, ChannelCloseOk, ChannelOpenOk};
+use crate::codec::methods::{ConnectionClose, ConnectionCloseOk, ConnectionUpdateSecretOk};
+use crate::codec::{Frame, Method, Payload, Short};
+use crate::errors::{Code, Exception, Result};
+use crate::handshake::{self, CHANNELS_MAX};
+use crate::input::{End, Input};
+use crate::output::Output;
+use futures::future::join_all;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use weir_engine::Broker;
+use weir_engine::auth::login::Login;
+use weir_engine::error::Error;
+use weir_engine::memory::budget;
+use weir_gateway::queues::Leaving;
+use weir_net::Accepted;
+
+/// Time within which a connection must be open.
+const OPEN_WITHIN: Duration = Duration::from_secs(10);
+/// Time for a client to read the last frames, which a reset could overtake.
+const LINGER: Duration = Duration::from_secs(2);
+
+struct Connection {
+    client: Client,
+    login: Arc<Login>,
+    transport: Arc<budget::Connection>,
+    /// `None` for one that waits for `channel.close-ok`
+    channels: BTreeMap<u16, Option<Box<Channel>>>,
+}
+
+/// Serves a connection until it ends.
+pub(crate) async fn serve(server: &AmqpServer, Accepted { stream, connection, stop }: Accepted) {
+    let broker = server.gateway.broker();
+    let (from, to) = tokio::io::split(stream);
+    let mut input = Input::new(from, broker.budget().client_streams.clone());
+    let output = Arc::new(Output::default());
+    let talking = async {
+        let opening = Box::pin(handshake::open(server, &connection, &mut input, &output));
+        let late = || Code::NotAllowed.because("the connection was not opened in time").into();
+        let opened = stop.run_until_cancelled(timeout(OPEN_WITHIN, opening)).await;
+        let end =
+            match opened.map_or(Err(End::Lost), |opened| opened.unwrap_or_else(|_| Err(late()))) {
+                Ok((client, login)) => {
+                    let transport = connection.clone();
+                    let open = Connection { client, login, transport, channels: BTreeMap::new() };
+                    open.run(&mut input, &stop).await
+                }
+                Err(end) => end,
+            };
+        if let End::Refused(why) = &end {
+            record(broker, &connection, "connection", why);
+        }
+        let _ = timeout(LINGER, say_goodbye(end, input, &output)).await;
+    };
+    // what a client has sent is handled even if it no longer reads
+    let writing = async {
+        output.write_to(to).await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        () = talking => {}
+        () = writing => {}
+    }
+}
+
+async fn say_goodbye(end: End, mut input: Input, output: &Output) {
+    match end {
+        End::Lost => {}
+        End::Asked => output.send(0, ConnectionCloseOk {}),
+        End::Refused(why) => {
+            let text = why.reply_text();
+            let (class_id, method_id) = why.method;
+            let reply_text = Short::truncated(&text);
+            output.send(
+                0,
+                ConnectionClose { reply_code: why.code as u16, reply_text, class_id, method_id },
+            );
+            while let Ok(Frame { payload, .. }) = input.next().await {
+                if let Payload::Method(Method::ConnectionCloseOk(_) | Method::ConnectionClose(_)) =
+                    payload
+                {
+                    break;
+                }
+            }
+        }
+    }
+    tokio::join!(output.finish(), input.discard());
+}
+
+/// Counts and logs the closing of a channel or a connection. Clients look for queues by asking.
+fn record(broker: &Broker, transport: &budget::Connection, what: &str, why: &Exception) {
+    if why.code == Code::ConnectionForced || why.code == Code::NotFound && why.method != (60, 40) {
+        return;
+    }
+    broker.metrics().rejected.with_label_values(&[why.reason]).inc();
+    if let Some(left_out) = broker.metrics().log_limiter.admit("amqp", why.code.name()) {
+        let address = transport.origin.peer.map(tracing::field::display);
+        tracing::warn!(
+            address,
+            left_out,
+            "closing an AMQP {what}: {}",
+            why.reply_text().escape_debug()
+        );
+    }
+}
+
+impl Connection {
+    /// Handles frames until the end, and then completes what the channels have begun.
+    async fn run(mut self, input: &mut Input, stop: &CancellationToken) -> End {
+        let _call = self.transport.calls.begin();
+        let output = self.client.output.clone();
+        let lost = self.client.ownership.lost();
+        let mut session = self.login.end();
+        let ended = std::future::poll_fn(move |task| {
+            session.guard(task, |_| std::task::Poll::<()>::Pending)
+        });
+        let end = tokio::select! {
+            biased;
+            () = stop.cancelled() => Error::stopping().into(),
+            Err(why) = ended => why.into(),
+            why = output.fault() => why.into(),
+            why = lost => Exception { code: Code::ResourceError, ..why.into() }.into(),
+            Err(end) = self.read(input) => end,
+        };
+        let how = match &end {
+            End::Asked => Leaving::Asked,
+            End::Refused(why) if why.code == Code::ConnectionForced => Leaving::Stopping,
+            _ => Leaving::Lost,
+        };
+        join_all(self.channels.into_values().flatten().map(|channel| channel.close(how))).await;
+        let queues = self.client.queues().clone();
+        Box::pin(queues.release(self.client.ownership)).await;
+        end
+    }
+
+    async fn read(&mut self, input: &mut Input) -> Result<Infallible, End> {
+        loop {
+            while let Some(frame) = input.received()? {
+                self.handle(frame).await?;
+            }
+            self.client.output.room_for_answers().await;
+            let is_incomplete = Arc::strong_count(&self.client.incomplete) > 1;
+            let mut channels = self.channels.values().flatten();
+            input.fill(is_incomplete && channels.any(|channel| channel.holds_memory())).await?;
+            self.client.is_caught_up = false;
+        }
+    }
+
+    async fn handle(&mut self, Frame { channel: number, payload }: Frame<'_>) -> Result<(), End> {
+        let unexpected = |text| Err(Code::UnexpectedFrame.because(text).into());
+        let channel = match (number, &payload) {
+            (0, Payload::Heartbeat) => return Ok(()),
+            (0, Payload::Method(method)) => return Box::pin(self.handle_own(method)).await,
+            (0, _) => return unexpected("content on channel 0"),
+            (_, Payload::Heartbeat) => return unexpected("a heartbeat on a channel"),
+            _ => self.channels.get_mut(&number),
+        };
+        let Some(Some(channel)) = channel else {
+            return Ok(self.handle_unopened(number, &payload)?);
+        };
+        match channel.handle(&mut self.client, &payload).await {
+            Ok(false) => Ok(()),
+            Ok(true) => {
+                self.close_channel(number).await;
+                self.channels.remove(&number);
+                self.client.output.send(number, ChannelCloseOk {});
+                Ok(())
+            }
+            Err(why) if why.code.spares_connection() => {
+                record(self.client.broker(), &self.transport, "channel", &why);
+                self.close_channel(number).await;
+                let text = why.reply_text();
+                let (class_id, method_id) = why.method;
+                let reply_text = Short::truncated(&text);
+                let close =
+                    ChannelClose { reply_code: why.code as u16, reply_text, class_id, method_id };
+                self.client.output.send(number, close);
+                Ok(())
+            }
+            Err(why) => Err(why.into()),
+        }
+    }
+
+    async fn close_channel(&mut self, number: u16) {
+        if let Some(channel) = self.channels.get_mut(&number).and_then(Option::take) {
+            Box::pin(channel.close(Leaving::Asked)).await;
+        }
+    }
+
+    /// Handles a method on channel 0.
+    async fn handle_own(&mut self, method: &Method<'_>) -> Result<(), End> {
+        let handled = match method {
+            Method::ConnectionClose(_) => return Err(End::Asked),
+            Method::ConnectionUpdateSecret(update) => {
+                let Self { client, transport, login, .. } = &*self;
+                let updated =
+                    handshake::update_secret(client, transport, login, update.new_secret).await;
+                updated.map(|()| client.output.send(0, ConnectionUpdateSecretOk {}))
+            }
+            _ => Err(Code::ChannelError.because("unexpected method in connection state running")),
+        };
+        Ok(handled.map_err(|why| why.of(method))?)
+    }
+
+    /// Handles a frame for a channel that is closed, or that the broker closes.
+    fn handle_unopened(&mut self, number: u16, payload: &Payload<'_>) -> Result {
+        let output = &self.client.output;
+        let is_closing = self.channels.contains_key(&number);
+        let unopened = || Code::ChannelError.because("expected 'channel.open'");
+        match payload {
+            Payload::Method(Method::ChannelCloseOk(_)) => drop(self.channels.remove(&number)),
+            Payload::Method(Method::ChannelClose(_)) if is_closing => {
+                output.send(number, ChannelCloseOk {})
+            }
+            _ if is_closing => {}
+            Payload::Method(open @ Method::ChannelOpen(_)) => {
+                if self.channels.len() >= CHANNELS_MAX.into() {
+                    let text = format!("a connection may have {CHANNELS_MAX} channels");
+                    return Err(Code::NotAllowed.because(text).of(open));
+                }
+                self.channels.insert(number, Some(Box::new(Channel::new(number, output))));
+                output.send(number, ChannelOpenOk::default());
+            }
+            Payload::Method(method) => return Err(unopened().of(method)),
+            _ => return Err(unopened()),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,271 @@
+//! The beginning of a connection: its login, its limits and its virtual host. The engine's
+//! authenticator takes all decisions about a login.
+
+use crate::AmqpServer;
+use crate::client::{Capabilities, Client};
+use crate::codec::methods::{ConnectionOpenOk, ConnectionStart, ConnectionStartOk};
+use crate::codec::methods::{ConnectionTune, ConnectionTuneOk};
+use crate::codec::{FRAME_BYTES_MIN, Frame, Method, PROTOCOL_HEADER, Payload, Short, Table, Value};
+use crate::errors::{Code, Exception, Result};
+use crate::input::{End, FRAME_MAX, Input};
+use crate::output::Output;
+use std::sync::Arc;
+use std::time::Duration;
+use weir_engine::Broker;
+use weir_engine::auth::authenticate::Credential;
+use weir_engine::auth::login::Login;
+use weir_engine::error::Class;
+use weir_engine::memory::budget::Connection;
+use weir_gateway::queues::Publisher;
+use weir_security::settings::Mechanism;
+use weir_security::{Channel, PrincipalKind};
+
+/// Limit of the channels of a connection.
+pub(crate) const CHANNELS_MAX: u16 = 2_047;
+/// The interval of heartbeats that the broker proposes, in seconds.
+const HEARTBEAT_SECONDS: u16 = 60;
+const CAPABILITIES: [&str; 9] = [
+    "authentication_failure_close",
+    "basic.nack",
+    "connection.blocked",
+    "consumer_cancel_notify",
+    "consumer_priorities",
+    "direct_reply_to",
+    "exchange_exchange_bindings",
+    "per_consumer_qos",
+    "publisher_confirms",
+];
+
+fn unexpected(wanted: &str) -> End {
+    Code::CommandInvalid.because(format!("expected '{wanted}'")).into()
+}
+
+/// Waits for a method of the connection.
+async fn next_method(input: &mut Input) -> Result<Option<Method<'_>>, End> {
+    match input.next().await? {
+        Frame { channel: 0, payload: Payload::Method(Method::ConnectionClose(_)) } => {
+            Err(End::Asked)
+        }
+        Frame { channel: 0, payload: Payload::Method(method) } => Ok(Some(method)),
+        Frame { channel: 0, payload: Payload::Heartbeat } => Ok(None),
+        _ => Err(unexpected("a method of the connection")),
+    }
+}
+
+/// Leads a connection from its first byte to `connection.open-ok`.
+pub(crate) async fn open(
+    server: &AmqpServer,
+    connection: &Arc<Connection>,
+    input: &mut Input,
+    output: &Arc<Output>,
+) -> Result<(Client, Arc<Login>), End> {
+    let broker = server.gateway.broker();
+    if input.protocol_header().await? != PROTOCOL_HEADER {
+        broker.metrics().rejected.with_label_values(&["AMQP_FRAME"]).inc();
+        output.push(None, |out| out.extend(PROTOCOL_HEADER));
+        return Err(End::Lost);
+    }
+    let mechanisms = mechanisms(broker, connection);
+    start(output, &mechanisms);
+    let Some(Method::ConnectionStartOk(started)) = next_method(input).await? else {
+        return Err(unexpected("connection.start-ok"));
+    };
+    let capabilities = capabilities(started.client_properties);
+    let (login, user) = log_in(broker, connection, &mechanisms, started).await?;
+    let session = login.session.clone();
+    broker.quotas().count_connection(&session, connection)?;
+
+    let proposed = ConnectionTune {
+        channel_max: CHANNELS_MAX,
+        frame_max: FRAME_MAX,
+        heartbeat: HEARTBEAT_SECONDS,
+    };
+    output.send(0, proposed);
+    let Some(Method::ConnectionTuneOk(tuned)) = next_method(input).await? else {
+        return Err(unexpected("connection.tune-ok"));
+    };
+    tune(tuned, input, output).map_err(|error| error.of(&tuned.into()))?;
+
+    let (virtual_host, method) = loop {
+        match next_method(input).await? {
+            None => {}
+            Some(method @ Method::ConnectionOpen(open)) => {
+                break (
+                    String::from_utf8_lossy(open.virtual_host.bytes()).into_owned(),
+                    method.id(),
+                );
+            }
+            Some(_) => return Err(unexpected("connection.open")),
+        }
+    };
+    let namespace = match virtual_host.as_str() {
+        "/" => session.namespace.to_string(),
+        name => weir_proto::names::part(name).map_err(|why| Exception {
+            method,
+            ..Code::NotAllowed.because(format!("a vhost is / or a namespace, and {why}"))
+        })?,
+    };
+    let client = Client {
+        gateway: server.gateway.clone(),
+        publisher: Publisher::new(&server.gateway, &session, &namespace),
+        ownership: broker.queues.open()?,
+        answers: broker.budget().answers(connection.clone()),
+        output: output.clone(),
+        transaction_ids: server.transaction_ids.clone(),
+        consumers: Arc::default(),
+        incomplete: Arc::default(),
+        is_caught_up: false,
+        session,
+        user,
+        virtual_host,
+        namespace,
+        capabilities,
+    };
+    output.send(0, ConnectionOpenOk::default());
+    Ok((client, login))
+}
+
+/// The mechanisms of the connection's listener. PLAIN is always among them, because most clients
+/// know no other one.
+fn mechanisms(broker: &Broker, connection: &Connection) -> Vec<&'static str> {
+    let origin = &connection.origin;
+    let settings = broker.settings().borrow();
+    let listener = settings.listener(&origin.listener);
+    let accepts = |mechanism| listener.is_some_and(|l| l.authentication.contains(&mechanism));
+    let has_certificate = matches!(origin.channel, Channel::Tls(Some(_)));
+    let all = [
+        ("PLAIN", true),
+        ("AMQPLAIN", true),
+        ("EXTERNAL", has_certificate && accepts(Mechanism::Certificate)),
+        ("ANONYMOUS", accepts(Mechanism::Anonymous)),
+    ];
+    all.into_iter().filter_map(|(name, is_offered)| is_offered.then_some(name)).collect()
+}
+
+fn start(output: &Output, mechanisms: &[&str]) {
+    let mut capabilities = Vec::new();
+    for name in CAPABILITIES {
+        Value::Bool(true).encode_as(Short::truncated(name), &mut capabilities);
+    }
+    let mut properties = Vec::new();
+    for (name, value) in [
+        ("capabilities", Value::Table(Table::encoded(&capabilities))),
+        ("product", Value::Text(b"Weir")),
+        ("version", Value::Text(env!("CARGO_PKG_VERSION").as_bytes())),
+        ("platform", Value::Text(b"Rust")),
+    ] {
+        value.encode_as(Short::truncated(name), &mut properties);
+    }
+    let mechanisms = mechanisms.join(" ");
+    let start = ConnectionStart {
+        version_major: 0,
+        version_minor: 9,
+        server_properties: Table::encoded(&properties),
+        mechanisms: mechanisms.as_bytes(),
+        locales: b"en_US",
+    };
+    output.send(0, start);
+}
+
+fn capabilities(properties: Table<'_>) -> Capabilities {
+    let has = |name| match properties.get("capabilities") {
+        Some(Value::Table(all)) => all.get(name) == Some(Value::Bool(true)),
+        _ => false,
+    };
+    Capabilities {
+        takes_cancel: has("consumer_cancel_notify"),
+        takes_blocked: has("connection.blocked"),
+        changes_prefetch: properties.get("product") == Some(Value::Text(b"py-amqp")),
+    }
+}
+
+/// Reads the user and the password in a response of PLAIN or AMQPLAIN.
+fn user_and_password<'a>(mechanism: &str, response: &'a [u8]) -> Option<(&'a str, &'a [u8])> {
+    let (user, password) = if mechanism == "PLAIN" {
+        let mut parts = response.splitn(3, |byte| *byte == 0);
+        let acts_for = parts.next()?;
+        (parts.next().filter(|user| acts_for.is_empty() || acts_for == *user)?, parts.next()?)
+    } else {
+        let table = Table::decode(response).ok()?;
+        let (Value::Text(user), Value::Text(password)) =
+            (table.get("LOGIN")?, table.get("PASSWORD")?)
+        else {
+            return None;
+        };
+        (user, password)
+    };
+    Some((str::from_utf8(user).ok()?, password))
+}
+
+/// A password that has the form of a JSON Web Token is one.
+fn credential<'a>(user: &'a str, password: &'a [u8]) -> Credential<'a> {
+    match str::from_utf8(password).map(str::trim_end) {
+        Ok(token) if token.starts_with("eyJ") && token.split('.').count() == 3 => {
+            Credential::Bearer(token)
+        }
+        _ => Credential::Password(user, password),
+    }
+}
+
+/// Returns the session, and the name by which messages may call their publisher.
+async fn log_in(
+    broker: &Broker,
+    connection: &Connection,
+    offered: &[&str],
+    ConnectionStartOk { mechanism, response, .. }: ConnectionStartOk<'_>,
+) -> Result<(Arc<Login>, String)> {
+    let Some(mechanism) = offered.iter().find(|name| name.as_bytes() == mechanism.bytes()) else {
+        let text = format!("this listener offers {}, not {mechanism:?}", offered.join(", "));
+        return Err(Code::AccessRefused.because(text));
+    };
+    let pair = mechanism.ends_with("PLAIN").then(|| user_and_password(mechanism, response));
+    let (presented, credential) = match pair {
+        None => (&[][..], Credential::None),
+        Some(None) => (response, Credential::Malformed),
+        Some(Some((user, password))) => (response, credential(user, password)),
+    };
+    let login = broker.authenticator.authenticate(connection, presented, credential).await;
+    let login = login.map_err(|mut error| {
+        if error.kind.class() == Class::Unauthenticated {
+            let refusal = "Login was refused using authentication mechanism";
+            error.message = format!("{refusal} {mechanism}: {}", error.message);
+        }
+        error
+    })?;
+    let principal = &login.session.principal;
+    let is_named = matches!(credential, Credential::Password(..))
+        || principal.kind == PrincipalKind::Anonymous;
+    let user =
+        pair.flatten().filter(|_| is_named).map_or(&*principal.name, |(user, _)| user).to_owned();
+    Ok((login, user))
+}
+
+/// Continues a session with a new token or password.
+pub(crate) async fn update_secret(
+    client: &Client,
+    connection: &Connection,
+    login: &Login,
+    secret: &[u8],
+) -> Result {
+    let Some(id) = login.id() else { return Ok(()) };
+    let authenticator = &client.broker().authenticator;
+    let new =
+        authenticator.authenticate(connection, secret, credential(&client.user, secret)).await?;
+    if authenticator.renew(&new, vec![id.to_owned()])?.is_empty() {
+        return Err(Code::NotAllowed.because("the new secret does not continue the session"));
+    }
+    Ok(())
+}
+
+fn tune(tuned: ConnectionTuneOk, input: &mut Input, output: &Output) -> Result {
+    let frame_max = if tuned.frame_max == 0 { FRAME_MAX } else { tuned.frame_max };
+    if !(FRAME_BYTES_MIN..=FRAME_MAX).contains(&frame_max) {
+        let text = format!("frame_max must be {FRAME_BYTES_MIN} to {FRAME_MAX}, not {frame_max}");
+        return Err(Code::NotAllowed.because(text));
+    }
+    let heartbeat = (tuned.heartbeat > 0).then(|| Duration::from_secs(tuned.heartbeat.into()));
+    // a content header cannot be divided, so clients exceed a small limit with it
+    input.tune(FRAME_MAX, heartbeat);
+    output.tune(frame_max, heartbeat);
+    Ok(())
+}

@@ -1,6 +1,7 @@
 //! Conversion between specs of the protocol and of the metadata. All limits are checked and all
 //! defaults are set here. The functions are pure; the gRPC listener proposes the results.
 
+pub mod queues;
 pub mod security;
 
 pub use crate::bounds::owner_uid;

@@ -828,7 +828,9 @@ type CommitRestoreRequest struct {
 	// Subscriptions to create. Those that exist keep their specs.
 	Subscriptions []*ApplySubscriptionRequest `protobuf:"bytes,3,rep,name=subscriptions,proto3" json:"subscriptions,omitempty"`
 	// Raft groups of the partitions that SealPartition has sealed for this restore.
-	Sealed        []uint64 `protobuf:"varint,4,rep,packed,name=sealed,proto3" json:"sealed,omitempty"`
+	Sealed []uint64 `protobuf:"varint,4,rep,packed,name=sealed,proto3" json:"sealed,omitempty"`
+	// Makes queues of the new subscriptions with these full names. Requires feature level 10.
+	Queues        map[string]*Queue `protobuf:"bytes,5,rep,name=queues,proto3" json:"queues,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -891,6 +893,101 @@ func (x *CommitRestoreRequest) GetSealed() []uint64 {
 	return nil
 }
 
+func (x *CommitRestoreRequest) GetQueues() map[string]*Queue {
+	if x != nil {
+		return x.Queues
+	}
+	return nil
+}
+
+type RestoreExchangeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Spec          *ExchangeSpec          `protobuf:"bytes,2,opt,name=spec,proto3" json:"spec,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreExchangeRequest) Reset() {
+	*x = RestoreExchangeRequest{}
+	mi := &file_weir_v1_backup_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreExchangeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreExchangeRequest) ProtoMessage() {}
+
+func (x *RestoreExchangeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_backup_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreExchangeRequest.ProtoReflect.Descriptor instead.
+func (*RestoreExchangeRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *RestoreExchangeRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *RestoreExchangeRequest) GetSpec() *ExchangeSpec {
+	if x != nil {
+		return x.Spec
+	}
+	return nil
+}
+
+type RestoreExchangeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreExchangeResponse) Reset() {
+	*x = RestoreExchangeResponse{}
+	mi := &file_weir_v1_backup_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreExchangeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreExchangeResponse) ProtoMessage() {}
+
+func (x *RestoreExchangeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_backup_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreExchangeResponse.ProtoReflect.Descriptor instead.
+func (*RestoreExchangeResponse) Descriptor() ([]byte, []int) {
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{17}
+}
+
 type AbortRestoreRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 0 for the open restore.
@@ -901,7 +998,7 @@ type AbortRestoreRequest struct {
 
 func (x *AbortRestoreRequest) Reset() {
 	*x = AbortRestoreRequest{}
-	mi := &file_weir_v1_backup_proto_msgTypes[16]
+	mi := &file_weir_v1_backup_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -913,7 +1010,7 @@ func (x *AbortRestoreRequest) String() string {
 func (*AbortRestoreRequest) ProtoMessage() {}
 
 func (x *AbortRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[16]
+	mi := &file_weir_v1_backup_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -926,7 +1023,7 @@ func (x *AbortRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortRestoreRequest.ProtoReflect.Descriptor instead.
 func (*AbortRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AbortRestoreRequest) GetRestore() uint64 {
@@ -986,14 +1083,22 @@ const file_weir_v1_backup_proto_rawDesc = "" +
 	"\x14SealPartitionRequest\x12\x18\n" +
 	"\arestore\x18\x01 \x01(\x04R\arestore\x12(\n" +
 	"\x02of\x18\x02 \x01(\v2\x18.weir.v1.BackupPartitionR\x02of\"\x17\n" +
-	"\x15SealPartitionResponse\"\xa9\x01\n" +
+	"\x15SealPartitionResponse\"\xb7\x02\n" +
 	"\x14CommitRestoreRequest\x12\x18\n" +
 	"\arestore\x18\x01 \x01(\x04R\arestore\x12\x16\n" +
 	"\x06topics\x18\x02 \x03(\rR\x06topics\x12G\n" +
 	"\rsubscriptions\x18\x03 \x03(\v2!.weir.v1.ApplySubscriptionRequestR\rsubscriptions\x12\x16\n" +
-	"\x06sealed\x18\x04 \x03(\x04R\x06sealed\"/\n" +
+	"\x06sealed\x18\x04 \x03(\x04R\x06sealed\x12A\n" +
+	"\x06queues\x18\x05 \x03(\v2).weir.v1.CommitRestoreRequest.QueuesEntryR\x06queues\x1aI\n" +
+	"\vQueuesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12$\n" +
+	"\x05value\x18\x02 \x01(\v2\x0e.weir.v1.QueueR\x05value:\x028\x01\"W\n" +
+	"\x16RestoreExchangeRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12)\n" +
+	"\x04spec\x18\x02 \x01(\v2\x15.weir.v1.ExchangeSpecR\x04spec\"\x19\n" +
+	"\x17RestoreExchangeResponse\"/\n" +
 	"\x13AbortRestoreRequest\x12\x18\n" +
-	"\arestore\x18\x01 \x01(\x04R\arestore2\xfd\x05\n" +
+	"\arestore\x18\x01 \x01(\x04R\arestore2\xd3\x06\n" +
 	"\x06Backup\x12N\n" +
 	"\rReadPositions\x12\x1d.weir.v1.ReadPositionsRequest\x1a\x1e.weir.v1.ReadPositionsResponse\x12E\n" +
 	"\n" +
@@ -1005,7 +1110,8 @@ const file_weir_v1_backup_proto_rawDesc = "" +
 	"\vRestorePart\x12\x1b.weir.v1.RestorePartRequest\x1a\x1c.weir.v1.RestorePartResponse\x12G\n" +
 	"\fRestoreGroup\x12\x1a.weir.v1.ResetGroupRequest\x1a\x1b.weir.v1.ResetGroupResponse\x12N\n" +
 	"\rSealPartition\x12\x1d.weir.v1.SealPartitionRequest\x1a\x1e.weir.v1.SealPartitionResponse\x12F\n" +
-	"\rCommitRestore\x12\x1d.weir.v1.CommitRestoreRequest\x1a\x16.weir.v1.ApplyResponse\x12F\n" +
+	"\rCommitRestore\x12\x1d.weir.v1.CommitRestoreRequest\x1a\x16.weir.v1.ApplyResponse\x12T\n" +
+	"\x0fRestoreExchange\x12\x1f.weir.v1.RestoreExchangeRequest\x1a .weir.v1.RestoreExchangeResponse\x12F\n" +
 	"\fAbortRestore\x12\x1c.weir.v1.AbortRestoreRequest\x1a\x18.weir.v1.RestoreResponseb\x06proto3"
 
 var (
@@ -1020,7 +1126,7 @@ func file_weir_v1_backup_proto_rawDescGZIP() []byte {
 	return file_weir_v1_backup_proto_rawDescData
 }
 
-var file_weir_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_weir_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_weir_v1_backup_proto_goTypes = []any{
 	(*BackupPartition)(nil),           // 0: weir.v1.BackupPartition
 	(*SavedPosition)(nil),             // 1: weir.v1.SavedPosition
@@ -1038,53 +1144,63 @@ var file_weir_v1_backup_proto_goTypes = []any{
 	(*SealPartitionRequest)(nil),      // 13: weir.v1.SealPartitionRequest
 	(*SealPartitionResponse)(nil),     // 14: weir.v1.SealPartitionResponse
 	(*CommitRestoreRequest)(nil),      // 15: weir.v1.CommitRestoreRequest
-	(*AbortRestoreRequest)(nil),       // 16: weir.v1.AbortRestoreRequest
-	(*OffsetRange)(nil),               // 17: weir.v1.OffsetRange
-	(*ListGroupsRequest)(nil),         // 18: weir.v1.ListGroupsRequest
-	(*TopicSpec)(nil),                 // 19: weir.v1.TopicSpec
-	(*Batch)(nil),                     // 20: weir.v1.Batch
-	(*ApplySubscriptionRequest)(nil),  // 21: weir.v1.ApplySubscriptionRequest
-	(*ResetGroupRequest)(nil),         // 22: weir.v1.ResetGroupRequest
-	(*ListGroupsResponse)(nil),        // 23: weir.v1.ListGroupsResponse
-	(*ResetGroupResponse)(nil),        // 24: weir.v1.ResetGroupResponse
-	(*ApplyResponse)(nil),             // 25: weir.v1.ApplyResponse
+	(*RestoreExchangeRequest)(nil),    // 16: weir.v1.RestoreExchangeRequest
+	(*RestoreExchangeResponse)(nil),   // 17: weir.v1.RestoreExchangeResponse
+	(*AbortRestoreRequest)(nil),       // 18: weir.v1.AbortRestoreRequest
+	nil,                               // 19: weir.v1.CommitRestoreRequest.QueuesEntry
+	(*OffsetRange)(nil),               // 20: weir.v1.OffsetRange
+	(*ListGroupsRequest)(nil),         // 21: weir.v1.ListGroupsRequest
+	(*TopicSpec)(nil),                 // 22: weir.v1.TopicSpec
+	(*Batch)(nil),                     // 23: weir.v1.Batch
+	(*ApplySubscriptionRequest)(nil),  // 24: weir.v1.ApplySubscriptionRequest
+	(*ExchangeSpec)(nil),              // 25: weir.v1.ExchangeSpec
+	(*Queue)(nil),                     // 26: weir.v1.Queue
+	(*ResetGroupRequest)(nil),         // 27: weir.v1.ResetGroupRequest
+	(*ListGroupsResponse)(nil),        // 28: weir.v1.ListGroupsResponse
+	(*ResetGroupResponse)(nil),        // 29: weir.v1.ResetGroupResponse
+	(*ApplyResponse)(nil),             // 30: weir.v1.ApplyResponse
 }
 var file_weir_v1_backup_proto_depIdxs = []int32{
-	17, // 0: weir.v1.SavedPosition.acked:type_name -> weir.v1.OffsetRange
+	20, // 0: weir.v1.SavedPosition.acked:type_name -> weir.v1.OffsetRange
 	0,  // 1: weir.v1.ReadPositionsRequest.of:type_name -> weir.v1.BackupPartition
 	1,  // 2: weir.v1.ReadPositionsResponse.positions:type_name -> weir.v1.SavedPosition
-	18, // 3: weir.v1.ReadGroupsRequest.page:type_name -> weir.v1.ListGroupsRequest
-	19, // 4: weir.v1.StageTopicRequest.spec:type_name -> weir.v1.TopicSpec
+	21, // 3: weir.v1.ReadGroupsRequest.page:type_name -> weir.v1.ListGroupsRequest
+	22, // 4: weir.v1.StageTopicRequest.spec:type_name -> weir.v1.TopicSpec
 	0,  // 5: weir.v1.RestorePartRequest.to:type_name -> weir.v1.BackupPartition
-	20, // 6: weir.v1.RestorePartRequest.batches:type_name -> weir.v1.Batch
+	23, // 6: weir.v1.RestorePartRequest.batches:type_name -> weir.v1.Batch
 	1,  // 7: weir.v1.RestorePartRequest.positions:type_name -> weir.v1.SavedPosition
 	0,  // 8: weir.v1.SealPartitionRequest.of:type_name -> weir.v1.BackupPartition
-	21, // 9: weir.v1.CommitRestoreRequest.subscriptions:type_name -> weir.v1.ApplySubscriptionRequest
-	2,  // 10: weir.v1.Backup.ReadPositions:input_type -> weir.v1.ReadPositionsRequest
-	4,  // 11: weir.v1.Backup.ReadGroups:input_type -> weir.v1.ReadGroupsRequest
-	5,  // 12: weir.v1.Backup.AwaitTransactions:input_type -> weir.v1.AwaitTransactionsRequest
-	7,  // 13: weir.v1.Backup.BeginRestore:input_type -> weir.v1.BeginRestoreRequest
-	9,  // 14: weir.v1.Backup.StageTopic:input_type -> weir.v1.StageTopicRequest
-	11, // 15: weir.v1.Backup.RestorePart:input_type -> weir.v1.RestorePartRequest
-	22, // 16: weir.v1.Backup.RestoreGroup:input_type -> weir.v1.ResetGroupRequest
-	13, // 17: weir.v1.Backup.SealPartition:input_type -> weir.v1.SealPartitionRequest
-	15, // 18: weir.v1.Backup.CommitRestore:input_type -> weir.v1.CommitRestoreRequest
-	16, // 19: weir.v1.Backup.AbortRestore:input_type -> weir.v1.AbortRestoreRequest
-	3,  // 20: weir.v1.Backup.ReadPositions:output_type -> weir.v1.ReadPositionsResponse
-	23, // 21: weir.v1.Backup.ReadGroups:output_type -> weir.v1.ListGroupsResponse
-	6,  // 22: weir.v1.Backup.AwaitTransactions:output_type -> weir.v1.AwaitTransactionsResponse
-	8,  // 23: weir.v1.Backup.BeginRestore:output_type -> weir.v1.RestoreResponse
-	10, // 24: weir.v1.Backup.StageTopic:output_type -> weir.v1.StageTopicResponse
-	12, // 25: weir.v1.Backup.RestorePart:output_type -> weir.v1.RestorePartResponse
-	24, // 26: weir.v1.Backup.RestoreGroup:output_type -> weir.v1.ResetGroupResponse
-	14, // 27: weir.v1.Backup.SealPartition:output_type -> weir.v1.SealPartitionResponse
-	25, // 28: weir.v1.Backup.CommitRestore:output_type -> weir.v1.ApplyResponse
-	8,  // 29: weir.v1.Backup.AbortRestore:output_type -> weir.v1.RestoreResponse
-	20, // [20:30] is the sub-list for method output_type
-	10, // [10:20] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	24, // 9: weir.v1.CommitRestoreRequest.subscriptions:type_name -> weir.v1.ApplySubscriptionRequest
+	19, // 10: weir.v1.CommitRestoreRequest.queues:type_name -> weir.v1.CommitRestoreRequest.QueuesEntry
+	25, // 11: weir.v1.RestoreExchangeRequest.spec:type_name -> weir.v1.ExchangeSpec
+	26, // 12: weir.v1.CommitRestoreRequest.QueuesEntry.value:type_name -> weir.v1.Queue
+	2,  // 13: weir.v1.Backup.ReadPositions:input_type -> weir.v1.ReadPositionsRequest
+	4,  // 14: weir.v1.Backup.ReadGroups:input_type -> weir.v1.ReadGroupsRequest
+	5,  // 15: weir.v1.Backup.AwaitTransactions:input_type -> weir.v1.AwaitTransactionsRequest
+	7,  // 16: weir.v1.Backup.BeginRestore:input_type -> weir.v1.BeginRestoreRequest
+	9,  // 17: weir.v1.Backup.StageTopic:input_type -> weir.v1.StageTopicRequest
+	11, // 18: weir.v1.Backup.RestorePart:input_type -> weir.v1.RestorePartRequest
+	27, // 19: weir.v1.Backup.RestoreGroup:input_type -> weir.v1.ResetGroupRequest
+	13, // 20: weir.v1.Backup.SealPartition:input_type -> weir.v1.SealPartitionRequest
+	15, // 21: weir.v1.Backup.CommitRestore:input_type -> weir.v1.CommitRestoreRequest
+	16, // 22: weir.v1.Backup.RestoreExchange:input_type -> weir.v1.RestoreExchangeRequest
+	18, // 23: weir.v1.Backup.AbortRestore:input_type -> weir.v1.AbortRestoreRequest
+	3,  // 24: weir.v1.Backup.ReadPositions:output_type -> weir.v1.ReadPositionsResponse
+	28, // 25: weir.v1.Backup.ReadGroups:output_type -> weir.v1.ListGroupsResponse
+	6,  // 26: weir.v1.Backup.AwaitTransactions:output_type -> weir.v1.AwaitTransactionsResponse
+	8,  // 27: weir.v1.Backup.BeginRestore:output_type -> weir.v1.RestoreResponse
+	10, // 28: weir.v1.Backup.StageTopic:output_type -> weir.v1.StageTopicResponse
+	12, // 29: weir.v1.Backup.RestorePart:output_type -> weir.v1.RestorePartResponse
+	29, // 30: weir.v1.Backup.RestoreGroup:output_type -> weir.v1.ResetGroupResponse
+	14, // 31: weir.v1.Backup.SealPartition:output_type -> weir.v1.SealPartitionResponse
+	30, // 32: weir.v1.Backup.CommitRestore:output_type -> weir.v1.ApplyResponse
+	17, // 33: weir.v1.Backup.RestoreExchange:output_type -> weir.v1.RestoreExchangeResponse
+	8,  // 34: weir.v1.Backup.AbortRestore:output_type -> weir.v1.RestoreResponse
+	24, // [24:35] is the sub-list for method output_type
+	13, // [13:24] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_backup_proto_init() }
@@ -1099,7 +1215,7 @@ func file_weir_v1_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_backup_proto_rawDesc), len(file_weir_v1_backup_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   17,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

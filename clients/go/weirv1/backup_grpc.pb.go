@@ -30,6 +30,7 @@ const (
 	Backup_RestoreGroup_FullMethodName      = "/weir.v1.Backup/RestoreGroup"
 	Backup_SealPartition_FullMethodName     = "/weir.v1.Backup/SealPartition"
 	Backup_CommitRestore_FullMethodName     = "/weir.v1.Backup/CommitRestore"
+	Backup_RestoreExchange_FullMethodName   = "/weir.v1.Backup/RestoreExchange"
 	Backup_AbortRestore_FullMethodName      = "/weir.v1.Backup/AbortRestore"
 )
 
@@ -61,6 +62,8 @@ type BackupClient interface {
 	// Gives staged topics their names and creates subscriptions, all or none. Fails with the reason
 	// STALE if one of the names belongs to a topic that is not sealed.
 	CommitRestore(ctx context.Context, in *CommitRestoreRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
+	// Creates an exchange as a client declares it, unless it exists. Requires feature level 10.
+	RestoreExchange(ctx context.Context, in *RestoreExchangeRequest, opts ...grpc.CallOption) (*RestoreExchangeResponse, error)
 	// Deletes the staged topics of a restore that is not committed.
 	AbortRestore(ctx context.Context, in *AbortRestoreRequest, opts ...grpc.CallOption) (*RestoreResponse, error)
 }
@@ -163,6 +166,16 @@ func (c *backupClient) CommitRestore(ctx context.Context, in *CommitRestoreReque
 	return out, nil
 }
 
+func (c *backupClient) RestoreExchange(ctx context.Context, in *RestoreExchangeRequest, opts ...grpc.CallOption) (*RestoreExchangeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RestoreExchangeResponse)
+	err := c.cc.Invoke(ctx, Backup_RestoreExchange_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *backupClient) AbortRestore(ctx context.Context, in *AbortRestoreRequest, opts ...grpc.CallOption) (*RestoreResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RestoreResponse)
@@ -201,6 +214,8 @@ type BackupServer interface {
 	// Gives staged topics their names and creates subscriptions, all or none. Fails with the reason
 	// STALE if one of the names belongs to a topic that is not sealed.
 	CommitRestore(context.Context, *CommitRestoreRequest) (*ApplyResponse, error)
+	// Creates an exchange as a client declares it, unless it exists. Requires feature level 10.
+	RestoreExchange(context.Context, *RestoreExchangeRequest) (*RestoreExchangeResponse, error)
 	// Deletes the staged topics of a restore that is not committed.
 	AbortRestore(context.Context, *AbortRestoreRequest) (*RestoreResponse, error)
 	mustEmbedUnimplementedBackupServer()
@@ -239,6 +254,9 @@ func (UnimplementedBackupServer) SealPartition(context.Context, *SealPartitionRe
 }
 func (UnimplementedBackupServer) CommitRestore(context.Context, *CommitRestoreRequest) (*ApplyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CommitRestore not implemented")
+}
+func (UnimplementedBackupServer) RestoreExchange(context.Context, *RestoreExchangeRequest) (*RestoreExchangeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RestoreExchange not implemented")
 }
 func (UnimplementedBackupServer) AbortRestore(context.Context, *AbortRestoreRequest) (*RestoreResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AbortRestore not implemented")
@@ -426,6 +444,24 @@ func _Backup_CommitRestore_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Backup_RestoreExchange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RestoreExchangeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackupServer).RestoreExchange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backup_RestoreExchange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackupServer).RestoreExchange(ctx, req.(*RestoreExchangeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Backup_AbortRestore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(AbortRestoreRequest)
 	if err := dec(in); err != nil {
@@ -486,6 +522,10 @@ var Backup_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CommitRestore",
 			Handler:    _Backup_CommitRestore_Handler,
+		},
+		{
+			MethodName: "RestoreExchange",
+			Handler:    _Backup_RestoreExchange_Handler,
 		},
 		{
 			MethodName: "AbortRestore",

@@ -159,6 +159,64 @@ func (SubscriptionMode) EnumDescriptor() ([]byte, []int) {
 	return file_weir_v1_weir_proto_rawDescGZIP(), []int{1}
 }
 
+// How an exchange selects among its bindings.
+type ExchangeType int32
+
+const (
+	// Those whose key is the routing key.
+	ExchangeType_EXCHANGE_TYPE_DIRECT ExchangeType = 0
+	// All.
+	ExchangeType_EXCHANGE_TYPE_FANOUT ExchangeType = 1
+	// Those whose key is a pattern that matches the routing key. `*` matches one word between dots,
+	// and `#` matches any number of words.
+	ExchangeType_EXCHANGE_TYPE_TOPIC ExchangeType = 2
+	// Those whose arguments match the headers.
+	ExchangeType_EXCHANGE_TYPE_HEADERS ExchangeType = 3
+)
+
+// Enum value maps for ExchangeType.
+var (
+	ExchangeType_name = map[int32]string{
+		0: "EXCHANGE_TYPE_DIRECT",
+		1: "EXCHANGE_TYPE_FANOUT",
+		2: "EXCHANGE_TYPE_TOPIC",
+		3: "EXCHANGE_TYPE_HEADERS",
+	}
+	ExchangeType_value = map[string]int32{
+		"EXCHANGE_TYPE_DIRECT":  0,
+		"EXCHANGE_TYPE_FANOUT":  1,
+		"EXCHANGE_TYPE_TOPIC":   2,
+		"EXCHANGE_TYPE_HEADERS": 3,
+	}
+)
+
+func (x ExchangeType) Enum() *ExchangeType {
+	p := new(ExchangeType)
+	*p = x
+	return p
+}
+
+func (x ExchangeType) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ExchangeType) Descriptor() protoreflect.EnumDescriptor {
+	return file_weir_v1_weir_proto_enumTypes[2].Descriptor()
+}
+
+func (ExchangeType) Type() protoreflect.EnumType {
+	return &file_weir_v1_weir_proto_enumTypes[2]
+}
+
+func (x ExchangeType) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ExchangeType.Descriptor instead.
+func (ExchangeType) EnumDescriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{2}
+}
+
 // Free space on the disk of the sender.
 type DiskState int32
 
@@ -196,11 +254,11 @@ func (x DiskState) String() string {
 }
 
 func (DiskState) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_weir_proto_enumTypes[2].Descriptor()
+	return file_weir_v1_weir_proto_enumTypes[3].Descriptor()
 }
 
 func (DiskState) Type() protoreflect.EnumType {
-	return &file_weir_v1_weir_proto_enumTypes[2]
+	return &file_weir_v1_weir_proto_enumTypes[3]
 }
 
 func (x DiskState) Number() protoreflect.EnumNumber {
@@ -209,7 +267,7 @@ func (x DiskState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DiskState.Descriptor instead.
 func (DiskState) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{3}
 }
 
 // A single message, as opposed to a record batch.
@@ -2083,7 +2141,9 @@ type ReceivedMessage struct {
 	Lease uint64 `protobuf:"fixed64,9,opt,name=lease,proto3" json:"lease,omitempty"`
 	// Identifies this delivery for AcknowledgeIds, NackIds and ExtendIds at any broker. Pull and
 	// Receive set it.
-	AckId         string `protobuf:"bytes,50,opt,name=ack_id,json=ackId,proto3" json:"ack_id,omitempty"`
+	AckId string `protobuf:"bytes,50,opt,name=ack_id,json=ackId,proto3" json:"ack_id,omitempty"`
+	// True if the message may have been delivered before. Only StreamingPull sets it.
+	Redelivered   bool `protobuf:"varint,70,opt,name=redelivered,proto3" json:"redelivered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2186,6 +2246,13 @@ func (x *ReceivedMessage) GetAckId() string {
 		return x.AckId
 	}
 	return ""
+}
+
+func (x *ReceivedMessage) GetRedelivered() bool {
+	if x != nil {
+		return x.Redelivered
+	}
+	return false
 }
 
 type ReceiveRequest struct {
@@ -3783,7 +3850,14 @@ type PullRequest struct {
 	ReportsStarts bool `protobuf:"varint,9,opt,name=reports_starts,json=reportsStarts,proto3" json:"reports_starts,omitempty"`
 	// Messages with which the handler starts. Their deadline runs from now. An extension also reports
 	// a start.
-	Started       []*OffsetRange `protobuf:"bytes,10,rep,name=started,proto3" json:"started,omitempty"`
+	Started []*OffsetRange `protobuf:"bytes,10,rep,name=started,proto3" json:"started,omitempty"`
+	// Messages that the consumer holds from an earlier leader. Those that are ready are leased to it
+	// without a delivery. This and the next two fields require feature level 10.
+	Reclaims []*OffsetRange `protobuf:"bytes,70,rep,name=reclaims,proto3" json:"reclaims,omitempty"`
+	// Makes the consumer passive. It keeps its leases.
+	Cancel bool `protobuf:"varint,71,opt,name=cancel,proto3" json:"cancel,omitempty"`
+	// Replaces a question that has no answer yet.
+	Question      *PullQuestion `protobuf:"bytes,72,opt,name=question,proto3" json:"question,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3905,6 +3979,27 @@ func (x *PullRequest) GetReportsStarts() bool {
 func (x *PullRequest) GetStarted() []*OffsetRange {
 	if x != nil {
 		return x.Started
+	}
+	return nil
+}
+
+func (x *PullRequest) GetReclaims() []*OffsetRange {
+	if x != nil {
+		return x.Reclaims
+	}
+	return nil
+}
+
+func (x *PullRequest) GetCancel() bool {
+	if x != nil {
+		return x.Cancel
+	}
+	return false
+}
+
+func (x *PullRequest) GetQuestion() *PullQuestion {
+	if x != nil {
+		return x.Question
 	}
 	return nil
 }
@@ -4127,8 +4222,15 @@ type PullOpen struct {
 	TopicId uint64 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// The request is refused if the subscription has another id; 0 accepts any id.
 	SubscriptionId uint64 `protobuf:"varint,7,opt,name=subscription_id,json=subscriptionId,proto3" json:"subscription_id,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Attaches the consumer without credit for anything but questions. It excludes no other consumer,
+	// and does not count as one. This and the next two fields require feature level 10.
+	Passive bool `protobuf:"varint,70,opt,name=passive,proto3" json:"passive,omitempty"`
+	// In the mode SHARED, the consumer receives only what no consumer of a higher rank can take.
+	Rank int32 `protobuf:"zigzag32,71,opt,name=rank,proto3" json:"rank,omitempty"`
+	// Refuses the stream if there is another consumer, and further consumers while it is open.
+	Alone         bool `protobuf:"varint,72,opt,name=alone,proto3" json:"alone,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PullOpen) Reset() {
@@ -4210,6 +4312,27 @@ func (x *PullOpen) GetSubscriptionId() uint64 {
 	return 0
 }
 
+func (x *PullOpen) GetPassive() bool {
+	if x != nil {
+		return x.Passive
+	}
+	return false
+}
+
+func (x *PullOpen) GetRank() int32 {
+	if x != nil {
+		return x.Rank
+	}
+	return 0
+}
+
+func (x *PullOpen) GetAlone() bool {
+	if x != nil {
+		return x.Alone
+	}
+	return false
+}
+
 // A range of offsets.
 type OffsetRange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4287,7 +4410,9 @@ type PullResponse struct {
 	// Otherwise such a message never counts as failed.
 	ConfirmStarts bool `protobuf:"varint,8,opt,name=confirm_starts,json=confirmStarts,proto3" json:"confirm_starts,omitempty"`
 	// A response with a report contains no messages.
-	Report        *LeaseReport `protobuf:"bytes,52,opt,name=report,proto3" json:"report,omitempty"`
+	Report *LeaseReport `protobuf:"bytes,52,opt,name=report,proto3" json:"report,omitempty"`
+	// A response with an answer contains no messages.
+	Answer        *PullAnswer `protobuf:"bytes,70,opt,name=answer,proto3" json:"answer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4385,6 +4510,151 @@ func (x *PullResponse) GetReport() *LeaseReport {
 	return nil
 }
 
+func (x *PullResponse) GetAnswer() *PullAnswer {
+	if x != nil {
+		return x.Answer
+	}
+	return nil
+}
+
+// Asks for the counts of the partition, once the earlier requests of the stream have their effect.
+type PullQuestion struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The answer repeats it.
+	Number uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// A passive consumer first receives one message, if there is one. Otherwise the answer waits until
+	// the earlier acknowledgements are stored.
+	Get bool `protobuf:"varint,2,opt,name=get,proto3" json:"get,omitempty"`
+	// First acknowledges all messages that are not leased. It requires the grant Seek.
+	Purge         bool `protobuf:"varint,3,opt,name=purge,proto3" json:"purge,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PullQuestion) Reset() {
+	*x = PullQuestion{}
+	mi := &file_weir_v1_weir_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PullQuestion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PullQuestion) ProtoMessage() {}
+
+func (x *PullQuestion) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PullQuestion.ProtoReflect.Descriptor instead.
+func (*PullQuestion) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *PullQuestion) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *PullQuestion) GetGet() bool {
+	if x != nil {
+		return x.Get
+	}
+	return false
+}
+
+func (x *PullQuestion) GetPurge() bool {
+	if x != nil {
+		return x.Purge
+	}
+	return false
+}
+
+// The answer to a PullQuestion.
+type PullAnswer struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// From the question.
+	Number uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// Messages that are neither acknowledged nor leased.
+	Available uint64 `protobuf:"varint,2,opt,name=available,proto3" json:"available,omitempty"`
+	// Consumers that are not passive.
+	Consumers uint64 `protobuf:"varint,3,opt,name=consumers,proto3" json:"consumers,omitempty"`
+	// Messages that the purge has acknowledged.
+	Purged        uint64 `protobuf:"varint,4,opt,name=purged,proto3" json:"purged,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PullAnswer) Reset() {
+	*x = PullAnswer{}
+	mi := &file_weir_v1_weir_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PullAnswer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PullAnswer) ProtoMessage() {}
+
+func (x *PullAnswer) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PullAnswer.ProtoReflect.Descriptor instead.
+func (*PullAnswer) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *PullAnswer) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *PullAnswer) GetAvailable() uint64 {
+	if x != nil {
+		return x.Available
+	}
+	return 0
+}
+
+func (x *PullAnswer) GetConsumers() uint64 {
+	if x != nil {
+		return x.Consumers
+	}
+	return 0
+}
+
+func (x *PullAnswer) GetPurged() uint64 {
+	if x != nil {
+		return x.Purged
+	}
+	return 0
+}
+
 // The leases of a consumer after one of its requests.
 type LeaseReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4398,7 +4668,7 @@ type LeaseReport struct {
 
 func (x *LeaseReport) Reset() {
 	*x = LeaseReport{}
-	mi := &file_weir_v1_weir_proto_msgTypes[56]
+	mi := &file_weir_v1_weir_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4410,7 +4680,7 @@ func (x *LeaseReport) String() string {
 func (*LeaseReport) ProtoMessage() {}
 
 func (x *LeaseReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[56]
+	mi := &file_weir_v1_weir_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4423,7 +4693,7 @@ func (x *LeaseReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseReport.ProtoReflect.Descriptor instead.
 func (*LeaseReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{56}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *LeaseReport) GetNumber() uint64 {
@@ -4459,7 +4729,7 @@ type PassedOver struct {
 
 func (x *PassedOver) Reset() {
 	*x = PassedOver{}
-	mi := &file_weir_v1_weir_proto_msgTypes[57]
+	mi := &file_weir_v1_weir_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4471,7 +4741,7 @@ func (x *PassedOver) String() string {
 func (*PassedOver) ProtoMessage() {}
 
 func (x *PassedOver) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[57]
+	mi := &file_weir_v1_weir_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4484,7 +4754,7 @@ func (x *PassedOver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PassedOver.ProtoReflect.Descriptor instead.
 func (*PassedOver) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{57}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *PassedOver) GetOffsets() *OffsetRange {
@@ -4513,7 +4783,7 @@ type Redelivered struct {
 
 func (x *Redelivered) Reset() {
 	*x = Redelivered{}
-	mi := &file_weir_v1_weir_proto_msgTypes[58]
+	mi := &file_weir_v1_weir_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4525,7 +4795,7 @@ func (x *Redelivered) String() string {
 func (*Redelivered) ProtoMessage() {}
 
 func (x *Redelivered) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[58]
+	mi := &file_weir_v1_weir_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4538,7 +4808,7 @@ func (x *Redelivered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redelivered.ProtoReflect.Descriptor instead.
 func (*Redelivered) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{58}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Redelivered) GetOffset() uint64 {
@@ -4568,7 +4838,7 @@ type GetPositionRequest struct {
 
 func (x *GetPositionRequest) Reset() {
 	*x = GetPositionRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[59]
+	mi := &file_weir_v1_weir_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4580,7 +4850,7 @@ func (x *GetPositionRequest) String() string {
 func (*GetPositionRequest) ProtoMessage() {}
 
 func (x *GetPositionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[59]
+	mi := &file_weir_v1_weir_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4593,7 +4863,7 @@ func (x *GetPositionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPositionRequest.ProtoReflect.Descriptor instead.
 func (*GetPositionRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{59}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *GetPositionRequest) GetSubscription() string {
@@ -4627,7 +4897,7 @@ type GetPositionResponse struct {
 
 func (x *GetPositionResponse) Reset() {
 	*x = GetPositionResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[60]
+	mi := &file_weir_v1_weir_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4639,7 +4909,7 @@ func (x *GetPositionResponse) String() string {
 func (*GetPositionResponse) ProtoMessage() {}
 
 func (x *GetPositionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[60]
+	mi := &file_weir_v1_weir_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4652,7 +4922,7 @@ func (x *GetPositionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPositionResponse.ProtoReflect.Descriptor instead.
 func (*GetPositionResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{60}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *GetPositionResponse) GetOffset() uint64 {
@@ -4687,7 +4957,7 @@ type SeekRequest struct {
 
 func (x *SeekRequest) Reset() {
 	*x = SeekRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[61]
+	mi := &file_weir_v1_weir_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4699,7 +4969,7 @@ func (x *SeekRequest) String() string {
 func (*SeekRequest) ProtoMessage() {}
 
 func (x *SeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[61]
+	mi := &file_weir_v1_weir_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4712,7 +4982,7 @@ func (x *SeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekRequest.ProtoReflect.Descriptor instead.
 func (*SeekRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{61}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SeekRequest) GetSubscription() string {
@@ -4849,7 +5119,7 @@ type SeekResponse struct {
 
 func (x *SeekResponse) Reset() {
 	*x = SeekResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[62]
+	mi := &file_weir_v1_weir_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4861,7 +5131,7 @@ func (x *SeekResponse) String() string {
 func (*SeekResponse) ProtoMessage() {}
 
 func (x *SeekResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[62]
+	mi := &file_weir_v1_weir_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4874,7 +5144,7 @@ func (x *SeekResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekResponse.ProtoReflect.Descriptor instead.
 func (*SeekResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{62}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *SeekResponse) GetOffset() uint64 {
@@ -4896,7 +5166,7 @@ type DescribeRequest struct {
 
 func (x *DescribeRequest) Reset() {
 	*x = DescribeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[63]
+	mi := &file_weir_v1_weir_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4908,7 +5178,7 @@ func (x *DescribeRequest) String() string {
 func (*DescribeRequest) ProtoMessage() {}
 
 func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[63]
+	mi := &file_weir_v1_weir_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4921,7 +5191,7 @@ func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRequest.ProtoReflect.Descriptor instead.
 func (*DescribeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{63}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *DescribeRequest) GetTopics() []string {
@@ -4954,7 +5224,7 @@ type DescribeResponse struct {
 
 func (x *DescribeResponse) Reset() {
 	*x = DescribeResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[64]
+	mi := &file_weir_v1_weir_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4966,7 +5236,7 @@ func (x *DescribeResponse) String() string {
 func (*DescribeResponse) ProtoMessage() {}
 
 func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[64]
+	mi := &file_weir_v1_weir_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4979,7 +5249,7 @@ func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeResponse.ProtoReflect.Descriptor instead.
 func (*DescribeResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{64}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *DescribeResponse) GetBroker() uint64 {
@@ -5032,7 +5302,7 @@ type PartitionStatus struct {
 
 func (x *PartitionStatus) Reset() {
 	*x = PartitionStatus{}
-	mi := &file_weir_v1_weir_proto_msgTypes[65]
+	mi := &file_weir_v1_weir_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5044,7 +5314,7 @@ func (x *PartitionStatus) String() string {
 func (*PartitionStatus) ProtoMessage() {}
 
 func (x *PartitionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[65]
+	mi := &file_weir_v1_weir_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5057,7 +5327,7 @@ func (x *PartitionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionStatus.ProtoReflect.Descriptor instead.
 func (*PartitionStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{65}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *PartitionStatus) GetTopic() string {
@@ -5154,7 +5424,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_weir_v1_weir_proto_msgTypes[66]
+	mi := &file_weir_v1_weir_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5166,7 +5436,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[66]
+	mi := &file_weir_v1_weir_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5179,7 +5449,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{66}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ReplicaStatus) GetBroker() uint64 {
@@ -5278,7 +5548,7 @@ type SubscriptionStatus struct {
 
 func (x *SubscriptionStatus) Reset() {
 	*x = SubscriptionStatus{}
-	mi := &file_weir_v1_weir_proto_msgTypes[67]
+	mi := &file_weir_v1_weir_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5290,7 +5560,7 @@ func (x *SubscriptionStatus) String() string {
 func (*SubscriptionStatus) ProtoMessage() {}
 
 func (x *SubscriptionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[67]
+	mi := &file_weir_v1_weir_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5303,7 +5573,7 @@ func (x *SubscriptionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscriptionStatus.ProtoReflect.Descriptor instead.
 func (*SubscriptionStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{67}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SubscriptionStatus) GetSubscription() string {
@@ -5472,7 +5742,7 @@ type GetMetadataRequest struct {
 
 func (x *GetMetadataRequest) Reset() {
 	*x = GetMetadataRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[68]
+	mi := &file_weir_v1_weir_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5484,7 +5754,7 @@ func (x *GetMetadataRequest) String() string {
 func (*GetMetadataRequest) ProtoMessage() {}
 
 func (x *GetMetadataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[68]
+	mi := &file_weir_v1_weir_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5497,7 +5767,7 @@ func (x *GetMetadataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMetadataRequest.ProtoReflect.Descriptor instead.
 func (*GetMetadataRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{68}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *GetMetadataRequest) GetTopics() []string {
@@ -5546,7 +5816,7 @@ type GetMetadataResponse struct {
 
 func (x *GetMetadataResponse) Reset() {
 	*x = GetMetadataResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[69]
+	mi := &file_weir_v1_weir_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5558,7 +5828,7 @@ func (x *GetMetadataResponse) String() string {
 func (*GetMetadataResponse) ProtoMessage() {}
 
 func (x *GetMetadataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[69]
+	mi := &file_weir_v1_weir_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5571,7 +5841,7 @@ func (x *GetMetadataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMetadataResponse.ProtoReflect.Descriptor instead.
 func (*GetMetadataResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{69}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *GetMetadataResponse) GetClusterId() string {
@@ -5682,7 +5952,7 @@ type Broker struct {
 
 func (x *Broker) Reset() {
 	*x = Broker{}
-	mi := &file_weir_v1_weir_proto_msgTypes[70]
+	mi := &file_weir_v1_weir_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5694,7 +5964,7 @@ func (x *Broker) String() string {
 func (*Broker) ProtoMessage() {}
 
 func (x *Broker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[70]
+	mi := &file_weir_v1_weir_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5707,7 +5977,7 @@ func (x *Broker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Broker.ProtoReflect.Descriptor instead.
 func (*Broker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{70}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *Broker) GetId() uint64 {
@@ -5786,14 +6056,16 @@ type Topic struct {
 	// True for internal topics of the brokers, which tools hide by default.
 	Internal bool `protobuf:"varint,7,opt,name=internal,proto3" json:"internal,omitempty"`
 	// Full name of the destination, if this topic stores scheduled messages.
-	ScheduledFor  string `protobuf:"bytes,8,opt,name=scheduled_for,json=scheduledFor,proto3" json:"scheduled_for,omitempty"`
+	ScheduledFor string `protobuf:"bytes,8,opt,name=scheduled_for,json=scheduledFor,proto3" json:"scheduled_for,omitempty"`
+	// True for the topic of a temporary queue, which ends with the connection that has declared it.
+	Temporary     bool `protobuf:"varint,9,opt,name=temporary,proto3" json:"temporary,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_weir_v1_weir_proto_msgTypes[71]
+	mi := &file_weir_v1_weir_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5805,7 +6077,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[71]
+	mi := &file_weir_v1_weir_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5818,7 +6090,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{71}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Topic) GetName() string {
@@ -5877,6 +6149,13 @@ func (x *Topic) GetScheduledFor() string {
 	return ""
 }
 
+func (x *Topic) GetTemporary() bool {
+	if x != nil {
+		return x.Temporary
+	}
+	return false
+}
+
 type Partition struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Partition uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -5897,7 +6176,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_weir_v1_weir_proto_msgTypes[72]
+	mi := &file_weir_v1_weir_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5909,7 +6188,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[72]
+	mi := &file_weir_v1_weir_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5922,7 +6201,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{72}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Partition) GetPartition() uint32 {
@@ -5991,13 +6270,18 @@ type TopicSpec struct {
 	Cleanup *Cleanup `protobuf:"bytes,8,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
 	// Replaces the timestamp of each record by its append time. Requires feature level 6.
 	LogAppendTime bool `protobuf:"varint,9,opt,name=log_append_time,json=logAppendTime,proto3" json:"log_append_time,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Keeps each partition in the memory of one broker, and loses it with that broker. It needs one
+	// replica, and cannot be changed. Requires feature level 10.
+	Memory bool `protobuf:"varint,10,opt,name=memory,proto3" json:"memory,omitempty"`
+	// Removes records once all subscriptions have acknowledged them. Requires feature level 10.
+	UntilAcknowledged bool `protobuf:"varint,11,opt,name=until_acknowledged,json=untilAcknowledged,proto3" json:"until_acknowledged,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *TopicSpec) Reset() {
 	*x = TopicSpec{}
-	mi := &file_weir_v1_weir_proto_msgTypes[73]
+	mi := &file_weir_v1_weir_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6009,7 +6293,7 @@ func (x *TopicSpec) String() string {
 func (*TopicSpec) ProtoMessage() {}
 
 func (x *TopicSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[73]
+	mi := &file_weir_v1_weir_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6022,7 +6306,7 @@ func (x *TopicSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSpec.ProtoReflect.Descriptor instead.
 func (*TopicSpec) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{73}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *TopicSpec) GetPartitions() uint32 {
@@ -6088,6 +6372,20 @@ func (x *TopicSpec) GetLogAppendTime() bool {
 	return false
 }
 
+func (x *TopicSpec) GetMemory() bool {
+	if x != nil {
+		return x.Memory
+	}
+	return false
+}
+
+func (x *TopicSpec) GetUntilAcknowledged() bool {
+	if x != nil {
+		return x.UntilAcknowledged
+	}
+	return false
+}
+
 // Cleanup policy of a topic, and the settings of its compaction.
 type Cleanup struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -6109,7 +6407,7 @@ type Cleanup struct {
 
 func (x *Cleanup) Reset() {
 	*x = Cleanup{}
-	mi := &file_weir_v1_weir_proto_msgTypes[74]
+	mi := &file_weir_v1_weir_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6121,7 +6419,7 @@ func (x *Cleanup) String() string {
 func (*Cleanup) ProtoMessage() {}
 
 func (x *Cleanup) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[74]
+	mi := &file_weir_v1_weir_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6134,7 +6432,7 @@ func (x *Cleanup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cleanup.ProtoReflect.Descriptor instead.
 func (*Cleanup) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{74}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Cleanup) GetPolicy() CleanupPolicy {
@@ -6194,14 +6492,16 @@ type Subscription struct {
 	// Why the subscription may not read all its topics or publish its dead letters; otherwise empty.
 	AccessDenied string `protobuf:"bytes,11,opt,name=access_denied,json=accessDenied,proto3" json:"access_denied,omitempty"`
 	// Last recorded use, if the subscription expires. It lags by up to 5% of expire_after_ms.
-	UsedMs        *uint64 `protobuf:"varint,12,opt,name=used_ms,json=usedMs,proto3,oneof" json:"used_ms,omitempty"`
+	UsedMs *uint64 `protobuf:"varint,12,opt,name=used_ms,json=usedMs,proto3,oneof" json:"used_ms,omitempty"`
+	// Set if a client of a queue protocol has declared the subscription with its topic.
+	Queue         *Queue `protobuf:"bytes,13,opt,name=queue,proto3" json:"queue,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Subscription) Reset() {
 	*x = Subscription{}
-	mi := &file_weir_v1_weir_proto_msgTypes[75]
+	mi := &file_weir_v1_weir_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6213,7 +6513,7 @@ func (x *Subscription) String() string {
 func (*Subscription) ProtoMessage() {}
 
 func (x *Subscription) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[75]
+	mi := &file_weir_v1_weir_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6226,7 +6526,7 @@ func (x *Subscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscription.ProtoReflect.Descriptor instead.
 func (*Subscription) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{75}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Subscription) GetName() string {
@@ -6313,6 +6613,168 @@ func (x *Subscription) GetUsedMs() uint64 {
 	return 0
 }
 
+func (x *Subscription) GetQueue() *Queue {
+	if x != nil {
+		return x.Queue
+	}
+	return nil
+}
+
+// What a client has declared about a queue, beyond its topic and its subscription. It never changes.
+type Queue struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The known flags and arguments as text. Later declarations must have the same.
+	Arguments map[string]string `protobuf:"bytes,1,rep,name=arguments,proto3" json:"arguments,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The queue is deleted when its last consumer leaves.
+	AutoDelete bool `protobuf:"varint,2,opt,name=auto_delete,json=autoDelete,proto3" json:"auto_delete,omitempty"`
+	// Only consumers count as uses, and the time to expire starts with the first.
+	WaitsForConsumer bool `protobuf:"varint,3,opt,name=waits_for_consumer,json=waitsForConsumer,proto3" json:"waits_for_consumer,omitempty"`
+	// One consumer receives all messages, until it leaves.
+	SingleActiveConsumer bool `protobuf:"varint,4,opt,name=single_active_consumer,json=singleActiveConsumer,proto3" json:"single_active_consumer,omitempty"`
+	// Higher priorities count as this one; 0 for no limit.
+	PriorityMax uint32 `protobuf:"varint,5,opt,name=priority_max,json=priorityMax,proto3" json:"priority_max,omitempty"`
+	// It applies unless the subscription has a dead-letter topic.
+	DeadLetters *DeadLetterExchange `protobuf:"bytes,6,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
+	// Time for which a consumer may hold a message; 0 for no limit.
+	ConsumerTimeoutMs uint64 `protobuf:"varint,7,opt,name=consumer_timeout_ms,json=consumerTimeoutMs,proto3" json:"consumer_timeout_ms,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *Queue) Reset() {
+	*x = Queue{}
+	mi := &file_weir_v1_weir_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Queue) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Queue) ProtoMessage() {}
+
+func (x *Queue) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Queue.ProtoReflect.Descriptor instead.
+func (*Queue) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{78}
+}
+
+func (x *Queue) GetArguments() map[string]string {
+	if x != nil {
+		return x.Arguments
+	}
+	return nil
+}
+
+func (x *Queue) GetAutoDelete() bool {
+	if x != nil {
+		return x.AutoDelete
+	}
+	return false
+}
+
+func (x *Queue) GetWaitsForConsumer() bool {
+	if x != nil {
+		return x.WaitsForConsumer
+	}
+	return false
+}
+
+func (x *Queue) GetSingleActiveConsumer() bool {
+	if x != nil {
+		return x.SingleActiveConsumer
+	}
+	return false
+}
+
+func (x *Queue) GetPriorityMax() uint32 {
+	if x != nil {
+		return x.PriorityMax
+	}
+	return 0
+}
+
+func (x *Queue) GetDeadLetters() *DeadLetterExchange {
+	if x != nil {
+		return x.DeadLetters
+	}
+	return nil
+}
+
+func (x *Queue) GetConsumerTimeoutMs() uint64 {
+	if x != nil {
+		return x.ConsumerTimeoutMs
+	}
+	return 0
+}
+
+// Where a queue publishes its dead letters.
+type DeadLetterExchange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Full name, which need not exist; empty if the routing key names a topic.
+	Exchange string `protobuf:"bytes,1,opt,name=exchange,proto3" json:"exchange,omitempty"`
+	// Replaces the routing key of each message.
+	Key           *string `protobuf:"bytes,2,opt,name=key,proto3,oneof" json:"key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeadLetterExchange) Reset() {
+	*x = DeadLetterExchange{}
+	mi := &file_weir_v1_weir_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeadLetterExchange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeadLetterExchange) ProtoMessage() {}
+
+func (x *DeadLetterExchange) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeadLetterExchange.ProtoReflect.Descriptor instead.
+func (*DeadLetterExchange) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *DeadLetterExchange) GetExchange() string {
+	if x != nil {
+		return x.Exchange
+	}
+	return ""
+}
+
+func (x *DeadLetterExchange) GetKey() string {
+	if x != nil && x.Key != nil {
+		return *x.Key
+	}
+	return ""
+}
+
 type SubscriptionSpec struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A topic, or a pattern for topics of one namespace. In a pattern, `*` matches one word between
@@ -6390,7 +6852,7 @@ type SubscriptionSpec struct {
 
 func (x *SubscriptionSpec) Reset() {
 	*x = SubscriptionSpec{}
-	mi := &file_weir_v1_weir_proto_msgTypes[76]
+	mi := &file_weir_v1_weir_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6402,7 +6864,7 @@ func (x *SubscriptionSpec) String() string {
 func (*SubscriptionSpec) ProtoMessage() {}
 
 func (x *SubscriptionSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[76]
+	mi := &file_weir_v1_weir_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6415,7 +6877,7 @@ func (x *SubscriptionSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscriptionSpec.ProtoReflect.Descriptor instead.
 func (*SubscriptionSpec) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{76}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SubscriptionSpec) GetTopic() string {
@@ -6609,7 +7071,7 @@ type BacklogQuota struct {
 
 func (x *BacklogQuota) Reset() {
 	*x = BacklogQuota{}
-	mi := &file_weir_v1_weir_proto_msgTypes[77]
+	mi := &file_weir_v1_weir_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6621,7 +7083,7 @@ func (x *BacklogQuota) String() string {
 func (*BacklogQuota) ProtoMessage() {}
 
 func (x *BacklogQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[77]
+	mi := &file_weir_v1_weir_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6634,7 +7096,7 @@ func (x *BacklogQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BacklogQuota.ProtoReflect.Descriptor instead.
 func (*BacklogQuota) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{77}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *BacklogQuota) GetMessages() uint64 {
@@ -6677,7 +7139,7 @@ type Push struct {
 
 func (x *Push) Reset() {
 	*x = Push{}
-	mi := &file_weir_v1_weir_proto_msgTypes[78]
+	mi := &file_weir_v1_weir_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6689,7 +7151,7 @@ func (x *Push) String() string {
 func (*Push) ProtoMessage() {}
 
 func (x *Push) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[78]
+	mi := &file_weir_v1_weir_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6702,7 +7164,7 @@ func (x *Push) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Push.ProtoReflect.Descriptor instead.
 func (*Push) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{78}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Push) GetEndpoint() string {
@@ -6745,7 +7207,7 @@ type PushHeader struct {
 
 func (x *PushHeader) Reset() {
 	*x = PushHeader{}
-	mi := &file_weir_v1_weir_proto_msgTypes[79]
+	mi := &file_weir_v1_weir_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6757,7 +7219,7 @@ func (x *PushHeader) String() string {
 func (*PushHeader) ProtoMessage() {}
 
 func (x *PushHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[79]
+	mi := &file_weir_v1_weir_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6770,7 +7232,7 @@ func (x *PushHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushHeader.ProtoReflect.Descriptor instead.
 func (*PushHeader) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{79}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *PushHeader) GetName() string {
@@ -6805,7 +7267,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_weir_v1_weir_proto_msgTypes[80]
+	mi := &file_weir_v1_weir_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6817,7 +7279,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[80]
+	mi := &file_weir_v1_weir_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6830,7 +7292,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{80}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Group) GetName() string {
@@ -6878,7 +7340,7 @@ type GroupTopic struct {
 
 func (x *GroupTopic) Reset() {
 	*x = GroupTopic{}
-	mi := &file_weir_v1_weir_proto_msgTypes[81]
+	mi := &file_weir_v1_weir_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6890,7 +7352,7 @@ func (x *GroupTopic) String() string {
 func (*GroupTopic) ProtoMessage() {}
 
 func (x *GroupTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[81]
+	mi := &file_weir_v1_weir_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6903,7 +7365,7 @@ func (x *GroupTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupTopic.ProtoReflect.Descriptor instead.
 func (*GroupTopic) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{81}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *GroupTopic) GetName() string {
@@ -6931,7 +7393,7 @@ type GroupOffset struct {
 
 func (x *GroupOffset) Reset() {
 	*x = GroupOffset{}
-	mi := &file_weir_v1_weir_proto_msgTypes[82]
+	mi := &file_weir_v1_weir_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6943,7 +7405,7 @@ func (x *GroupOffset) String() string {
 func (*GroupOffset) ProtoMessage() {}
 
 func (x *GroupOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[82]
+	mi := &file_weir_v1_weir_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6956,7 +7418,7 @@ func (x *GroupOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupOffset.ProtoReflect.Descriptor instead.
 func (*GroupOffset) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{82}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *GroupOffset) GetPartition() uint32 {
@@ -6988,7 +7450,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_weir_v1_weir_proto_msgTypes[83]
+	mi := &file_weir_v1_weir_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7000,7 +7462,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[83]
+	mi := &file_weir_v1_weir_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7013,7 +7475,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{83}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *GroupMember) GetId() string {
@@ -7062,7 +7524,7 @@ type GroupAssignment struct {
 
 func (x *GroupAssignment) Reset() {
 	*x = GroupAssignment{}
-	mi := &file_weir_v1_weir_proto_msgTypes[84]
+	mi := &file_weir_v1_weir_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7074,7 +7536,7 @@ func (x *GroupAssignment) String() string {
 func (*GroupAssignment) ProtoMessage() {}
 
 func (x *GroupAssignment) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[84]
+	mi := &file_weir_v1_weir_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7087,7 +7549,7 @@ func (x *GroupAssignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupAssignment.ProtoReflect.Descriptor instead.
 func (*GroupAssignment) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{84}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *GroupAssignment) GetTopic() string {
@@ -7116,7 +7578,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[85]
+	mi := &file_weir_v1_weir_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7128,7 +7590,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[85]
+	mi := &file_weir_v1_weir_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7141,7 +7603,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{85}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ListGroupsRequest) GetCoordinator() uint32 {
@@ -7171,7 +7633,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[86]
+	mi := &file_weir_v1_weir_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7183,7 +7645,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[86]
+	mi := &file_weir_v1_weir_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7196,7 +7658,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{86}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*Group {
@@ -7229,7 +7691,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[87]
+	mi := &file_weir_v1_weir_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7241,7 +7703,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[87]
+	mi := &file_weir_v1_weir_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7254,7 +7716,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{87}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *DescribeGroupRequest) GetName() string {
@@ -7278,7 +7740,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[88]
+	mi := &file_weir_v1_weir_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7290,7 +7752,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[88]
+	mi := &file_weir_v1_weir_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7303,7 +7765,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{88}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *DescribeGroupResponse) GetGroup() *Group {
@@ -7345,7 +7807,7 @@ type ResetGroupRequest struct {
 
 func (x *ResetGroupRequest) Reset() {
 	*x = ResetGroupRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[89]
+	mi := &file_weir_v1_weir_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7357,7 +7819,7 @@ func (x *ResetGroupRequest) String() string {
 func (*ResetGroupRequest) ProtoMessage() {}
 
 func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[89]
+	mi := &file_weir_v1_weir_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7370,7 +7832,7 @@ func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{89}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ResetGroupRequest) GetName() string {
@@ -7395,7 +7857,7 @@ type ResetGroupResponse struct {
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[90]
+	mi := &file_weir_v1_weir_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7407,7 +7869,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[90]
+	mi := &file_weir_v1_weir_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7420,7 +7882,7 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{90}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{94}
 }
 
 type DeleteGroupRequest struct {
@@ -7432,7 +7894,7 @@ type DeleteGroupRequest struct {
 
 func (x *DeleteGroupRequest) Reset() {
 	*x = DeleteGroupRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[91]
+	mi := &file_weir_v1_weir_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7444,7 +7906,7 @@ func (x *DeleteGroupRequest) String() string {
 func (*DeleteGroupRequest) ProtoMessage() {}
 
 func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[91]
+	mi := &file_weir_v1_weir_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7457,7 +7919,7 @@ func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupRequest.ProtoReflect.Descriptor instead.
 func (*DeleteGroupRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{91}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *DeleteGroupRequest) GetName() string {
@@ -7475,7 +7937,7 @@ type DeleteGroupResponse struct {
 
 func (x *DeleteGroupResponse) Reset() {
 	*x = DeleteGroupResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[92]
+	mi := &file_weir_v1_weir_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7487,7 +7949,7 @@ func (x *DeleteGroupResponse) String() string {
 func (*DeleteGroupResponse) ProtoMessage() {}
 
 func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[92]
+	mi := &file_weir_v1_weir_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7500,7 +7962,7 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{92}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{96}
 }
 
 type InboxRequest struct {
@@ -7511,7 +7973,7 @@ type InboxRequest struct {
 
 func (x *InboxRequest) Reset() {
 	*x = InboxRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[93]
+	mi := &file_weir_v1_weir_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7523,7 +7985,7 @@ func (x *InboxRequest) String() string {
 func (*InboxRequest) ProtoMessage() {}
 
 func (x *InboxRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[93]
+	mi := &file_weir_v1_weir_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7536,7 +7998,7 @@ func (x *InboxRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxRequest.ProtoReflect.Descriptor instead.
 func (*InboxRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{93}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{97}
 }
 
 type InboxMessage struct {
@@ -7550,7 +8012,7 @@ type InboxMessage struct {
 
 func (x *InboxMessage) Reset() {
 	*x = InboxMessage{}
-	mi := &file_weir_v1_weir_proto_msgTypes[94]
+	mi := &file_weir_v1_weir_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7562,7 +8024,7 @@ func (x *InboxMessage) String() string {
 func (*InboxMessage) ProtoMessage() {}
 
 func (x *InboxMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[94]
+	mi := &file_weir_v1_weir_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7575,7 +8037,7 @@ func (x *InboxMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxMessage.ProtoReflect.Descriptor instead.
 func (*InboxMessage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{94}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *InboxMessage) GetAddress() string {
@@ -7603,7 +8065,7 @@ type ReplyRequest struct {
 
 func (x *ReplyRequest) Reset() {
 	*x = ReplyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[95]
+	mi := &file_weir_v1_weir_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7615,7 +8077,7 @@ func (x *ReplyRequest) String() string {
 func (*ReplyRequest) ProtoMessage() {}
 
 func (x *ReplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[95]
+	mi := &file_weir_v1_weir_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7628,7 +8090,7 @@ func (x *ReplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplyRequest.ProtoReflect.Descriptor instead.
 func (*ReplyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{95}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ReplyRequest) GetAddress() string {
@@ -7653,7 +8115,7 @@ type ReplyResponse struct {
 
 func (x *ReplyResponse) Reset() {
 	*x = ReplyResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[96]
+	mi := &file_weir_v1_weir_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7665,7 +8127,7 @@ func (x *ReplyResponse) String() string {
 func (*ReplyResponse) ProtoMessage() {}
 
 func (x *ReplyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[96]
+	mi := &file_weir_v1_weir_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7678,7 +8140,7 @@ func (x *ReplyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplyResponse.ProtoReflect.Descriptor instead.
 func (*ReplyResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{96}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{100}
 }
 
 type ApplyTopicRequest struct {
@@ -7695,7 +8157,7 @@ type ApplyTopicRequest struct {
 
 func (x *ApplyTopicRequest) Reset() {
 	*x = ApplyTopicRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[97]
+	mi := &file_weir_v1_weir_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7707,7 +8169,7 @@ func (x *ApplyTopicRequest) String() string {
 func (*ApplyTopicRequest) ProtoMessage() {}
 
 func (x *ApplyTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[97]
+	mi := &file_weir_v1_weir_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7720,7 +8182,7 @@ func (x *ApplyTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyTopicRequest.ProtoReflect.Descriptor instead.
 func (*ApplyTopicRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{97}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ApplyTopicRequest) GetName() string {
@@ -7765,7 +8227,7 @@ type ApplySubscriptionRequest struct {
 
 func (x *ApplySubscriptionRequest) Reset() {
 	*x = ApplySubscriptionRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[98]
+	mi := &file_weir_v1_weir_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7777,7 +8239,7 @@ func (x *ApplySubscriptionRequest) String() string {
 func (*ApplySubscriptionRequest) ProtoMessage() {}
 
 func (x *ApplySubscriptionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[98]
+	mi := &file_weir_v1_weir_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7790,7 +8252,7 @@ func (x *ApplySubscriptionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplySubscriptionRequest.ProtoReflect.Descriptor instead.
 func (*ApplySubscriptionRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{98}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ApplySubscriptionRequest) GetName() string {
@@ -7837,7 +8299,7 @@ type ChangeTopicRequest struct {
 
 func (x *ChangeTopicRequest) Reset() {
 	*x = ChangeTopicRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[99]
+	mi := &file_weir_v1_weir_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7849,7 +8311,7 @@ func (x *ChangeTopicRequest) String() string {
 func (*ChangeTopicRequest) ProtoMessage() {}
 
 func (x *ChangeTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[99]
+	mi := &file_weir_v1_weir_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7862,7 +8324,7 @@ func (x *ChangeTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeTopicRequest.ProtoReflect.Descriptor instead.
 func (*ChangeTopicRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{99}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ChangeTopicRequest) GetName() string {
@@ -7915,7 +8377,7 @@ type ChangeSubscriptionRequest struct {
 
 func (x *ChangeSubscriptionRequest) Reset() {
 	*x = ChangeSubscriptionRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[100]
+	mi := &file_weir_v1_weir_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7927,7 +8389,7 @@ func (x *ChangeSubscriptionRequest) String() string {
 func (*ChangeSubscriptionRequest) ProtoMessage() {}
 
 func (x *ChangeSubscriptionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[100]
+	mi := &file_weir_v1_weir_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7940,7 +8402,7 @@ func (x *ChangeSubscriptionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeSubscriptionRequest.ProtoReflect.Descriptor instead.
 func (*ChangeSubscriptionRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{100}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ChangeSubscriptionRequest) GetName() string {
@@ -7989,7 +8451,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[101]
+	mi := &file_weir_v1_weir_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8001,7 +8463,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[101]
+	mi := &file_weir_v1_weir_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8014,7 +8476,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{101}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *SnapshotRequest) GetSubscription() string {
@@ -8040,7 +8502,7 @@ type OpenRedriveRequest struct {
 
 func (x *OpenRedriveRequest) Reset() {
 	*x = OpenRedriveRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[102]
+	mi := &file_weir_v1_weir_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8052,7 +8514,7 @@ func (x *OpenRedriveRequest) String() string {
 func (*OpenRedriveRequest) ProtoMessage() {}
 
 func (x *OpenRedriveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[102]
+	mi := &file_weir_v1_weir_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8065,7 +8527,7 @@ func (x *OpenRedriveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRedriveRequest.ProtoReflect.Descriptor instead.
 func (*OpenRedriveRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{102}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *OpenRedriveRequest) GetSubscription() string {
@@ -8086,7 +8548,7 @@ type OpenRedriveResponse struct {
 
 func (x *OpenRedriveResponse) Reset() {
 	*x = OpenRedriveResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[103]
+	mi := &file_weir_v1_weir_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8098,7 +8560,7 @@ func (x *OpenRedriveResponse) String() string {
 func (*OpenRedriveResponse) ProtoMessage() {}
 
 func (x *OpenRedriveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[103]
+	mi := &file_weir_v1_weir_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8111,7 +8573,7 @@ func (x *OpenRedriveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRedriveResponse.ProtoReflect.Descriptor instead.
 func (*OpenRedriveResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{103}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *OpenRedriveResponse) GetPositions() []string {
@@ -8134,7 +8596,7 @@ type DeleteRequest struct {
 
 func (x *DeleteRequest) Reset() {
 	*x = DeleteRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[104]
+	mi := &file_weir_v1_weir_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8146,7 +8608,7 @@ func (x *DeleteRequest) String() string {
 func (*DeleteRequest) ProtoMessage() {}
 
 func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[104]
+	mi := &file_weir_v1_weir_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8159,7 +8621,7 @@ func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{104}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *DeleteRequest) GetName() string {
@@ -8192,7 +8654,7 @@ type AddBrokerRequest struct {
 
 func (x *AddBrokerRequest) Reset() {
 	*x = AddBrokerRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[105]
+	mi := &file_weir_v1_weir_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8204,7 +8666,7 @@ func (x *AddBrokerRequest) String() string {
 func (*AddBrokerRequest) ProtoMessage() {}
 
 func (x *AddBrokerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[105]
+	mi := &file_weir_v1_weir_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8217,7 +8679,7 @@ func (x *AddBrokerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddBrokerRequest.ProtoReflect.Descriptor instead.
 func (*AddBrokerRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{105}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *AddBrokerRequest) GetName() string {
@@ -8236,7 +8698,7 @@ type AddBrokerResponse struct {
 
 func (x *AddBrokerResponse) Reset() {
 	*x = AddBrokerResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[106]
+	mi := &file_weir_v1_weir_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8248,7 +8710,7 @@ func (x *AddBrokerResponse) String() string {
 func (*AddBrokerResponse) ProtoMessage() {}
 
 func (x *AddBrokerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[106]
+	mi := &file_weir_v1_weir_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8261,7 +8723,7 @@ func (x *AddBrokerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddBrokerResponse.ProtoReflect.Descriptor instead.
 func (*AddBrokerResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{106}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *AddBrokerResponse) GetId() uint64 {
@@ -8283,7 +8745,7 @@ type DrainBrokerRequest struct {
 
 func (x *DrainBrokerRequest) Reset() {
 	*x = DrainBrokerRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[107]
+	mi := &file_weir_v1_weir_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8295,7 +8757,7 @@ func (x *DrainBrokerRequest) String() string {
 func (*DrainBrokerRequest) ProtoMessage() {}
 
 func (x *DrainBrokerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[107]
+	mi := &file_weir_v1_weir_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8308,7 +8770,7 @@ func (x *DrainBrokerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainBrokerRequest.ProtoReflect.Descriptor instead.
 func (*DrainBrokerRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{107}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *DrainBrokerRequest) GetId() uint64 {
@@ -8336,7 +8798,7 @@ type SetBrokerRackRequest struct {
 
 func (x *SetBrokerRackRequest) Reset() {
 	*x = SetBrokerRackRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[108]
+	mi := &file_weir_v1_weir_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8348,7 +8810,7 @@ func (x *SetBrokerRackRequest) String() string {
 func (*SetBrokerRackRequest) ProtoMessage() {}
 
 func (x *SetBrokerRackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[108]
+	mi := &file_weir_v1_weir_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8361,7 +8823,7 @@ func (x *SetBrokerRackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBrokerRackRequest.ProtoReflect.Descriptor instead.
 func (*SetBrokerRackRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{108}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *SetBrokerRackRequest) GetId() uint64 {
@@ -8386,7 +8848,7 @@ type FinalizeUpgradeRequest struct {
 
 func (x *FinalizeUpgradeRequest) Reset() {
 	*x = FinalizeUpgradeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[109]
+	mi := &file_weir_v1_weir_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8398,7 +8860,7 @@ func (x *FinalizeUpgradeRequest) String() string {
 func (*FinalizeUpgradeRequest) ProtoMessage() {}
 
 func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[109]
+	mi := &file_weir_v1_weir_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8411,7 +8873,7 @@ func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{109}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{113}
 }
 
 type FinalizeUpgradeResponse struct {
@@ -8424,7 +8886,7 @@ type FinalizeUpgradeResponse struct {
 
 func (x *FinalizeUpgradeResponse) Reset() {
 	*x = FinalizeUpgradeResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[110]
+	mi := &file_weir_v1_weir_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8436,7 +8898,7 @@ func (x *FinalizeUpgradeResponse) String() string {
 func (*FinalizeUpgradeResponse) ProtoMessage() {}
 
 func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[110]
+	mi := &file_weir_v1_weir_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8449,7 +8911,7 @@ func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{110}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *FinalizeUpgradeResponse) GetFeatureLevel() uint32 {
@@ -8469,7 +8931,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[111]
+	mi := &file_weir_v1_weir_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8481,7 +8943,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[111]
+	mi := &file_weir_v1_weir_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8494,7 +8956,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{111}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *SetLogLevelRequest) GetFilter() string {
@@ -8514,7 +8976,7 @@ type ApplyResponse struct {
 
 func (x *ApplyResponse) Reset() {
 	*x = ApplyResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[112]
+	mi := &file_weir_v1_weir_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8526,7 +8988,7 @@ func (x *ApplyResponse) String() string {
 func (*ApplyResponse) ProtoMessage() {}
 
 func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[112]
+	mi := &file_weir_v1_weir_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8539,7 +9001,7 @@ func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyResponse.ProtoReflect.Descriptor instead.
 func (*ApplyResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{112}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ApplyResponse) GetVersion() uint64 {
@@ -8547,6 +9009,650 @@ func (x *ApplyResponse) GetVersion() uint64 {
 		return x.Version
 	}
 	return 0
+}
+
+type ExchangeSpec struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// It cannot change.
+	Type ExchangeType `protobuf:"varint,1,opt,name=type,proto3,enum=weir.v1.ExchangeType" json:"type,omitempty"`
+	// Only other exchanges publish to it.
+	Internal bool `protobuf:"varint,2,opt,name=internal,proto3" json:"internal,omitempty"`
+	// Exchange of the same namespace for messages that match no binding. It need not exist.
+	Alternate string `protobuf:"bytes,3,opt,name=alternate,proto3" json:"alternate,omitempty"`
+	// The header x-delay of a message delays it.
+	Delays bool `protobuf:"varint,4,opt,name=delays,proto3" json:"delays,omitempty"`
+	// It is deleted with the last binding from it. ApplyExchange refuses this.
+	AutoDelete bool `protobuf:"varint,5,opt,name=auto_delete,json=autoDelete,proto3" json:"auto_delete,omitempty"`
+	// A client has declared it as not durable. It is stored nevertheless.
+	Transient     bool `protobuf:"varint,6,opt,name=transient,proto3" json:"transient,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExchangeSpec) Reset() {
+	*x = ExchangeSpec{}
+	mi := &file_weir_v1_weir_proto_msgTypes[117]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExchangeSpec) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExchangeSpec) ProtoMessage() {}
+
+func (x *ExchangeSpec) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[117]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExchangeSpec.ProtoReflect.Descriptor instead.
+func (*ExchangeSpec) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{117}
+}
+
+func (x *ExchangeSpec) GetType() ExchangeType {
+	if x != nil {
+		return x.Type
+	}
+	return ExchangeType_EXCHANGE_TYPE_DIRECT
+}
+
+func (x *ExchangeSpec) GetInternal() bool {
+	if x != nil {
+		return x.Internal
+	}
+	return false
+}
+
+func (x *ExchangeSpec) GetAlternate() string {
+	if x != nil {
+		return x.Alternate
+	}
+	return ""
+}
+
+func (x *ExchangeSpec) GetDelays() bool {
+	if x != nil {
+		return x.Delays
+	}
+	return false
+}
+
+func (x *ExchangeSpec) GetAutoDelete() bool {
+	if x != nil {
+		return x.AutoDelete
+	}
+	return false
+}
+
+func (x *ExchangeSpec) GetTransient() bool {
+	if x != nil {
+		return x.Transient
+	}
+	return false
+}
+
+type Exchange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Full name. A topic may have the same one.
+	Name string        `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Spec *ExchangeSpec `protobuf:"bytes,2,opt,name=spec,proto3" json:"spec,omitempty"`
+	// Uid of the resource that declared the exchange; otherwise empty.
+	OwnerUid string `protobuf:"bytes,3,opt,name=owner_uid,json=ownerUid,proto3" json:"owner_uid,omitempty"`
+	// Generation of that resource.
+	Generation uint64 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
+	// True after ApplyExchange; false if a client has declared it, or if it is predefined.
+	Applied bool `protobuf:"varint,5,opt,name=applied,proto3" json:"applied,omitempty"`
+	// True if every namespace has it.
+	Predefined    bool `protobuf:"varint,6,opt,name=predefined,proto3" json:"predefined,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Exchange) Reset() {
+	*x = Exchange{}
+	mi := &file_weir_v1_weir_proto_msgTypes[118]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Exchange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Exchange) ProtoMessage() {}
+
+func (x *Exchange) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[118]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Exchange.ProtoReflect.Descriptor instead.
+func (*Exchange) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{118}
+}
+
+func (x *Exchange) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Exchange) GetSpec() *ExchangeSpec {
+	if x != nil {
+		return x.Spec
+	}
+	return nil
+}
+
+func (x *Exchange) GetOwnerUid() string {
+	if x != nil {
+		return x.OwnerUid
+	}
+	return ""
+}
+
+func (x *Exchange) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *Exchange) GetApplied() bool {
+	if x != nil {
+		return x.Applied
+	}
+	return false
+}
+
+func (x *Exchange) GetPredefined() bool {
+	if x != nil {
+		return x.Predefined
+	}
+	return false
+}
+
+// A binding, which all its fields identify. It has at most 4 KiB.
+type Binding struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the exchange. In ApplyExchangeRequest it may be empty.
+	Source string `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
+	// Routing key, or a pattern of them, of at most 255 bytes.
+	Key string `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	// Name of a topic or an exchange. Without a namespace it has that of the source; it cannot have
+	// another.
+	Destination string `protobuf:"bytes,3,opt,name=destination,proto3" json:"destination,omitempty"`
+	// True if the destination is an exchange.
+	ToExchange bool `protobuf:"varint,4,opt,name=to_exchange,json=toExchange,proto3" json:"to_exchange,omitempty"`
+	// For an exchange of the type HEADERS: the headers to match, with distinct names, in any order.
+	// One without a value matches any. `x-match` is `all`, `any`, `all-with-x` or `any-with-x`.
+	Arguments     []*Header `protobuf:"bytes,5,rep,name=arguments,proto3" json:"arguments,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Binding) Reset() {
+	*x = Binding{}
+	mi := &file_weir_v1_weir_proto_msgTypes[119]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Binding) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Binding) ProtoMessage() {}
+
+func (x *Binding) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[119]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Binding.ProtoReflect.Descriptor instead.
+func (*Binding) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{119}
+}
+
+func (x *Binding) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *Binding) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *Binding) GetDestination() string {
+	if x != nil {
+		return x.Destination
+	}
+	return ""
+}
+
+func (x *Binding) GetToExchange() bool {
+	if x != nil {
+		return x.ToExchange
+	}
+	return false
+}
+
+func (x *Binding) GetArguments() []*Header {
+	if x != nil {
+		return x.Arguments
+	}
+	return nil
+}
+
+type ApplyExchangeRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Spec  *ExchangeSpec          `protobuf:"bytes,2,opt,name=spec,proto3" json:"spec,omitempty"`
+	// Uid of the resource that declares the exchange; empty for the command line.
+	OwnerUid string `protobuf:"bytes,3,opt,name=owner_uid,json=ownerUid,proto3" json:"owner_uid,omitempty"`
+	// Generation of that resource.
+	Generation uint64 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
+	// Bindings from the exchange, whose destinations must exist. They replace those of the last list.
+	// Those of clients and of Bind remain.
+	Bindings      []*Binding `protobuf:"bytes,5,rep,name=bindings,proto3" json:"bindings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ApplyExchangeRequest) Reset() {
+	*x = ApplyExchangeRequest{}
+	mi := &file_weir_v1_weir_proto_msgTypes[120]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ApplyExchangeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ApplyExchangeRequest) ProtoMessage() {}
+
+func (x *ApplyExchangeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[120]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ApplyExchangeRequest.ProtoReflect.Descriptor instead.
+func (*ApplyExchangeRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{120}
+}
+
+func (x *ApplyExchangeRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ApplyExchangeRequest) GetSpec() *ExchangeSpec {
+	if x != nil {
+		return x.Spec
+	}
+	return nil
+}
+
+func (x *ApplyExchangeRequest) GetOwnerUid() string {
+	if x != nil {
+		return x.OwnerUid
+	}
+	return ""
+}
+
+func (x *ApplyExchangeRequest) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *ApplyExchangeRequest) GetBindings() []*Binding {
+	if x != nil {
+		return x.Bindings
+	}
+	return nil
+}
+
+type GetExchangeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetExchangeRequest) Reset() {
+	*x = GetExchangeRequest{}
+	mi := &file_weir_v1_weir_proto_msgTypes[121]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetExchangeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetExchangeRequest) ProtoMessage() {}
+
+func (x *GetExchangeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[121]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetExchangeRequest.ProtoReflect.Descriptor instead.
+func (*GetExchangeRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{121}
+}
+
+func (x *GetExchangeRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+type ListExchangesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Token from the previous page; empty for the first page.
+	PageToken     string `protobuf:"bytes,1,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListExchangesRequest) Reset() {
+	*x = ListExchangesRequest{}
+	mi := &file_weir_v1_weir_proto_msgTypes[122]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListExchangesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListExchangesRequest) ProtoMessage() {}
+
+func (x *ListExchangesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[122]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListExchangesRequest.ProtoReflect.Descriptor instead.
+func (*ListExchangesRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{122}
+}
+
+func (x *ListExchangesRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+type ListExchangesResponse struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Exchanges []*Exchange            `protobuf:"bytes,1,rep,name=exchanges,proto3" json:"exchanges,omitempty"`
+	// Empty on the last page.
+	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListExchangesResponse) Reset() {
+	*x = ListExchangesResponse{}
+	mi := &file_weir_v1_weir_proto_msgTypes[123]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListExchangesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListExchangesResponse) ProtoMessage() {}
+
+func (x *ListExchangesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[123]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListExchangesResponse.ProtoReflect.Descriptor instead.
+func (*ListExchangesResponse) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{123}
+}
+
+func (x *ListExchangesResponse) GetExchanges() []*Exchange {
+	if x != nil {
+		return x.Exchanges
+	}
+	return nil
+}
+
+func (x *ListExchangesResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+type ListBindingsRequest struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Exchange string                 `protobuf:"bytes,1,opt,name=exchange,proto3" json:"exchange,omitempty"`
+	// Last binding of the previous page; absent for the first page.
+	After         *Binding `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListBindingsRequest) Reset() {
+	*x = ListBindingsRequest{}
+	mi := &file_weir_v1_weir_proto_msgTypes[124]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListBindingsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListBindingsRequest) ProtoMessage() {}
+
+func (x *ListBindingsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[124]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListBindingsRequest.ProtoReflect.Descriptor instead.
+func (*ListBindingsRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{124}
+}
+
+func (x *ListBindingsRequest) GetExchange() string {
+	if x != nil {
+		return x.Exchange
+	}
+	return ""
+}
+
+func (x *ListBindingsRequest) GetAfter() *Binding {
+	if x != nil {
+		return x.After
+	}
+	return nil
+}
+
+type ListBindingsResponse struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Bindings []*BindingStatus       `protobuf:"bytes,1,rep,name=bindings,proto3" json:"bindings,omitempty"`
+	// True if further bindings follow the last one.
+	HasMore       bool `protobuf:"varint,2,opt,name=has_more,json=hasMore,proto3" json:"has_more,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListBindingsResponse) Reset() {
+	*x = ListBindingsResponse{}
+	mi := &file_weir_v1_weir_proto_msgTypes[125]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListBindingsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListBindingsResponse) ProtoMessage() {}
+
+func (x *ListBindingsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[125]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListBindingsResponse.ProtoReflect.Descriptor instead.
+func (*ListBindingsResponse) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{125}
+}
+
+func (x *ListBindingsResponse) GetBindings() []*BindingStatus {
+	if x != nil {
+		return x.Bindings
+	}
+	return nil
+}
+
+func (x *ListBindingsResponse) GetHasMore() bool {
+	if x != nil {
+		return x.HasMore
+	}
+	return false
+}
+
+type BindingStatus struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Binding *Binding               `protobuf:"bytes,1,opt,name=binding,proto3" json:"binding,omitempty"`
+	// True if it is in the list of ApplyExchange; false if a client or Bind has added it.
+	Listed        bool `protobuf:"varint,2,opt,name=listed,proto3" json:"listed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BindingStatus) Reset() {
+	*x = BindingStatus{}
+	mi := &file_weir_v1_weir_proto_msgTypes[126]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BindingStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BindingStatus) ProtoMessage() {}
+
+func (x *BindingStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[126]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BindingStatus.ProtoReflect.Descriptor instead.
+func (*BindingStatus) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{126}
+}
+
+func (x *BindingStatus) GetBinding() *Binding {
+	if x != nil {
+		return x.Binding
+	}
+	return nil
+}
+
+func (x *BindingStatus) GetListed() bool {
+	if x != nil {
+		return x.Listed
+	}
+	return false
 }
 
 // The caller of a call to Publisher, Subscriber or Log on the peer port. The broker to which the
@@ -8565,14 +9671,16 @@ type ForwardedSession struct {
 	// IP address of the caller; empty on a Unix socket.
 	Address string `protobuf:"bytes,7,opt,name=address,proto3" json:"address,omitempty"`
 	// True if the sender has counted the call for the quota of requests.
-	Counted       bool `protobuf:"varint,8,opt,name=counted,proto3" json:"counted,omitempty"`
+	Counted bool `protobuf:"varint,8,opt,name=counted,proto3" json:"counted,omitempty"`
+	// True if the sender has authorized the call by an exchange, or by the owner of a queue.
+	Authorized    bool `protobuf:"varint,9,opt,name=authorized,proto3" json:"authorized,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ForwardedSession) Reset() {
 	*x = ForwardedSession{}
-	mi := &file_weir_v1_weir_proto_msgTypes[113]
+	mi := &file_weir_v1_weir_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8584,7 +9692,7 @@ func (x *ForwardedSession) String() string {
 func (*ForwardedSession) ProtoMessage() {}
 
 func (x *ForwardedSession) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[113]
+	mi := &file_weir_v1_weir_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8597,7 +9705,7 @@ func (x *ForwardedSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardedSession.ProtoReflect.Descriptor instead.
 func (*ForwardedSession) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{113}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *ForwardedSession) GetHello() *PeerHello {
@@ -8656,6 +9764,13 @@ func (x *ForwardedSession) GetCounted() bool {
 	return false
 }
 
+func (x *ForwardedSession) GetAuthorized() bool {
+	if x != nil {
+		return x.Authorized
+	}
+	return false
+}
+
 type PassReplyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Hello         *PeerHello             `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
@@ -8667,7 +9782,7 @@ type PassReplyRequest struct {
 
 func (x *PassReplyRequest) Reset() {
 	*x = PassReplyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[114]
+	mi := &file_weir_v1_weir_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8679,7 +9794,7 @@ func (x *PassReplyRequest) String() string {
 func (*PassReplyRequest) ProtoMessage() {}
 
 func (x *PassReplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[114]
+	mi := &file_weir_v1_weir_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8692,7 +9807,7 @@ func (x *PassReplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PassReplyRequest.ProtoReflect.Descriptor instead.
 func (*PassReplyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{114}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *PassReplyRequest) GetHello() *PeerHello {
@@ -8725,7 +9840,7 @@ type CommittedRequest struct {
 
 func (x *CommittedRequest) Reset() {
 	*x = CommittedRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[115]
+	mi := &file_weir_v1_weir_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8737,7 +9852,7 @@ func (x *CommittedRequest) String() string {
 func (*CommittedRequest) ProtoMessage() {}
 
 func (x *CommittedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[115]
+	mi := &file_weir_v1_weir_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8750,7 +9865,7 @@ func (x *CommittedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedRequest.ProtoReflect.Descriptor instead.
 func (*CommittedRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{115}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *CommittedRequest) GetHello() *PeerHello {
@@ -8769,7 +9884,7 @@ type CommittedResponse struct {
 
 func (x *CommittedResponse) Reset() {
 	*x = CommittedResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[116]
+	mi := &file_weir_v1_weir_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8781,7 +9896,7 @@ func (x *CommittedResponse) String() string {
 func (*CommittedResponse) ProtoMessage() {}
 
 func (x *CommittedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[116]
+	mi := &file_weir_v1_weir_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8794,7 +9909,7 @@ func (x *CommittedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedResponse.ProtoReflect.Descriptor instead.
 func (*CommittedResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{116}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *CommittedResponse) GetGroups() []*CommittedGroup {
@@ -8816,7 +9931,7 @@ type CommittedGroup struct {
 
 func (x *CommittedGroup) Reset() {
 	*x = CommittedGroup{}
-	mi := &file_weir_v1_weir_proto_msgTypes[117]
+	mi := &file_weir_v1_weir_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8828,7 +9943,7 @@ func (x *CommittedGroup) String() string {
 func (*CommittedGroup) ProtoMessage() {}
 
 func (x *CommittedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[117]
+	mi := &file_weir_v1_weir_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8841,7 +9956,7 @@ func (x *CommittedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedGroup.ProtoReflect.Descriptor instead.
 func (*CommittedGroup) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{117}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *CommittedGroup) GetGroup() uint64 {
@@ -8868,7 +9983,7 @@ type ReportDemandRequest struct {
 
 func (x *ReportDemandRequest) Reset() {
 	*x = ReportDemandRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[118]
+	mi := &file_weir_v1_weir_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8880,7 +9995,7 @@ func (x *ReportDemandRequest) String() string {
 func (*ReportDemandRequest) ProtoMessage() {}
 
 func (x *ReportDemandRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[118]
+	mi := &file_weir_v1_weir_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8893,7 +10008,7 @@ func (x *ReportDemandRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDemandRequest.ProtoReflect.Descriptor instead.
 func (*ReportDemandRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{118}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *ReportDemandRequest) GetHello() *PeerHello {
@@ -8923,7 +10038,7 @@ type QuotaDemand struct {
 
 func (x *QuotaDemand) Reset() {
 	*x = QuotaDemand{}
-	mi := &file_weir_v1_weir_proto_msgTypes[119]
+	mi := &file_weir_v1_weir_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8935,7 +10050,7 @@ func (x *QuotaDemand) String() string {
 func (*QuotaDemand) ProtoMessage() {}
 
 func (x *QuotaDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[119]
+	mi := &file_weir_v1_weir_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8948,7 +10063,7 @@ func (x *QuotaDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaDemand.ProtoReflect.Descriptor instead.
 func (*QuotaDemand) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{119}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *QuotaDemand) GetQuota() uint64 {
@@ -8973,7 +10088,7 @@ type ReportDemandResponse struct {
 
 func (x *ReportDemandResponse) Reset() {
 	*x = ReportDemandResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[120]
+	mi := &file_weir_v1_weir_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8985,7 +10100,7 @@ func (x *ReportDemandResponse) String() string {
 func (*ReportDemandResponse) ProtoMessage() {}
 
 func (x *ReportDemandResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[120]
+	mi := &file_weir_v1_weir_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8998,7 +10113,7 @@ func (x *ReportDemandResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDemandResponse.ProtoReflect.Descriptor instead.
 func (*ReportDemandResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{120}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{134}
 }
 
 type PositionedRequest struct {
@@ -9012,7 +10127,7 @@ type PositionedRequest struct {
 
 func (x *PositionedRequest) Reset() {
 	*x = PositionedRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[121]
+	mi := &file_weir_v1_weir_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9024,7 +10139,7 @@ func (x *PositionedRequest) String() string {
 func (*PositionedRequest) ProtoMessage() {}
 
 func (x *PositionedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[121]
+	mi := &file_weir_v1_weir_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9037,7 +10152,7 @@ func (x *PositionedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PositionedRequest.ProtoReflect.Descriptor instead.
 func (*PositionedRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{121}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *PositionedRequest) GetHello() *PeerHello {
@@ -9064,7 +10179,7 @@ type PositionedResponse struct {
 
 func (x *PositionedResponse) Reset() {
 	*x = PositionedResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[122]
+	mi := &file_weir_v1_weir_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9076,7 +10191,7 @@ func (x *PositionedResponse) String() string {
 func (*PositionedResponse) ProtoMessage() {}
 
 func (x *PositionedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[122]
+	mi := &file_weir_v1_weir_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9089,7 +10204,7 @@ func (x *PositionedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PositionedResponse.ProtoReflect.Descriptor instead.
 func (*PositionedResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{122}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *PositionedResponse) GetGroups() []uint64 {
@@ -9097,6 +10212,105 @@ func (x *PositionedResponse) GetGroups() []uint64 {
 		return x.Groups
 	}
 	return nil
+}
+
+// Request of AwaitVersion.
+type AwaitVersionRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Hello         *PeerHello             `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
+	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitVersionRequest) Reset() {
+	*x = AwaitVersionRequest{}
+	mi := &file_weir_v1_weir_proto_msgTypes[137]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitVersionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitVersionRequest) ProtoMessage() {}
+
+func (x *AwaitVersionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[137]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitVersionRequest.ProtoReflect.Descriptor instead.
+func (*AwaitVersionRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{137}
+}
+
+func (x *AwaitVersionRequest) GetHello() *PeerHello {
+	if x != nil {
+		return x.Hello
+	}
+	return nil
+}
+
+func (x *AwaitVersionRequest) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+// Response of AwaitVersion.
+type AwaitVersionResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The version that the receiver has applied.
+	Version       uint64 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AwaitVersionResponse) Reset() {
+	*x = AwaitVersionResponse{}
+	mi := &file_weir_v1_weir_proto_msgTypes[138]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AwaitVersionResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AwaitVersionResponse) ProtoMessage() {}
+
+func (x *AwaitVersionResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[138]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AwaitVersionResponse.ProtoReflect.Descriptor instead.
+func (*AwaitVersionResponse) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{138}
+}
+
+func (x *AwaitVersionResponse) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
 }
 
 type GroupPositionsRequest struct {
@@ -9110,7 +10324,7 @@ type GroupPositionsRequest struct {
 
 func (x *GroupPositionsRequest) Reset() {
 	*x = GroupPositionsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[123]
+	mi := &file_weir_v1_weir_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9122,7 +10336,7 @@ func (x *GroupPositionsRequest) String() string {
 func (*GroupPositionsRequest) ProtoMessage() {}
 
 func (x *GroupPositionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[123]
+	mi := &file_weir_v1_weir_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9135,7 +10349,7 @@ func (x *GroupPositionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPositionsRequest.ProtoReflect.Descriptor instead.
 func (*GroupPositionsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{123}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *GroupPositionsRequest) GetHello() *PeerHello {
@@ -9161,7 +10375,7 @@ type GroupPositionsResponse struct {
 
 func (x *GroupPositionsResponse) Reset() {
 	*x = GroupPositionsResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[124]
+	mi := &file_weir_v1_weir_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9173,7 +10387,7 @@ func (x *GroupPositionsResponse) String() string {
 func (*GroupPositionsResponse) ProtoMessage() {}
 
 func (x *GroupPositionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[124]
+	mi := &file_weir_v1_weir_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9186,7 +10400,7 @@ func (x *GroupPositionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPositionsResponse.ProtoReflect.Descriptor instead.
 func (*GroupPositionsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{124}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *GroupPositionsResponse) GetGroups() []*GroupPositions {
@@ -9210,7 +10424,7 @@ type GroupPositions struct {
 
 func (x *GroupPositions) Reset() {
 	*x = GroupPositions{}
-	mi := &file_weir_v1_weir_proto_msgTypes[125]
+	mi := &file_weir_v1_weir_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9222,7 +10436,7 @@ func (x *GroupPositions) String() string {
 func (*GroupPositions) ProtoMessage() {}
 
 func (x *GroupPositions) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[125]
+	mi := &file_weir_v1_weir_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9235,7 +10449,7 @@ func (x *GroupPositions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPositions.ProtoReflect.Descriptor instead.
 func (*GroupPositions) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{125}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *GroupPositions) GetName() string {
@@ -9270,7 +10484,7 @@ type TransactRequest struct {
 
 func (x *TransactRequest) Reset() {
 	*x = TransactRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[126]
+	mi := &file_weir_v1_weir_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9282,7 +10496,7 @@ func (x *TransactRequest) String() string {
 func (*TransactRequest) ProtoMessage() {}
 
 func (x *TransactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[126]
+	mi := &file_weir_v1_weir_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9295,7 +10509,7 @@ func (x *TransactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactRequest.ProtoReflect.Descriptor instead.
 func (*TransactRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{126}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *TransactRequest) GetHello() *PeerHello {
@@ -9322,7 +10536,7 @@ type TransactResponse struct {
 
 func (x *TransactResponse) Reset() {
 	*x = TransactResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[127]
+	mi := &file_weir_v1_weir_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9334,7 +10548,7 @@ func (x *TransactResponse) String() string {
 func (*TransactResponse) ProtoMessage() {}
 
 func (x *TransactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[127]
+	mi := &file_weir_v1_weir_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9347,7 +10561,7 @@ func (x *TransactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactResponse.ProtoReflect.Descriptor instead.
 func (*TransactResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{127}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *TransactResponse) GetAnswer() []byte {
@@ -9372,7 +10586,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[128]
+	mi := &file_weir_v1_weir_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9384,7 +10598,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[128]
+	mi := &file_weir_v1_weir_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9397,7 +10611,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{128}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *ForwardRequest) GetHello() *PeerHello {
@@ -9444,7 +10658,7 @@ type ForwardResponse struct {
 
 func (x *ForwardResponse) Reset() {
 	*x = ForwardResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[129]
+	mi := &file_weir_v1_weir_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9456,7 +10670,7 @@ func (x *ForwardResponse) String() string {
 func (*ForwardResponse) ProtoMessage() {}
 
 func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[129]
+	mi := &file_weir_v1_weir_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9469,7 +10683,7 @@ func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardResponse.ProtoReflect.Descriptor instead.
 func (*ForwardResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{129}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *ForwardResponse) GetBaseOffset() uint64 {
@@ -9489,7 +10703,7 @@ type HelloRequest struct {
 
 func (x *HelloRequest) Reset() {
 	*x = HelloRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[130]
+	mi := &file_weir_v1_weir_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9501,7 +10715,7 @@ func (x *HelloRequest) String() string {
 func (*HelloRequest) ProtoMessage() {}
 
 func (x *HelloRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[130]
+	mi := &file_weir_v1_weir_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9514,7 +10728,7 @@ func (x *HelloRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloRequest.ProtoReflect.Descriptor instead.
 func (*HelloRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{130}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *HelloRequest) GetName() string {
@@ -9554,7 +10768,7 @@ type HelloResponse struct {
 
 func (x *HelloResponse) Reset() {
 	*x = HelloResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[131]
+	mi := &file_weir_v1_weir_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9566,7 +10780,7 @@ func (x *HelloResponse) String() string {
 func (*HelloResponse) ProtoMessage() {}
 
 func (x *HelloResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[131]
+	mi := &file_weir_v1_weir_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9579,7 +10793,7 @@ func (x *HelloResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloResponse.ProtoReflect.Descriptor instead.
 func (*HelloResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{131}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *HelloResponse) GetName() string {
@@ -9648,7 +10862,7 @@ type PeerMember struct {
 
 func (x *PeerMember) Reset() {
 	*x = PeerMember{}
-	mi := &file_weir_v1_weir_proto_msgTypes[132]
+	mi := &file_weir_v1_weir_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9660,7 +10874,7 @@ func (x *PeerMember) String() string {
 func (*PeerMember) ProtoMessage() {}
 
 func (x *PeerMember) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[132]
+	mi := &file_weir_v1_weir_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9673,7 +10887,7 @@ func (x *PeerMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerMember.ProtoReflect.Descriptor instead.
 func (*PeerMember) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{132}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *PeerMember) GetBrokerId() uint64 {
@@ -9701,7 +10915,7 @@ type FormRequest struct {
 
 func (x *FormRequest) Reset() {
 	*x = FormRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[133]
+	mi := &file_weir_v1_weir_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9713,7 +10927,7 @@ func (x *FormRequest) String() string {
 func (*FormRequest) ProtoMessage() {}
 
 func (x *FormRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[133]
+	mi := &file_weir_v1_weir_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9726,7 +10940,7 @@ func (x *FormRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormRequest.ProtoReflect.Descriptor instead.
 func (*FormRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{133}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *FormRequest) GetClusterId() string {
@@ -9751,7 +10965,7 @@ type FormResponse struct {
 
 func (x *FormResponse) Reset() {
 	*x = FormResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[134]
+	mi := &file_weir_v1_weir_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9763,7 +10977,7 @@ func (x *FormResponse) String() string {
 func (*FormResponse) ProtoMessage() {}
 
 func (x *FormResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[134]
+	mi := &file_weir_v1_weir_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9776,7 +10990,7 @@ func (x *FormResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormResponse.ProtoReflect.Descriptor instead.
 func (*FormResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{134}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{150}
 }
 
 type JoinRequest struct {
@@ -9803,7 +11017,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[135]
+	mi := &file_weir_v1_weir_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9815,7 +11029,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[135]
+	mi := &file_weir_v1_weir_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9828,7 +11042,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{135}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *JoinRequest) GetName() string {
@@ -9911,7 +11125,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[136]
+	mi := &file_weir_v1_weir_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9923,7 +11137,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[136]
+	mi := &file_weir_v1_weir_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9936,7 +11150,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{136}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -9964,7 +11178,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[137]
+	mi := &file_weir_v1_weir_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9976,7 +11190,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[137]
+	mi := &file_weir_v1_weir_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9989,7 +11203,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{137}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *ProposeRequest) GetCommand() []byte {
@@ -10018,7 +11232,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[138]
+	mi := &file_weir_v1_weir_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10030,7 +11244,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[138]
+	mi := &file_weir_v1_weir_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10043,7 +11257,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{138}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *ProposeResponse) GetNumber() uint64 {
@@ -10091,7 +11305,7 @@ type PeerFrame struct {
 
 func (x *PeerFrame) Reset() {
 	*x = PeerFrame{}
-	mi := &file_weir_v1_weir_proto_msgTypes[139]
+	mi := &file_weir_v1_weir_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10103,7 +11317,7 @@ func (x *PeerFrame) String() string {
 func (*PeerFrame) ProtoMessage() {}
 
 func (x *PeerFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[139]
+	mi := &file_weir_v1_weir_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10116,7 +11330,7 @@ func (x *PeerFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerFrame.ProtoReflect.Descriptor instead.
 func (*PeerFrame) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{139}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *PeerFrame) GetHello() *PeerHello {
@@ -10215,7 +11429,7 @@ type CleanedReplica struct {
 
 func (x *CleanedReplica) Reset() {
 	*x = CleanedReplica{}
-	mi := &file_weir_v1_weir_proto_msgTypes[140]
+	mi := &file_weir_v1_weir_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10227,7 +11441,7 @@ func (x *CleanedReplica) String() string {
 func (*CleanedReplica) ProtoMessage() {}
 
 func (x *CleanedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[140]
+	mi := &file_weir_v1_weir_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10240,7 +11454,7 @@ func (x *CleanedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanedReplica.ProtoReflect.Descriptor instead.
 func (*CleanedReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{140}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *CleanedReplica) GetGroup() uint64 {
@@ -10281,7 +11495,7 @@ type BrokerPulse struct {
 
 func (x *BrokerPulse) Reset() {
 	*x = BrokerPulse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[141]
+	mi := &file_weir_v1_weir_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10293,7 +11507,7 @@ func (x *BrokerPulse) String() string {
 func (*BrokerPulse) ProtoMessage() {}
 
 func (x *BrokerPulse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[141]
+	mi := &file_weir_v1_weir_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10306,7 +11520,7 @@ func (x *BrokerPulse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerPulse.ProtoReflect.Descriptor instead.
 func (*BrokerPulse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{141}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *BrokerPulse) GetIncarnation() uint64 {
@@ -10351,7 +11565,7 @@ type IncarnationQuery struct {
 
 func (x *IncarnationQuery) Reset() {
 	*x = IncarnationQuery{}
-	mi := &file_weir_v1_weir_proto_msgTypes[142]
+	mi := &file_weir_v1_weir_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10363,7 +11577,7 @@ func (x *IncarnationQuery) String() string {
 func (*IncarnationQuery) ProtoMessage() {}
 
 func (x *IncarnationQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[142]
+	mi := &file_weir_v1_weir_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10376,7 +11590,7 @@ func (x *IncarnationQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncarnationQuery.ProtoReflect.Descriptor instead.
 func (*IncarnationQuery) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{142}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *IncarnationQuery) GetIncarnation() uint64 {
@@ -10417,7 +11631,7 @@ type IncarnationAnswer struct {
 
 func (x *IncarnationAnswer) Reset() {
 	*x = IncarnationAnswer{}
-	mi := &file_weir_v1_weir_proto_msgTypes[143]
+	mi := &file_weir_v1_weir_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10429,7 +11643,7 @@ func (x *IncarnationAnswer) String() string {
 func (*IncarnationAnswer) ProtoMessage() {}
 
 func (x *IncarnationAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[143]
+	mi := &file_weir_v1_weir_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10442,7 +11656,7 @@ func (x *IncarnationAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncarnationAnswer.ProtoReflect.Descriptor instead.
 func (*IncarnationAnswer) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{143}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *IncarnationAnswer) GetNonce() uint64 {
@@ -10516,7 +11730,7 @@ type Asleep struct {
 
 func (x *Asleep) Reset() {
 	*x = Asleep{}
-	mi := &file_weir_v1_weir_proto_msgTypes[144]
+	mi := &file_weir_v1_weir_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10528,7 +11742,7 @@ func (x *Asleep) String() string {
 func (*Asleep) ProtoMessage() {}
 
 func (x *Asleep) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[144]
+	mi := &file_weir_v1_weir_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10541,7 +11755,7 @@ func (x *Asleep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Asleep.ProtoReflect.Descriptor instead.
 func (*Asleep) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{144}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *Asleep) GetGroup() uint64 {
@@ -10581,7 +11795,7 @@ type PeerHello struct {
 
 func (x *PeerHello) Reset() {
 	*x = PeerHello{}
-	mi := &file_weir_v1_weir_proto_msgTypes[145]
+	mi := &file_weir_v1_weir_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10593,7 +11807,7 @@ func (x *PeerHello) String() string {
 func (*PeerHello) ProtoMessage() {}
 
 func (x *PeerHello) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[145]
+	mi := &file_weir_v1_weir_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10606,7 +11820,7 @@ func (x *PeerHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerHello.ProtoReflect.Descriptor instead.
 func (*PeerHello) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{145}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *PeerHello) GetClusterId() string {
@@ -10650,7 +11864,7 @@ type LeaderAnnouncement struct {
 
 func (x *LeaderAnnouncement) Reset() {
 	*x = LeaderAnnouncement{}
-	mi := &file_weir_v1_weir_proto_msgTypes[146]
+	mi := &file_weir_v1_weir_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10662,7 +11876,7 @@ func (x *LeaderAnnouncement) String() string {
 func (*LeaderAnnouncement) ProtoMessage() {}
 
 func (x *LeaderAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[146]
+	mi := &file_weir_v1_weir_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10675,7 +11889,7 @@ func (x *LeaderAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderAnnouncement.ProtoReflect.Descriptor instead.
 func (*LeaderAnnouncement) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{146}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *LeaderAnnouncement) GetGroup() uint64 {
@@ -10712,7 +11926,7 @@ type DamagedReplica struct {
 
 func (x *DamagedReplica) Reset() {
 	*x = DamagedReplica{}
-	mi := &file_weir_v1_weir_proto_msgTypes[147]
+	mi := &file_weir_v1_weir_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10724,7 +11938,7 @@ func (x *DamagedReplica) String() string {
 func (*DamagedReplica) ProtoMessage() {}
 
 func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[147]
+	mi := &file_weir_v1_weir_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10737,7 +11951,7 @@ func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedReplica.ProtoReflect.Descriptor instead.
 func (*DamagedReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{147}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *DamagedReplica) GetGroup() uint64 {
@@ -10780,7 +11994,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_weir_v1_weir_proto_msgTypes[148]
+	mi := &file_weir_v1_weir_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10792,7 +12006,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[148]
+	mi := &file_weir_v1_weir_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10805,7 +12019,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{148}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *RaftMessage) GetGroup() uint64 {
@@ -10933,7 +12147,7 @@ type RaftEntry struct {
 
 func (x *RaftEntry) Reset() {
 	*x = RaftEntry{}
-	mi := &file_weir_v1_weir_proto_msgTypes[149]
+	mi := &file_weir_v1_weir_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10945,7 +12159,7 @@ func (x *RaftEntry) String() string {
 func (*RaftEntry) ProtoMessage() {}
 
 func (x *RaftEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[149]
+	mi := &file_weir_v1_weir_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10958,7 +12172,7 @@ func (x *RaftEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftEntry.ProtoReflect.Descriptor instead.
 func (*RaftEntry) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{149}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *RaftEntry) GetKind() uint32 {
@@ -11004,7 +12218,7 @@ type PeerDone struct {
 
 func (x *PeerDone) Reset() {
 	*x = PeerDone{}
-	mi := &file_weir_v1_weir_proto_msgTypes[150]
+	mi := &file_weir_v1_weir_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11016,7 +12230,7 @@ func (x *PeerDone) String() string {
 func (*PeerDone) ProtoMessage() {}
 
 func (x *PeerDone) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[150]
+	mi := &file_weir_v1_weir_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11029,7 +12243,7 @@ func (x *PeerDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerDone.ProtoReflect.Descriptor instead.
 func (*PeerDone) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{150}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{166}
 }
 
 var File_weir_v1_weir_proto protoreflect.FileDescriptor
@@ -11196,7 +12410,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\t_lease_ms\"b\n" +
 	"\x14PullMessagesResponse\x124\n" +
 	"\bmessages\x18\x01 \x03(\v2\x18.weir.v1.ReceivedMessageR\bmessages\x12\x14\n" +
-	"\x05ready\x184 \x01(\bR\x05ready\"\xcb\x02\n" +
+	"\x05ready\x184 \x01(\bR\x05ready\"\xed\x02\n" +
 	"\x0fReceivedMessage\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12)\n" +
@@ -11207,7 +12421,8 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\btopic_id\x18\a \x01(\x04R\atopicId\x12'\n" +
 	"\x0fsubscription_id\x18\b \x01(\x04R\x0esubscriptionId\x12\x14\n" +
 	"\x05lease\x18\t \x01(\x06R\x05lease\x12\x15\n" +
-	"\x06ack_id\x182 \x01(\tR\x05ackId\"\xa8\x02\n" +
+	"\x06ack_id\x182 \x01(\tR\x05ackId\x12 \n" +
+	"\vredelivered\x18F \x01(\bR\vredelivered\"\xa8\x02\n" +
 	"\x0eReceiveRequest\x12\"\n" +
 	"\fsubscription\x18\x01 \x01(\tR\fsubscription\x12\x1a\n" +
 	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12=\n" +
@@ -11331,7 +12546,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x05start\x18\x01 \x01(\x04R\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\x04R\x03end\x12\x1f\n" +
 	"\vdeadline_ms\x18\x03 \x01(\x04R\n" +
-	"deadlineMs\"\xa1\x04\n" +
+	"deadlineMs\"\x9e\x05\n" +
 	"\vPullRequest\x12%\n" +
 	"\x04open\x18\x01 \x01(\v2\x11.weir.v1.PullOpenR\x04open\x12'\n" +
 	"\x0fcredit_messages\x18\x02 \x01(\rR\x0ecreditMessages\x12(\n" +
@@ -11350,7 +12565,10 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\vone_per_key\x186 \x01(\bR\tonePerKey\x12%\n" +
 	"\x0ereports_starts\x18\t \x01(\bR\rreportsStarts\x12.\n" +
 	"\astarted\x18\n" +
-	" \x03(\v2\x14.weir.v1.OffsetRangeR\astarted\"?\n" +
+	" \x03(\v2\x14.weir.v1.OffsetRangeR\astarted\x120\n" +
+	"\breclaims\x18F \x03(\v2\x14.weir.v1.OffsetRangeR\breclaims\x12\x16\n" +
+	"\x06cancel\x18G \x01(\bR\x06cancel\x121\n" +
+	"\bquestion\x18H \x01(\v2\x15.weir.v1.PullQuestionR\bquestion\"?\n" +
 	"\vOutstanding\x12\x1a\n" +
 	"\bmessages\x18\x01 \x01(\x04R\bmessages\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\x9c\x01\n" +
@@ -11363,7 +12581,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x04kind\"6\n" +
 	"\rWhileAttached\x12\x1a\n" +
 	"\x06max_ms\x18\x01 \x01(\x04H\x00R\x05maxMs\x88\x01\x01B\t\n" +
-	"\a_max_ms\"\xf1\x01\n" +
+	"\a_max_ms\"\xb5\x02\n" +
 	"\bPullOpen\x12\"\n" +
 	"\fsubscription\x18\x01 \x01(\tR\fsubscription\x12!\n" +
 	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01\x12\x1a\n" +
@@ -11371,12 +12589,15 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\bmessages\x18\x04 \x01(\bR\bmessages\x12\x14\n" +
 	"\x05topic\x18\x05 \x01(\tR\x05topic\x12\x19\n" +
 	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x12'\n" +
-	"\x0fsubscription_id\x18\a \x01(\x04R\x0esubscriptionIdB\f\n" +
+	"\x0fsubscription_id\x18\a \x01(\x04R\x0esubscriptionId\x12\x18\n" +
+	"\apassive\x18F \x01(\bR\apassive\x12\x12\n" +
+	"\x04rank\x18G \x01(\x11R\x04rank\x12\x14\n" +
+	"\x05alone\x18H \x01(\bR\x05aloneB\f\n" +
 	"\n" +
 	"_partition\"5\n" +
 	"\vOffsetRange\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\x04R\x05start\x12\x10\n" +
-	"\x03end\x18\x02 \x01(\x04R\x03end\"\x9c\x03\n" +
+	"\x03end\x18\x02 \x01(\x04R\x03end\"\xc9\x03\n" +
 	"\fPullResponse\x12(\n" +
 	"\abatches\x18\x01 \x03(\v2\x0e.weir.v1.BatchR\abatches\x12\x1f\n" +
 	"\vfrom_offset\x18\x02 \x01(\x04R\n" +
@@ -11388,7 +12609,18 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\vpassed_over\x18\a \x03(\v2\x13.weir.v1.PassedOverR\n" +
 	"passedOver\x12%\n" +
 	"\x0econfirm_starts\x18\b \x01(\bR\rconfirmStarts\x12,\n" +
-	"\x06report\x184 \x01(\v2\x14.weir.v1.LeaseReportR\x06report\"W\n" +
+	"\x06report\x184 \x01(\v2\x14.weir.v1.LeaseReportR\x06report\x12+\n" +
+	"\x06answer\x18F \x01(\v2\x13.weir.v1.PullAnswerR\x06answer\"N\n" +
+	"\fPullQuestion\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x10\n" +
+	"\x03get\x18\x02 \x01(\bR\x03get\x12\x14\n" +
+	"\x05purge\x18\x03 \x01(\bR\x05purge\"x\n" +
+	"\n" +
+	"PullAnswer\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1c\n" +
+	"\tavailable\x18\x02 \x01(\x04R\tavailable\x12\x1c\n" +
+	"\tconsumers\x18\x03 \x01(\x04R\tconsumers\x12\x16\n" +
+	"\x06purged\x18\x04 \x01(\x04R\x06purged\"W\n" +
 	"\vLeaseReport\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1a\n" +
 	"\bmessages\x18\x02 \x01(\x04R\bmessages\x12\x14\n" +
@@ -11518,7 +12750,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x05phase\x18\x06 \x01(\tR\x05phase\x12'\n" +
 	"\x0frebuilt_because\x18\a \x01(\tR\x0erebuiltBecause\x12\x18\n" +
 	"\aversion\x18\b \x01(\tR\aversion\x12*\n" +
-	"\x11feature_level_max\x18\t \x01(\rR\x0ffeatureLevelMax\"\x85\x02\n" +
+	"\x11feature_level_max\x18\t \x01(\rR\x0ffeatureLevelMax\"\xa3\x02\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12&\n" +
@@ -11531,14 +12763,15 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"generation\x18\x06 \x01(\x04R\n" +
 	"generation\x12\x1a\n" +
 	"\binternal\x18\a \x01(\bR\binternal\x12#\n" +
-	"\rscheduled_for\x18\b \x01(\tR\fscheduledFor\"\xb0\x01\n" +
+	"\rscheduled_for\x18\b \x01(\tR\fscheduledFor\x12\x1c\n" +
+	"\ttemporary\x18\t \x01(\bR\ttemporary\"\xb0\x01\n" +
 	"\tPartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\x04R\x05group\x12\x16\n" +
 	"\x06leader\x18\x03 \x01(\x04R\x06leader\x12\x1a\n" +
 	"\breplicas\x18\x04 \x03(\x04R\breplicas\x12\x18\n" +
 	"\asettled\x18\x05 \x01(\bR\asettled\x12!\n" +
-	"\fleader_epoch\x18\x06 \x01(\x04R\vleaderEpoch\"\xdd\x03\n" +
+	"\fleader_epoch\x18\x06 \x01(\x04R\vleaderEpoch\"\xa4\x04\n" +
 	"\tTopicSpec\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x01 \x01(\rR\n" +
@@ -11550,7 +12783,10 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\rquorum_memory\x18\x06 \x01(\bR\fquorumMemory\x12<\n" +
 	"\x18publish_bytes_per_second\x18\a \x01(\x04H\x03R\x15publishBytesPerSecond\x88\x01\x01\x12*\n" +
 	"\acleanup\x18\b \x01(\v2\x10.weir.v1.CleanupR\acleanup\x12&\n" +
-	"\x0flog_append_time\x18\t \x01(\bR\rlogAppendTimeB\x0f\n" +
+	"\x0flog_append_time\x18\t \x01(\bR\rlogAppendTime\x12\x16\n" +
+	"\x06memory\x18\n" +
+	" \x01(\bR\x06memory\x12-\n" +
+	"\x12until_acknowledged\x18\v \x01(\bR\x11untilAcknowledgedB\x0f\n" +
 	"\r_retention_msB\x12\n" +
 	"\x10_retention_bytesB\x14\n" +
 	"\x12_message_bytes_maxB\x1b\n" +
@@ -11566,7 +12802,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\v_min_lag_msB\r\n" +
 	"\v_max_lag_msB\x16\n" +
 	"\x14_delete_retention_msB\x10\n" +
-	"\x0e_dirty_percent\"\xfd\x02\n" +
+	"\x0e_dirty_percent\"\xa3\x03\n" +
 	"\fSubscription\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12-\n" +
@@ -11584,9 +12820,26 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"redrive_of\x18\n" +
 	" \x01(\x04R\tredriveOf\x12#\n" +
 	"\raccess_denied\x18\v \x01(\tR\faccessDenied\x12\x1c\n" +
-	"\aused_ms\x18\f \x01(\x04H\x00R\x06usedMs\x88\x01\x01B\n" +
+	"\aused_ms\x18\f \x01(\x04H\x00R\x06usedMs\x88\x01\x01\x12$\n" +
+	"\x05queue\x18\r \x01(\v2\x0e.weir.v1.QueueR\x05queueB\n" +
 	"\n" +
-	"\b_used_ms\"\xc8\t\n" +
+	"\b_used_ms\"\x9a\x03\n" +
+	"\x05Queue\x12;\n" +
+	"\targuments\x18\x01 \x03(\v2\x1d.weir.v1.Queue.ArgumentsEntryR\targuments\x12\x1f\n" +
+	"\vauto_delete\x18\x02 \x01(\bR\n" +
+	"autoDelete\x12,\n" +
+	"\x12waits_for_consumer\x18\x03 \x01(\bR\x10waitsForConsumer\x124\n" +
+	"\x16single_active_consumer\x18\x04 \x01(\bR\x14singleActiveConsumer\x12!\n" +
+	"\fpriority_max\x18\x05 \x01(\rR\vpriorityMax\x12>\n" +
+	"\fdead_letters\x18\x06 \x01(\v2\x1b.weir.v1.DeadLetterExchangeR\vdeadLetters\x12.\n" +
+	"\x13consumer_timeout_ms\x18\a \x01(\x04R\x11consumerTimeoutMs\x1a<\n" +
+	"\x0eArgumentsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"O\n" +
+	"\x12DeadLetterExchange\x12\x1a\n" +
+	"\bexchange\x18\x01 \x01(\tR\bexchange\x12\x15\n" +
+	"\x03key\x18\x02 \x01(\tH\x00R\x03key\x88\x01\x01B\x06\n" +
+	"\x04_key\"\xc8\t\n" +
 	"\x10SubscriptionSpec\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12#\n" +
 	"\rfrom_earliest\x18\x02 \x01(\bR\ffromEarliest\x12+\n" +
@@ -11764,7 +13017,58 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x12SetLogLevelRequest\x12\x16\n" +
 	"\x06filter\x18\x01 \x01(\tR\x06filter\")\n" +
 	"\rApplyResponse\x12\x18\n" +
-	"\aversion\x18\x01 \x01(\x04R\aversion\"\xf8\x01\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\"\xca\x01\n" +
+	"\fExchangeSpec\x12)\n" +
+	"\x04type\x18\x01 \x01(\x0e2\x15.weir.v1.ExchangeTypeR\x04type\x12\x1a\n" +
+	"\binternal\x18\x02 \x01(\bR\binternal\x12\x1c\n" +
+	"\talternate\x18\x03 \x01(\tR\talternate\x12\x16\n" +
+	"\x06delays\x18\x04 \x01(\bR\x06delays\x12\x1f\n" +
+	"\vauto_delete\x18\x05 \x01(\bR\n" +
+	"autoDelete\x12\x1c\n" +
+	"\ttransient\x18\x06 \x01(\bR\ttransient\"\xc0\x01\n" +
+	"\bExchange\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12)\n" +
+	"\x04spec\x18\x02 \x01(\v2\x15.weir.v1.ExchangeSpecR\x04spec\x12\x1b\n" +
+	"\towner_uid\x18\x03 \x01(\tR\bownerUid\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x04 \x01(\x04R\n" +
+	"generation\x12\x18\n" +
+	"\aapplied\x18\x05 \x01(\bR\aapplied\x12\x1e\n" +
+	"\n" +
+	"predefined\x18\x06 \x01(\bR\n" +
+	"predefined\"\xa5\x01\n" +
+	"\aBinding\x12\x16\n" +
+	"\x06source\x18\x01 \x01(\tR\x06source\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\tR\x03key\x12 \n" +
+	"\vdestination\x18\x03 \x01(\tR\vdestination\x12\x1f\n" +
+	"\vto_exchange\x18\x04 \x01(\bR\n" +
+	"toExchange\x12-\n" +
+	"\targuments\x18\x05 \x03(\v2\x0f.weir.v1.HeaderR\targuments\"\xc0\x01\n" +
+	"\x14ApplyExchangeRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12)\n" +
+	"\x04spec\x18\x02 \x01(\v2\x15.weir.v1.ExchangeSpecR\x04spec\x12\x1b\n" +
+	"\towner_uid\x18\x03 \x01(\tR\bownerUid\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x04 \x01(\x04R\n" +
+	"generation\x12,\n" +
+	"\bbindings\x18\x05 \x03(\v2\x10.weir.v1.BindingR\bbindings\"(\n" +
+	"\x12GetExchangeRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"5\n" +
+	"\x14ListExchangesRequest\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x01 \x01(\tR\tpageToken\"p\n" +
+	"\x15ListExchangesResponse\x12/\n" +
+	"\texchanges\x18\x01 \x03(\v2\x11.weir.v1.ExchangeR\texchanges\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"Y\n" +
+	"\x13ListBindingsRequest\x12\x1a\n" +
+	"\bexchange\x18\x01 \x01(\tR\bexchange\x12&\n" +
+	"\x05after\x18\x02 \x01(\v2\x10.weir.v1.BindingR\x05after\"e\n" +
+	"\x14ListBindingsResponse\x122\n" +
+	"\bbindings\x18\x01 \x03(\v2\x16.weir.v1.BindingStatusR\bbindings\x12\x19\n" +
+	"\bhas_more\x18\x02 \x01(\bR\ahasMore\"S\n" +
+	"\rBindingStatus\x12*\n" +
+	"\abinding\x18\x01 \x01(\v2\x10.weir.v1.BindingR\abinding\x12\x16\n" +
+	"\x06listed\x18\x02 \x01(\bR\x06listed\"\x98\x02\n" +
 	"\x10ForwardedSession\x12(\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.PeerHelloR\x05hello\x12\x1c\n" +
 	"\tprincipal\x18\x02 \x01(\tR\tprincipal\x12\x16\n" +
@@ -11773,7 +13077,10 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x06method\x18\x05 \x01(\tR\x06method\x12\x1a\n" +
 	"\blistener\x18\x06 \x01(\tR\blistener\x12\x18\n" +
 	"\aaddress\x18\a \x01(\tR\aaddress\x12\x18\n" +
-	"\acounted\x18\b \x01(\bR\acounted\"\x82\x01\n" +
+	"\acounted\x18\b \x01(\bR\acounted\x12\x1e\n" +
+	"\n" +
+	"authorized\x18\t \x01(\bR\n" +
+	"authorized\"\x82\x01\n" +
 	"\x10PassReplyRequest\x12(\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.PeerHelloR\x05hello\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12*\n" +
@@ -11797,7 +13104,12 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.PeerHelloR\x05hello\x12\"\n" +
 	"\fsubscription\x18\x02 \x01(\x04R\fsubscription\",\n" +
 	"\x12PositionedResponse\x12\x16\n" +
-	"\x06groups\x18\x01 \x03(\x04R\x06groups\"W\n" +
+	"\x06groups\x18\x01 \x03(\x04R\x06groups\"Y\n" +
+	"\x13AwaitVersionRequest\x12(\n" +
+	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.PeerHelloR\x05hello\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\"0\n" +
+	"\x14AwaitVersionResponse\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\"W\n" +
 	"\x15GroupPositionsRequest\x12(\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.PeerHelloR\x05hello\x12\x14\n" +
 	"\x05names\x18\x02 \x03(\tR\x05names\"I\n" +
@@ -11967,7 +13279,12 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x06SHARED\x10\x02\x12\x0e\n" +
 	"\n" +
 	"KEY_SHARED\x10\x03\x12\t\n" +
-	"\x05GROUP\x10\x04*V\n" +
+	"\x05GROUP\x10\x04*v\n" +
+	"\fExchangeType\x12\x18\n" +
+	"\x14EXCHANGE_TYPE_DIRECT\x10\x00\x12\x18\n" +
+	"\x14EXCHANGE_TYPE_FANOUT\x10\x01\x12\x17\n" +
+	"\x13EXCHANGE_TYPE_TOPIC\x10\x02\x12\x19\n" +
+	"\x15EXCHANGE_TYPE_HEADERS\x10\x03*V\n" +
 	"\tDiskState\x12\x1a\n" +
 	"\x16DISK_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14DISK_STATE_AVAILABLE\x10\x01\x12\x13\n" +
@@ -12027,7 +13344,15 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\vDrainBroker\x12\x1b.weir.v1.DrainBrokerRequest\x1a\x16.weir.v1.ApplyResponse\x12F\n" +
 	"\rSetBrokerRack\x12\x1d.weir.v1.SetBrokerRackRequest\x1a\x16.weir.v1.ApplyResponse\x12T\n" +
 	"\x0fFinalizeUpgrade\x12\x1f.weir.v1.FinalizeUpgradeRequest\x1a .weir.v1.FinalizeUpgradeResponse\x12B\n" +
-	"\vSetLogLevel\x12\x1b.weir.v1.SetLogLevelRequest\x1a\x16.weir.v1.ApplyResponse2\xc1\x06\n" +
+	"\vSetLogLevel\x12\x1b.weir.v1.SetLogLevelRequest\x1a\x16.weir.v1.ApplyResponse2\xd7\x03\n" +
+	"\tExchanges\x12F\n" +
+	"\rApplyExchange\x12\x1d.weir.v1.ApplyExchangeRequest\x1a\x16.weir.v1.ApplyResponse\x12@\n" +
+	"\x0eDeleteExchange\x12\x16.weir.v1.DeleteRequest\x1a\x16.weir.v1.ApplyResponse\x120\n" +
+	"\x04Bind\x12\x10.weir.v1.Binding\x1a\x16.weir.v1.ApplyResponse\x122\n" +
+	"\x06Unbind\x12\x10.weir.v1.Binding\x1a\x16.weir.v1.ApplyResponse\x12=\n" +
+	"\vGetExchange\x12\x1b.weir.v1.GetExchangeRequest\x1a\x11.weir.v1.Exchange\x12N\n" +
+	"\rListExchanges\x12\x1d.weir.v1.ListExchangesRequest\x1a\x1e.weir.v1.ListExchangesResponse\x12K\n" +
+	"\fListBindings\x12\x1c.weir.v1.ListBindingsRequest\x1a\x1d.weir.v1.ListBindingsResponse2\x8e\a\n" +
 	"\x04Peer\x126\n" +
 	"\x05Hello\x12\x15.weir.v1.HelloRequest\x1a\x16.weir.v1.HelloResponse\x126\n" +
 	"\aPrepare\x12\x14.weir.v1.FormRequest\x1a\x15.weir.v1.FormResponse\x127\n" +
@@ -12042,7 +13367,8 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"Positioned\x12\x1a.weir.v1.PositionedRequest\x1a\x1b.weir.v1.PositionedResponse\x12Q\n" +
 	"\x0eGroupPositions\x12\x1e.weir.v1.GroupPositionsRequest\x1a\x1f.weir.v1.GroupPositionsResponse\x12K\n" +
 	"\fReportDemand\x12\x1c.weir.v1.ReportDemandRequest\x1a\x1d.weir.v1.ReportDemandResponse\x12?\n" +
-	"\bTransact\x12\x18.weir.v1.TransactRequest\x1a\x19.weir.v1.TransactResponseb\x06proto3"
+	"\bTransact\x12\x18.weir.v1.TransactRequest\x1a\x19.weir.v1.TransactResponse\x12K\n" +
+	"\fAwaitVersion\x12\x1c.weir.v1.AwaitVersionRequest\x1a\x1d.weir.v1.AwaitVersionResponseb\x06proto3"
 
 var (
 	file_weir_v1_weir_proto_rawDescOnce sync.Once
@@ -12056,381 +13382,431 @@ func file_weir_v1_weir_proto_rawDescGZIP() []byte {
 	return file_weir_v1_weir_proto_rawDescData
 }
 
-var file_weir_v1_weir_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_weir_v1_weir_proto_msgTypes = make([]protoimpl.MessageInfo, 152)
+var file_weir_v1_weir_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_weir_v1_weir_proto_msgTypes = make([]protoimpl.MessageInfo, 169)
 var file_weir_v1_weir_proto_goTypes = []any{
 	(CleanupPolicy)(0),                     // 0: weir.v1.CleanupPolicy
 	(SubscriptionMode)(0),                  // 1: weir.v1.SubscriptionMode
-	(DiskState)(0),                         // 2: weir.v1.DiskState
-	(*Message)(nil),                        // 3: weir.v1.Message
-	(*Header)(nil),                         // 4: weir.v1.Header
-	(*PublishRequest)(nil),                 // 5: weir.v1.PublishRequest
-	(*ProducerStamp)(nil),                  // 6: weir.v1.ProducerStamp
-	(*PublishResponse)(nil),                // 7: weir.v1.PublishResponse
-	(*MessagePosition)(nil),                // 8: weir.v1.MessagePosition
-	(*CancelScheduledRequest)(nil),         // 9: weir.v1.CancelScheduledRequest
-	(*CancelScheduledResponse)(nil),        // 10: weir.v1.CancelScheduledResponse
-	(*PublishBatch)(nil),                   // 11: weir.v1.PublishBatch
-	(*PublishAck)(nil),                     // 12: weir.v1.PublishAck
-	(*Error)(nil),                          // 13: weir.v1.Error
-	(*AllocateProducerIdsRequest)(nil),     // 14: weir.v1.AllocateProducerIdsRequest
-	(*AllocateProducerIdsResponse)(nil),    // 15: weir.v1.AllocateProducerIdsResponse
-	(*ListPendingRequest)(nil),             // 16: weir.v1.ListPendingRequest
-	(*ListPendingResponse)(nil),            // 17: weir.v1.ListPendingResponse
-	(*DeleteRecordsRequest)(nil),           // 18: weir.v1.DeleteRecordsRequest
-	(*DeleteRecordsResponse)(nil),          // 19: weir.v1.DeleteRecordsResponse
-	(*FetchRequest)(nil),                   // 20: weir.v1.FetchRequest
-	(*FetchResponse)(nil),                  // 21: weir.v1.FetchResponse
-	(*Batch)(nil),                          // 22: weir.v1.Batch
-	(*ListOffsetsRequest)(nil),             // 23: weir.v1.ListOffsetsRequest
-	(*ListOffsetsResponse)(nil),            // 24: weir.v1.ListOffsetsResponse
-	(*GetLatestRequest)(nil),               // 25: weir.v1.GetLatestRequest
-	(*GetLatestResponse)(nil),              // 26: weir.v1.GetLatestResponse
-	(*PullMessagesRequest)(nil),            // 27: weir.v1.PullMessagesRequest
-	(*PullMessagesResponse)(nil),           // 28: weir.v1.PullMessagesResponse
-	(*ReceivedMessage)(nil),                // 29: weir.v1.ReceivedMessage
-	(*ReceiveRequest)(nil),                 // 30: weir.v1.ReceiveRequest
-	(*ReceiveResponse)(nil),                // 31: weir.v1.ReceiveResponse
-	(*AcknowledgeIdsRequest)(nil),          // 32: weir.v1.AcknowledgeIdsRequest
-	(*NackIdsRequest)(nil),                 // 33: weir.v1.NackIdsRequest
-	(*ExtendIdsRequest)(nil),               // 34: weir.v1.ExtendIdsRequest
-	(*SettleIdsResponse)(nil),              // 35: weir.v1.SettleIdsResponse
-	(*FailedAckId)(nil),                    // 36: weir.v1.FailedAckId
-	(*AcknowledgeRequest)(nil),             // 37: weir.v1.AcknowledgeRequest
-	(*AcknowledgeWithPublishRequest)(nil),  // 38: weir.v1.AcknowledgeWithPublishRequest
-	(*AcknowledgeWithPublishResponse)(nil), // 39: weir.v1.AcknowledgeWithPublishResponse
-	(*AcknowledgeResponse)(nil),            // 40: weir.v1.AcknowledgeResponse
-	(*NackRequest)(nil),                    // 41: weir.v1.NackRequest
-	(*NackResponse)(nil),                   // 42: weir.v1.NackResponse
-	(*ExtendDeadlineRequest)(nil),          // 43: weir.v1.ExtendDeadlineRequest
-	(*ExtendDeadlineResponse)(nil),         // 44: weir.v1.ExtendDeadlineResponse
-	(*SettleRequest)(nil),                  // 45: weir.v1.SettleRequest
-	(*SettledLease)(nil),                   // 46: weir.v1.SettledLease
-	(*Redelivery)(nil),                     // 47: weir.v1.Redelivery
-	(*SettleResponse)(nil),                 // 48: weir.v1.SettleResponse
-	(*RefusedLease)(nil),                   // 49: weir.v1.RefusedLease
-	(*Nacked)(nil),                         // 50: weir.v1.Nacked
-	(*Extension)(nil),                      // 51: weir.v1.Extension
-	(*PullRequest)(nil),                    // 52: weir.v1.PullRequest
-	(*Outstanding)(nil),                    // 53: weir.v1.Outstanding
-	(*LeaseDuration)(nil),                  // 54: weir.v1.LeaseDuration
-	(*WhileAttached)(nil),                  // 55: weir.v1.WhileAttached
-	(*PullOpen)(nil),                       // 56: weir.v1.PullOpen
-	(*OffsetRange)(nil),                    // 57: weir.v1.OffsetRange
-	(*PullResponse)(nil),                   // 58: weir.v1.PullResponse
-	(*LeaseReport)(nil),                    // 59: weir.v1.LeaseReport
-	(*PassedOver)(nil),                     // 60: weir.v1.PassedOver
-	(*Redelivered)(nil),                    // 61: weir.v1.Redelivered
-	(*GetPositionRequest)(nil),             // 62: weir.v1.GetPositionRequest
-	(*GetPositionResponse)(nil),            // 63: weir.v1.GetPositionResponse
-	(*SeekRequest)(nil),                    // 64: weir.v1.SeekRequest
-	(*SeekResponse)(nil),                   // 65: weir.v1.SeekResponse
-	(*DescribeRequest)(nil),                // 66: weir.v1.DescribeRequest
-	(*DescribeResponse)(nil),               // 67: weir.v1.DescribeResponse
-	(*PartitionStatus)(nil),                // 68: weir.v1.PartitionStatus
-	(*ReplicaStatus)(nil),                  // 69: weir.v1.ReplicaStatus
-	(*SubscriptionStatus)(nil),             // 70: weir.v1.SubscriptionStatus
-	(*GetMetadataRequest)(nil),             // 71: weir.v1.GetMetadataRequest
-	(*GetMetadataResponse)(nil),            // 72: weir.v1.GetMetadataResponse
-	(*Broker)(nil),                         // 73: weir.v1.Broker
-	(*Topic)(nil),                          // 74: weir.v1.Topic
-	(*Partition)(nil),                      // 75: weir.v1.Partition
-	(*TopicSpec)(nil),                      // 76: weir.v1.TopicSpec
-	(*Cleanup)(nil),                        // 77: weir.v1.Cleanup
-	(*Subscription)(nil),                   // 78: weir.v1.Subscription
-	(*SubscriptionSpec)(nil),               // 79: weir.v1.SubscriptionSpec
-	(*BacklogQuota)(nil),                   // 80: weir.v1.BacklogQuota
-	(*Push)(nil),                           // 81: weir.v1.Push
-	(*PushHeader)(nil),                     // 82: weir.v1.PushHeader
-	(*Group)(nil),                          // 83: weir.v1.Group
-	(*GroupTopic)(nil),                     // 84: weir.v1.GroupTopic
-	(*GroupOffset)(nil),                    // 85: weir.v1.GroupOffset
-	(*GroupMember)(nil),                    // 86: weir.v1.GroupMember
-	(*GroupAssignment)(nil),                // 87: weir.v1.GroupAssignment
-	(*ListGroupsRequest)(nil),              // 88: weir.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),             // 89: weir.v1.ListGroupsResponse
-	(*DescribeGroupRequest)(nil),           // 90: weir.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),          // 91: weir.v1.DescribeGroupResponse
-	(*ResetGroupRequest)(nil),              // 92: weir.v1.ResetGroupRequest
-	(*ResetGroupResponse)(nil),             // 93: weir.v1.ResetGroupResponse
-	(*DeleteGroupRequest)(nil),             // 94: weir.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),            // 95: weir.v1.DeleteGroupResponse
-	(*InboxRequest)(nil),                   // 96: weir.v1.InboxRequest
-	(*InboxMessage)(nil),                   // 97: weir.v1.InboxMessage
-	(*ReplyRequest)(nil),                   // 98: weir.v1.ReplyRequest
-	(*ReplyResponse)(nil),                  // 99: weir.v1.ReplyResponse
-	(*ApplyTopicRequest)(nil),              // 100: weir.v1.ApplyTopicRequest
-	(*ApplySubscriptionRequest)(nil),       // 101: weir.v1.ApplySubscriptionRequest
-	(*ChangeTopicRequest)(nil),             // 102: weir.v1.ChangeTopicRequest
-	(*ChangeSubscriptionRequest)(nil),      // 103: weir.v1.ChangeSubscriptionRequest
-	(*SnapshotRequest)(nil),                // 104: weir.v1.SnapshotRequest
-	(*OpenRedriveRequest)(nil),             // 105: weir.v1.OpenRedriveRequest
-	(*OpenRedriveResponse)(nil),            // 106: weir.v1.OpenRedriveResponse
-	(*DeleteRequest)(nil),                  // 107: weir.v1.DeleteRequest
-	(*AddBrokerRequest)(nil),               // 108: weir.v1.AddBrokerRequest
-	(*AddBrokerResponse)(nil),              // 109: weir.v1.AddBrokerResponse
-	(*DrainBrokerRequest)(nil),             // 110: weir.v1.DrainBrokerRequest
-	(*SetBrokerRackRequest)(nil),           // 111: weir.v1.SetBrokerRackRequest
-	(*FinalizeUpgradeRequest)(nil),         // 112: weir.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),        // 113: weir.v1.FinalizeUpgradeResponse
-	(*SetLogLevelRequest)(nil),             // 114: weir.v1.SetLogLevelRequest
-	(*ApplyResponse)(nil),                  // 115: weir.v1.ApplyResponse
-	(*ForwardedSession)(nil),               // 116: weir.v1.ForwardedSession
-	(*PassReplyRequest)(nil),               // 117: weir.v1.PassReplyRequest
-	(*CommittedRequest)(nil),               // 118: weir.v1.CommittedRequest
-	(*CommittedResponse)(nil),              // 119: weir.v1.CommittedResponse
-	(*CommittedGroup)(nil),                 // 120: weir.v1.CommittedGroup
-	(*ReportDemandRequest)(nil),            // 121: weir.v1.ReportDemandRequest
-	(*QuotaDemand)(nil),                    // 122: weir.v1.QuotaDemand
-	(*ReportDemandResponse)(nil),           // 123: weir.v1.ReportDemandResponse
-	(*PositionedRequest)(nil),              // 124: weir.v1.PositionedRequest
-	(*PositionedResponse)(nil),             // 125: weir.v1.PositionedResponse
-	(*GroupPositionsRequest)(nil),          // 126: weir.v1.GroupPositionsRequest
-	(*GroupPositionsResponse)(nil),         // 127: weir.v1.GroupPositionsResponse
-	(*GroupPositions)(nil),                 // 128: weir.v1.GroupPositions
-	(*TransactRequest)(nil),                // 129: weir.v1.TransactRequest
-	(*TransactResponse)(nil),               // 130: weir.v1.TransactResponse
-	(*ForwardRequest)(nil),                 // 131: weir.v1.ForwardRequest
-	(*ForwardResponse)(nil),                // 132: weir.v1.ForwardResponse
-	(*HelloRequest)(nil),                   // 133: weir.v1.HelloRequest
-	(*HelloResponse)(nil),                  // 134: weir.v1.HelloResponse
-	(*PeerMember)(nil),                     // 135: weir.v1.PeerMember
-	(*FormRequest)(nil),                    // 136: weir.v1.FormRequest
-	(*FormResponse)(nil),                   // 137: weir.v1.FormResponse
-	(*JoinRequest)(nil),                    // 138: weir.v1.JoinRequest
-	(*JoinResponse)(nil),                   // 139: weir.v1.JoinResponse
-	(*ProposeRequest)(nil),                 // 140: weir.v1.ProposeRequest
-	(*ProposeResponse)(nil),                // 141: weir.v1.ProposeResponse
-	(*PeerFrame)(nil),                      // 142: weir.v1.PeerFrame
-	(*CleanedReplica)(nil),                 // 143: weir.v1.CleanedReplica
-	(*BrokerPulse)(nil),                    // 144: weir.v1.BrokerPulse
-	(*IncarnationQuery)(nil),               // 145: weir.v1.IncarnationQuery
-	(*IncarnationAnswer)(nil),              // 146: weir.v1.IncarnationAnswer
-	(*Asleep)(nil),                         // 147: weir.v1.Asleep
-	(*PeerHello)(nil),                      // 148: weir.v1.PeerHello
-	(*LeaderAnnouncement)(nil),             // 149: weir.v1.LeaderAnnouncement
-	(*DamagedReplica)(nil),                 // 150: weir.v1.DamagedReplica
-	(*RaftMessage)(nil),                    // 151: weir.v1.RaftMessage
-	(*RaftEntry)(nil),                      // 152: weir.v1.RaftEntry
-	(*PeerDone)(nil),                       // 153: weir.v1.PeerDone
-	nil,                                    // 154: weir.v1.GroupPositions.OffsetsEntry
+	(ExchangeType)(0),                      // 2: weir.v1.ExchangeType
+	(DiskState)(0),                         // 3: weir.v1.DiskState
+	(*Message)(nil),                        // 4: weir.v1.Message
+	(*Header)(nil),                         // 5: weir.v1.Header
+	(*PublishRequest)(nil),                 // 6: weir.v1.PublishRequest
+	(*ProducerStamp)(nil),                  // 7: weir.v1.ProducerStamp
+	(*PublishResponse)(nil),                // 8: weir.v1.PublishResponse
+	(*MessagePosition)(nil),                // 9: weir.v1.MessagePosition
+	(*CancelScheduledRequest)(nil),         // 10: weir.v1.CancelScheduledRequest
+	(*CancelScheduledResponse)(nil),        // 11: weir.v1.CancelScheduledResponse
+	(*PublishBatch)(nil),                   // 12: weir.v1.PublishBatch
+	(*PublishAck)(nil),                     // 13: weir.v1.PublishAck
+	(*Error)(nil),                          // 14: weir.v1.Error
+	(*AllocateProducerIdsRequest)(nil),     // 15: weir.v1.AllocateProducerIdsRequest
+	(*AllocateProducerIdsResponse)(nil),    // 16: weir.v1.AllocateProducerIdsResponse
+	(*ListPendingRequest)(nil),             // 17: weir.v1.ListPendingRequest
+	(*ListPendingResponse)(nil),            // 18: weir.v1.ListPendingResponse
+	(*DeleteRecordsRequest)(nil),           // 19: weir.v1.DeleteRecordsRequest
+	(*DeleteRecordsResponse)(nil),          // 20: weir.v1.DeleteRecordsResponse
+	(*FetchRequest)(nil),                   // 21: weir.v1.FetchRequest
+	(*FetchResponse)(nil),                  // 22: weir.v1.FetchResponse
+	(*Batch)(nil),                          // 23: weir.v1.Batch
+	(*ListOffsetsRequest)(nil),             // 24: weir.v1.ListOffsetsRequest
+	(*ListOffsetsResponse)(nil),            // 25: weir.v1.ListOffsetsResponse
+	(*GetLatestRequest)(nil),               // 26: weir.v1.GetLatestRequest
+	(*GetLatestResponse)(nil),              // 27: weir.v1.GetLatestResponse
+	(*PullMessagesRequest)(nil),            // 28: weir.v1.PullMessagesRequest
+	(*PullMessagesResponse)(nil),           // 29: weir.v1.PullMessagesResponse
+	(*ReceivedMessage)(nil),                // 30: weir.v1.ReceivedMessage
+	(*ReceiveRequest)(nil),                 // 31: weir.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),                // 32: weir.v1.ReceiveResponse
+	(*AcknowledgeIdsRequest)(nil),          // 33: weir.v1.AcknowledgeIdsRequest
+	(*NackIdsRequest)(nil),                 // 34: weir.v1.NackIdsRequest
+	(*ExtendIdsRequest)(nil),               // 35: weir.v1.ExtendIdsRequest
+	(*SettleIdsResponse)(nil),              // 36: weir.v1.SettleIdsResponse
+	(*FailedAckId)(nil),                    // 37: weir.v1.FailedAckId
+	(*AcknowledgeRequest)(nil),             // 38: weir.v1.AcknowledgeRequest
+	(*AcknowledgeWithPublishRequest)(nil),  // 39: weir.v1.AcknowledgeWithPublishRequest
+	(*AcknowledgeWithPublishResponse)(nil), // 40: weir.v1.AcknowledgeWithPublishResponse
+	(*AcknowledgeResponse)(nil),            // 41: weir.v1.AcknowledgeResponse
+	(*NackRequest)(nil),                    // 42: weir.v1.NackRequest
+	(*NackResponse)(nil),                   // 43: weir.v1.NackResponse
+	(*ExtendDeadlineRequest)(nil),          // 44: weir.v1.ExtendDeadlineRequest
+	(*ExtendDeadlineResponse)(nil),         // 45: weir.v1.ExtendDeadlineResponse
+	(*SettleRequest)(nil),                  // 46: weir.v1.SettleRequest
+	(*SettledLease)(nil),                   // 47: weir.v1.SettledLease
+	(*Redelivery)(nil),                     // 48: weir.v1.Redelivery
+	(*SettleResponse)(nil),                 // 49: weir.v1.SettleResponse
+	(*RefusedLease)(nil),                   // 50: weir.v1.RefusedLease
+	(*Nacked)(nil),                         // 51: weir.v1.Nacked
+	(*Extension)(nil),                      // 52: weir.v1.Extension
+	(*PullRequest)(nil),                    // 53: weir.v1.PullRequest
+	(*Outstanding)(nil),                    // 54: weir.v1.Outstanding
+	(*LeaseDuration)(nil),                  // 55: weir.v1.LeaseDuration
+	(*WhileAttached)(nil),                  // 56: weir.v1.WhileAttached
+	(*PullOpen)(nil),                       // 57: weir.v1.PullOpen
+	(*OffsetRange)(nil),                    // 58: weir.v1.OffsetRange
+	(*PullResponse)(nil),                   // 59: weir.v1.PullResponse
+	(*PullQuestion)(nil),                   // 60: weir.v1.PullQuestion
+	(*PullAnswer)(nil),                     // 61: weir.v1.PullAnswer
+	(*LeaseReport)(nil),                    // 62: weir.v1.LeaseReport
+	(*PassedOver)(nil),                     // 63: weir.v1.PassedOver
+	(*Redelivered)(nil),                    // 64: weir.v1.Redelivered
+	(*GetPositionRequest)(nil),             // 65: weir.v1.GetPositionRequest
+	(*GetPositionResponse)(nil),            // 66: weir.v1.GetPositionResponse
+	(*SeekRequest)(nil),                    // 67: weir.v1.SeekRequest
+	(*SeekResponse)(nil),                   // 68: weir.v1.SeekResponse
+	(*DescribeRequest)(nil),                // 69: weir.v1.DescribeRequest
+	(*DescribeResponse)(nil),               // 70: weir.v1.DescribeResponse
+	(*PartitionStatus)(nil),                // 71: weir.v1.PartitionStatus
+	(*ReplicaStatus)(nil),                  // 72: weir.v1.ReplicaStatus
+	(*SubscriptionStatus)(nil),             // 73: weir.v1.SubscriptionStatus
+	(*GetMetadataRequest)(nil),             // 74: weir.v1.GetMetadataRequest
+	(*GetMetadataResponse)(nil),            // 75: weir.v1.GetMetadataResponse
+	(*Broker)(nil),                         // 76: weir.v1.Broker
+	(*Topic)(nil),                          // 77: weir.v1.Topic
+	(*Partition)(nil),                      // 78: weir.v1.Partition
+	(*TopicSpec)(nil),                      // 79: weir.v1.TopicSpec
+	(*Cleanup)(nil),                        // 80: weir.v1.Cleanup
+	(*Subscription)(nil),                   // 81: weir.v1.Subscription
+	(*Queue)(nil),                          // 82: weir.v1.Queue
+	(*DeadLetterExchange)(nil),             // 83: weir.v1.DeadLetterExchange
+	(*SubscriptionSpec)(nil),               // 84: weir.v1.SubscriptionSpec
+	(*BacklogQuota)(nil),                   // 85: weir.v1.BacklogQuota
+	(*Push)(nil),                           // 86: weir.v1.Push
+	(*PushHeader)(nil),                     // 87: weir.v1.PushHeader
+	(*Group)(nil),                          // 88: weir.v1.Group
+	(*GroupTopic)(nil),                     // 89: weir.v1.GroupTopic
+	(*GroupOffset)(nil),                    // 90: weir.v1.GroupOffset
+	(*GroupMember)(nil),                    // 91: weir.v1.GroupMember
+	(*GroupAssignment)(nil),                // 92: weir.v1.GroupAssignment
+	(*ListGroupsRequest)(nil),              // 93: weir.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),             // 94: weir.v1.ListGroupsResponse
+	(*DescribeGroupRequest)(nil),           // 95: weir.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),          // 96: weir.v1.DescribeGroupResponse
+	(*ResetGroupRequest)(nil),              // 97: weir.v1.ResetGroupRequest
+	(*ResetGroupResponse)(nil),             // 98: weir.v1.ResetGroupResponse
+	(*DeleteGroupRequest)(nil),             // 99: weir.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),            // 100: weir.v1.DeleteGroupResponse
+	(*InboxRequest)(nil),                   // 101: weir.v1.InboxRequest
+	(*InboxMessage)(nil),                   // 102: weir.v1.InboxMessage
+	(*ReplyRequest)(nil),                   // 103: weir.v1.ReplyRequest
+	(*ReplyResponse)(nil),                  // 104: weir.v1.ReplyResponse
+	(*ApplyTopicRequest)(nil),              // 105: weir.v1.ApplyTopicRequest
+	(*ApplySubscriptionRequest)(nil),       // 106: weir.v1.ApplySubscriptionRequest
+	(*ChangeTopicRequest)(nil),             // 107: weir.v1.ChangeTopicRequest
+	(*ChangeSubscriptionRequest)(nil),      // 108: weir.v1.ChangeSubscriptionRequest
+	(*SnapshotRequest)(nil),                // 109: weir.v1.SnapshotRequest
+	(*OpenRedriveRequest)(nil),             // 110: weir.v1.OpenRedriveRequest
+	(*OpenRedriveResponse)(nil),            // 111: weir.v1.OpenRedriveResponse
+	(*DeleteRequest)(nil),                  // 112: weir.v1.DeleteRequest
+	(*AddBrokerRequest)(nil),               // 113: weir.v1.AddBrokerRequest
+	(*AddBrokerResponse)(nil),              // 114: weir.v1.AddBrokerResponse
+	(*DrainBrokerRequest)(nil),             // 115: weir.v1.DrainBrokerRequest
+	(*SetBrokerRackRequest)(nil),           // 116: weir.v1.SetBrokerRackRequest
+	(*FinalizeUpgradeRequest)(nil),         // 117: weir.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),        // 118: weir.v1.FinalizeUpgradeResponse
+	(*SetLogLevelRequest)(nil),             // 119: weir.v1.SetLogLevelRequest
+	(*ApplyResponse)(nil),                  // 120: weir.v1.ApplyResponse
+	(*ExchangeSpec)(nil),                   // 121: weir.v1.ExchangeSpec
+	(*Exchange)(nil),                       // 122: weir.v1.Exchange
+	(*Binding)(nil),                        // 123: weir.v1.Binding
+	(*ApplyExchangeRequest)(nil),           // 124: weir.v1.ApplyExchangeRequest
+	(*GetExchangeRequest)(nil),             // 125: weir.v1.GetExchangeRequest
+	(*ListExchangesRequest)(nil),           // 126: weir.v1.ListExchangesRequest
+	(*ListExchangesResponse)(nil),          // 127: weir.v1.ListExchangesResponse
+	(*ListBindingsRequest)(nil),            // 128: weir.v1.ListBindingsRequest
+	(*ListBindingsResponse)(nil),           // 129: weir.v1.ListBindingsResponse
+	(*BindingStatus)(nil),                  // 130: weir.v1.BindingStatus
+	(*ForwardedSession)(nil),               // 131: weir.v1.ForwardedSession
+	(*PassReplyRequest)(nil),               // 132: weir.v1.PassReplyRequest
+	(*CommittedRequest)(nil),               // 133: weir.v1.CommittedRequest
+	(*CommittedResponse)(nil),              // 134: weir.v1.CommittedResponse
+	(*CommittedGroup)(nil),                 // 135: weir.v1.CommittedGroup
+	(*ReportDemandRequest)(nil),            // 136: weir.v1.ReportDemandRequest
+	(*QuotaDemand)(nil),                    // 137: weir.v1.QuotaDemand
+	(*ReportDemandResponse)(nil),           // 138: weir.v1.ReportDemandResponse
+	(*PositionedRequest)(nil),              // 139: weir.v1.PositionedRequest
+	(*PositionedResponse)(nil),             // 140: weir.v1.PositionedResponse
+	(*AwaitVersionRequest)(nil),            // 141: weir.v1.AwaitVersionRequest
+	(*AwaitVersionResponse)(nil),           // 142: weir.v1.AwaitVersionResponse
+	(*GroupPositionsRequest)(nil),          // 143: weir.v1.GroupPositionsRequest
+	(*GroupPositionsResponse)(nil),         // 144: weir.v1.GroupPositionsResponse
+	(*GroupPositions)(nil),                 // 145: weir.v1.GroupPositions
+	(*TransactRequest)(nil),                // 146: weir.v1.TransactRequest
+	(*TransactResponse)(nil),               // 147: weir.v1.TransactResponse
+	(*ForwardRequest)(nil),                 // 148: weir.v1.ForwardRequest
+	(*ForwardResponse)(nil),                // 149: weir.v1.ForwardResponse
+	(*HelloRequest)(nil),                   // 150: weir.v1.HelloRequest
+	(*HelloResponse)(nil),                  // 151: weir.v1.HelloResponse
+	(*PeerMember)(nil),                     // 152: weir.v1.PeerMember
+	(*FormRequest)(nil),                    // 153: weir.v1.FormRequest
+	(*FormResponse)(nil),                   // 154: weir.v1.FormResponse
+	(*JoinRequest)(nil),                    // 155: weir.v1.JoinRequest
+	(*JoinResponse)(nil),                   // 156: weir.v1.JoinResponse
+	(*ProposeRequest)(nil),                 // 157: weir.v1.ProposeRequest
+	(*ProposeResponse)(nil),                // 158: weir.v1.ProposeResponse
+	(*PeerFrame)(nil),                      // 159: weir.v1.PeerFrame
+	(*CleanedReplica)(nil),                 // 160: weir.v1.CleanedReplica
+	(*BrokerPulse)(nil),                    // 161: weir.v1.BrokerPulse
+	(*IncarnationQuery)(nil),               // 162: weir.v1.IncarnationQuery
+	(*IncarnationAnswer)(nil),              // 163: weir.v1.IncarnationAnswer
+	(*Asleep)(nil),                         // 164: weir.v1.Asleep
+	(*PeerHello)(nil),                      // 165: weir.v1.PeerHello
+	(*LeaderAnnouncement)(nil),             // 166: weir.v1.LeaderAnnouncement
+	(*DamagedReplica)(nil),                 // 167: weir.v1.DamagedReplica
+	(*RaftMessage)(nil),                    // 168: weir.v1.RaftMessage
+	(*RaftEntry)(nil),                      // 169: weir.v1.RaftEntry
+	(*PeerDone)(nil),                       // 170: weir.v1.PeerDone
+	nil,                                    // 171: weir.v1.Queue.ArgumentsEntry
+	nil,                                    // 172: weir.v1.GroupPositions.OffsetsEntry
 }
 var file_weir_v1_weir_proto_depIdxs = []int32{
-	4,   // 0: weir.v1.Message.headers:type_name -> weir.v1.Header
-	3,   // 1: weir.v1.PublishRequest.messages:type_name -> weir.v1.Message
-	6,   // 2: weir.v1.PublishRequest.producer:type_name -> weir.v1.ProducerStamp
-	8,   // 3: weir.v1.PublishResponse.positions:type_name -> weir.v1.MessagePosition
-	13,  // 4: weir.v1.PublishAck.error:type_name -> weir.v1.Error
-	57,  // 5: weir.v1.ListPendingResponse.ranges:type_name -> weir.v1.OffsetRange
-	22,  // 6: weir.v1.FetchResponse.batches:type_name -> weir.v1.Batch
-	3,   // 7: weir.v1.GetLatestResponse.message:type_name -> weir.v1.Message
-	29,  // 8: weir.v1.PullMessagesResponse.messages:type_name -> weir.v1.ReceivedMessage
-	3,   // 9: weir.v1.ReceivedMessage.message:type_name -> weir.v1.Message
-	29,  // 10: weir.v1.ReceiveResponse.messages:type_name -> weir.v1.ReceivedMessage
-	36,  // 11: weir.v1.SettleIdsResponse.failures:type_name -> weir.v1.FailedAckId
-	13,  // 12: weir.v1.FailedAckId.error:type_name -> weir.v1.Error
-	57,  // 13: weir.v1.AcknowledgeRequest.offsets:type_name -> weir.v1.OffsetRange
-	3,   // 14: weir.v1.AcknowledgeWithPublishRequest.messages:type_name -> weir.v1.Message
-	50,  // 15: weir.v1.NackRequest.offsets:type_name -> weir.v1.Nacked
-	51,  // 16: weir.v1.ExtendDeadlineRequest.offsets:type_name -> weir.v1.Extension
-	46,  // 17: weir.v1.SettleRequest.leases:type_name -> weir.v1.SettledLease
-	47,  // 18: weir.v1.SettledLease.nack:type_name -> weir.v1.Redelivery
-	49,  // 19: weir.v1.SettleResponse.refused:type_name -> weir.v1.RefusedLease
-	13,  // 20: weir.v1.RefusedLease.error:type_name -> weir.v1.Error
-	56,  // 21: weir.v1.PullRequest.open:type_name -> weir.v1.PullOpen
-	57,  // 22: weir.v1.PullRequest.acks:type_name -> weir.v1.OffsetRange
-	50,  // 23: weir.v1.PullRequest.nacks:type_name -> weir.v1.Nacked
-	51,  // 24: weir.v1.PullRequest.extensions:type_name -> weir.v1.Extension
-	57,  // 25: weir.v1.PullRequest.unreadable:type_name -> weir.v1.OffsetRange
-	53,  // 26: weir.v1.PullRequest.outstanding:type_name -> weir.v1.Outstanding
-	54,  // 27: weir.v1.PullRequest.lease:type_name -> weir.v1.LeaseDuration
-	57,  // 28: weir.v1.PullRequest.started:type_name -> weir.v1.OffsetRange
-	55,  // 29: weir.v1.LeaseDuration.while_attached:type_name -> weir.v1.WhileAttached
-	22,  // 30: weir.v1.PullResponse.batches:type_name -> weir.v1.Batch
-	29,  // 31: weir.v1.PullResponse.messages:type_name -> weir.v1.ReceivedMessage
-	61,  // 32: weir.v1.PullResponse.redelivered:type_name -> weir.v1.Redelivered
-	60,  // 33: weir.v1.PullResponse.passed_over:type_name -> weir.v1.PassedOver
-	59,  // 34: weir.v1.PullResponse.report:type_name -> weir.v1.LeaseReport
-	57,  // 35: weir.v1.PassedOver.offsets:type_name -> weir.v1.OffsetRange
-	68,  // 36: weir.v1.DescribeResponse.partitions:type_name -> weir.v1.PartitionStatus
-	69,  // 37: weir.v1.PartitionStatus.replicas:type_name -> weir.v1.ReplicaStatus
-	70,  // 38: weir.v1.PartitionStatus.subscriptions:type_name -> weir.v1.SubscriptionStatus
-	73,  // 39: weir.v1.GetMetadataResponse.brokers:type_name -> weir.v1.Broker
-	74,  // 40: weir.v1.GetMetadataResponse.topics:type_name -> weir.v1.Topic
-	78,  // 41: weir.v1.GetMetadataResponse.subscriptions:type_name -> weir.v1.Subscription
-	75,  // 42: weir.v1.GetMetadataResponse.metadata_group:type_name -> weir.v1.Partition
-	76,  // 43: weir.v1.Topic.spec:type_name -> weir.v1.TopicSpec
-	75,  // 44: weir.v1.Topic.partitions:type_name -> weir.v1.Partition
-	77,  // 45: weir.v1.TopicSpec.cleanup:type_name -> weir.v1.Cleanup
-	0,   // 46: weir.v1.Cleanup.policy:type_name -> weir.v1.CleanupPolicy
-	79,  // 47: weir.v1.Subscription.spec:type_name -> weir.v1.SubscriptionSpec
-	1,   // 48: weir.v1.SubscriptionSpec.mode:type_name -> weir.v1.SubscriptionMode
-	81,  // 49: weir.v1.SubscriptionSpec.push:type_name -> weir.v1.Push
-	80,  // 50: weir.v1.SubscriptionSpec.backlog_quota:type_name -> weir.v1.BacklogQuota
-	82,  // 51: weir.v1.Push.headers:type_name -> weir.v1.PushHeader
-	84,  // 52: weir.v1.Group.topics:type_name -> weir.v1.GroupTopic
-	85,  // 53: weir.v1.GroupTopic.offsets:type_name -> weir.v1.GroupOffset
-	87,  // 54: weir.v1.GroupMember.assignment:type_name -> weir.v1.GroupAssignment
-	83,  // 55: weir.v1.ListGroupsResponse.groups:type_name -> weir.v1.Group
-	83,  // 56: weir.v1.DescribeGroupResponse.group:type_name -> weir.v1.Group
-	86,  // 57: weir.v1.DescribeGroupResponse.members:type_name -> weir.v1.GroupMember
-	84,  // 58: weir.v1.ResetGroupRequest.topics:type_name -> weir.v1.GroupTopic
-	3,   // 59: weir.v1.InboxMessage.message:type_name -> weir.v1.Message
-	3,   // 60: weir.v1.ReplyRequest.message:type_name -> weir.v1.Message
-	76,  // 61: weir.v1.ApplyTopicRequest.spec:type_name -> weir.v1.TopicSpec
-	79,  // 62: weir.v1.ApplySubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
-	76,  // 63: weir.v1.ChangeTopicRequest.spec:type_name -> weir.v1.TopicSpec
-	76,  // 64: weir.v1.ChangeTopicRequest.expected_spec:type_name -> weir.v1.TopicSpec
-	79,  // 65: weir.v1.ChangeSubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
-	79,  // 66: weir.v1.ChangeSubscriptionRequest.expected_spec:type_name -> weir.v1.SubscriptionSpec
-	148, // 67: weir.v1.ForwardedSession.hello:type_name -> weir.v1.PeerHello
-	148, // 68: weir.v1.PassReplyRequest.hello:type_name -> weir.v1.PeerHello
-	3,   // 69: weir.v1.PassReplyRequest.message:type_name -> weir.v1.Message
-	148, // 70: weir.v1.CommittedRequest.hello:type_name -> weir.v1.PeerHello
-	120, // 71: weir.v1.CommittedResponse.groups:type_name -> weir.v1.CommittedGroup
-	148, // 72: weir.v1.ReportDemandRequest.hello:type_name -> weir.v1.PeerHello
-	122, // 73: weir.v1.ReportDemandRequest.demands:type_name -> weir.v1.QuotaDemand
-	148, // 74: weir.v1.PositionedRequest.hello:type_name -> weir.v1.PeerHello
-	148, // 75: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
-	128, // 76: weir.v1.GroupPositionsResponse.groups:type_name -> weir.v1.GroupPositions
-	154, // 77: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
-	148, // 78: weir.v1.TransactRequest.hello:type_name -> weir.v1.PeerHello
-	148, // 79: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
-	135, // 80: weir.v1.HelloResponse.members:type_name -> weir.v1.PeerMember
-	148, // 81: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
-	148, // 82: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
-	148, // 83: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
-	151, // 84: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
-	149, // 85: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
-	2,   // 86: weir.v1.PeerFrame.disk:type_name -> weir.v1.DiskState
-	147, // 87: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
-	144, // 88: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
-	145, // 89: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
-	146, // 90: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
-	150, // 91: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
-	143, // 92: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
-	152, // 93: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
-	5,   // 94: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
-	11,  // 95: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
-	9,   // 96: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
-	14,  // 97: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
-	20,  // 98: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
-	20,  // 99: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
-	23,  // 100: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
-	25,  // 101: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
-	16,  // 102: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
-	18,  // 103: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
-	52,  // 104: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
-	27,  // 105: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
-	30,  // 106: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
-	32,  // 107: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
-	33,  // 108: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
-	34,  // 109: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
-	37,  // 110: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
-	41,  // 111: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
-	38,  // 112: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
-	43,  // 113: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
-	45,  // 114: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
-	64,  // 115: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
-	62,  // 116: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
-	71,  // 117: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
-	66,  // 118: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
-	88,  // 119: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
-	90,  // 120: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
-	92,  // 121: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
-	94,  // 122: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
-	96,  // 123: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
-	98,  // 124: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
-	100, // 125: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
-	102, // 126: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
-	107, // 127: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
-	101, // 128: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
-	103, // 129: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
-	107, // 130: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
-	104, // 131: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
-	104, // 132: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
-	105, // 133: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
-	108, // 134: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
-	110, // 135: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
-	111, // 136: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
-	112, // 137: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
-	114, // 138: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
-	133, // 139: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
-	136, // 140: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
-	136, // 141: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
-	138, // 142: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
-	140, // 143: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
-	142, // 144: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
-	131, // 145: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
-	117, // 146: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
-	118, // 147: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
-	124, // 148: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
-	126, // 149: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
-	121, // 150: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
-	129, // 151: weir.v1.Peer.Transact:input_type -> weir.v1.TransactRequest
-	7,   // 152: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
-	12,  // 153: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
-	10,  // 154: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
-	15,  // 155: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
-	21,  // 156: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
-	21,  // 157: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
-	24,  // 158: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
-	26,  // 159: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
-	17,  // 160: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
-	19,  // 161: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
-	58,  // 162: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
-	28,  // 163: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
-	31,  // 164: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
-	35,  // 165: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
-	35,  // 166: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
-	35,  // 167: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
-	40,  // 168: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
-	42,  // 169: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
-	39,  // 170: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
-	44,  // 171: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
-	48,  // 172: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
-	65,  // 173: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
-	63,  // 174: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
-	72,  // 175: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
-	67,  // 176: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
-	89,  // 177: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
-	91,  // 178: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
-	93,  // 179: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
-	95,  // 180: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
-	97,  // 181: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
-	99,  // 182: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
-	115, // 183: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
-	115, // 184: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
-	115, // 185: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
-	115, // 186: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
-	115, // 187: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
-	115, // 188: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
-	115, // 189: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
-	115, // 190: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
-	106, // 191: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
-	109, // 192: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
-	115, // 193: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
-	115, // 194: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
-	113, // 195: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
-	115, // 196: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
-	134, // 197: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
-	137, // 198: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
-	137, // 199: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
-	139, // 200: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
-	141, // 201: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
-	153, // 202: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
-	132, // 203: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
-	99,  // 204: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
-	119, // 205: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
-	125, // 206: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
-	127, // 207: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
-	123, // 208: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
-	130, // 209: weir.v1.Peer.Transact:output_type -> weir.v1.TransactResponse
-	152, // [152:210] is the sub-list for method output_type
-	94,  // [94:152] is the sub-list for method input_type
-	94,  // [94:94] is the sub-list for extension type_name
-	94,  // [94:94] is the sub-list for extension extendee
-	0,   // [0:94] is the sub-list for field type_name
+	5,   // 0: weir.v1.Message.headers:type_name -> weir.v1.Header
+	4,   // 1: weir.v1.PublishRequest.messages:type_name -> weir.v1.Message
+	7,   // 2: weir.v1.PublishRequest.producer:type_name -> weir.v1.ProducerStamp
+	9,   // 3: weir.v1.PublishResponse.positions:type_name -> weir.v1.MessagePosition
+	14,  // 4: weir.v1.PublishAck.error:type_name -> weir.v1.Error
+	58,  // 5: weir.v1.ListPendingResponse.ranges:type_name -> weir.v1.OffsetRange
+	23,  // 6: weir.v1.FetchResponse.batches:type_name -> weir.v1.Batch
+	4,   // 7: weir.v1.GetLatestResponse.message:type_name -> weir.v1.Message
+	30,  // 8: weir.v1.PullMessagesResponse.messages:type_name -> weir.v1.ReceivedMessage
+	4,   // 9: weir.v1.ReceivedMessage.message:type_name -> weir.v1.Message
+	30,  // 10: weir.v1.ReceiveResponse.messages:type_name -> weir.v1.ReceivedMessage
+	37,  // 11: weir.v1.SettleIdsResponse.failures:type_name -> weir.v1.FailedAckId
+	14,  // 12: weir.v1.FailedAckId.error:type_name -> weir.v1.Error
+	58,  // 13: weir.v1.AcknowledgeRequest.offsets:type_name -> weir.v1.OffsetRange
+	4,   // 14: weir.v1.AcknowledgeWithPublishRequest.messages:type_name -> weir.v1.Message
+	51,  // 15: weir.v1.NackRequest.offsets:type_name -> weir.v1.Nacked
+	52,  // 16: weir.v1.ExtendDeadlineRequest.offsets:type_name -> weir.v1.Extension
+	47,  // 17: weir.v1.SettleRequest.leases:type_name -> weir.v1.SettledLease
+	48,  // 18: weir.v1.SettledLease.nack:type_name -> weir.v1.Redelivery
+	50,  // 19: weir.v1.SettleResponse.refused:type_name -> weir.v1.RefusedLease
+	14,  // 20: weir.v1.RefusedLease.error:type_name -> weir.v1.Error
+	57,  // 21: weir.v1.PullRequest.open:type_name -> weir.v1.PullOpen
+	58,  // 22: weir.v1.PullRequest.acks:type_name -> weir.v1.OffsetRange
+	51,  // 23: weir.v1.PullRequest.nacks:type_name -> weir.v1.Nacked
+	52,  // 24: weir.v1.PullRequest.extensions:type_name -> weir.v1.Extension
+	58,  // 25: weir.v1.PullRequest.unreadable:type_name -> weir.v1.OffsetRange
+	54,  // 26: weir.v1.PullRequest.outstanding:type_name -> weir.v1.Outstanding
+	55,  // 27: weir.v1.PullRequest.lease:type_name -> weir.v1.LeaseDuration
+	58,  // 28: weir.v1.PullRequest.started:type_name -> weir.v1.OffsetRange
+	58,  // 29: weir.v1.PullRequest.reclaims:type_name -> weir.v1.OffsetRange
+	60,  // 30: weir.v1.PullRequest.question:type_name -> weir.v1.PullQuestion
+	56,  // 31: weir.v1.LeaseDuration.while_attached:type_name -> weir.v1.WhileAttached
+	23,  // 32: weir.v1.PullResponse.batches:type_name -> weir.v1.Batch
+	30,  // 33: weir.v1.PullResponse.messages:type_name -> weir.v1.ReceivedMessage
+	64,  // 34: weir.v1.PullResponse.redelivered:type_name -> weir.v1.Redelivered
+	63,  // 35: weir.v1.PullResponse.passed_over:type_name -> weir.v1.PassedOver
+	62,  // 36: weir.v1.PullResponse.report:type_name -> weir.v1.LeaseReport
+	61,  // 37: weir.v1.PullResponse.answer:type_name -> weir.v1.PullAnswer
+	58,  // 38: weir.v1.PassedOver.offsets:type_name -> weir.v1.OffsetRange
+	71,  // 39: weir.v1.DescribeResponse.partitions:type_name -> weir.v1.PartitionStatus
+	72,  // 40: weir.v1.PartitionStatus.replicas:type_name -> weir.v1.ReplicaStatus
+	73,  // 41: weir.v1.PartitionStatus.subscriptions:type_name -> weir.v1.SubscriptionStatus
+	76,  // 42: weir.v1.GetMetadataResponse.brokers:type_name -> weir.v1.Broker
+	77,  // 43: weir.v1.GetMetadataResponse.topics:type_name -> weir.v1.Topic
+	81,  // 44: weir.v1.GetMetadataResponse.subscriptions:type_name -> weir.v1.Subscription
+	78,  // 45: weir.v1.GetMetadataResponse.metadata_group:type_name -> weir.v1.Partition
+	79,  // 46: weir.v1.Topic.spec:type_name -> weir.v1.TopicSpec
+	78,  // 47: weir.v1.Topic.partitions:type_name -> weir.v1.Partition
+	80,  // 48: weir.v1.TopicSpec.cleanup:type_name -> weir.v1.Cleanup
+	0,   // 49: weir.v1.Cleanup.policy:type_name -> weir.v1.CleanupPolicy
+	84,  // 50: weir.v1.Subscription.spec:type_name -> weir.v1.SubscriptionSpec
+	82,  // 51: weir.v1.Subscription.queue:type_name -> weir.v1.Queue
+	171, // 52: weir.v1.Queue.arguments:type_name -> weir.v1.Queue.ArgumentsEntry
+	83,  // 53: weir.v1.Queue.dead_letters:type_name -> weir.v1.DeadLetterExchange
+	1,   // 54: weir.v1.SubscriptionSpec.mode:type_name -> weir.v1.SubscriptionMode
+	86,  // 55: weir.v1.SubscriptionSpec.push:type_name -> weir.v1.Push
+	85,  // 56: weir.v1.SubscriptionSpec.backlog_quota:type_name -> weir.v1.BacklogQuota
+	87,  // 57: weir.v1.Push.headers:type_name -> weir.v1.PushHeader
+	89,  // 58: weir.v1.Group.topics:type_name -> weir.v1.GroupTopic
+	90,  // 59: weir.v1.GroupTopic.offsets:type_name -> weir.v1.GroupOffset
+	92,  // 60: weir.v1.GroupMember.assignment:type_name -> weir.v1.GroupAssignment
+	88,  // 61: weir.v1.ListGroupsResponse.groups:type_name -> weir.v1.Group
+	88,  // 62: weir.v1.DescribeGroupResponse.group:type_name -> weir.v1.Group
+	91,  // 63: weir.v1.DescribeGroupResponse.members:type_name -> weir.v1.GroupMember
+	89,  // 64: weir.v1.ResetGroupRequest.topics:type_name -> weir.v1.GroupTopic
+	4,   // 65: weir.v1.InboxMessage.message:type_name -> weir.v1.Message
+	4,   // 66: weir.v1.ReplyRequest.message:type_name -> weir.v1.Message
+	79,  // 67: weir.v1.ApplyTopicRequest.spec:type_name -> weir.v1.TopicSpec
+	84,  // 68: weir.v1.ApplySubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
+	79,  // 69: weir.v1.ChangeTopicRequest.spec:type_name -> weir.v1.TopicSpec
+	79,  // 70: weir.v1.ChangeTopicRequest.expected_spec:type_name -> weir.v1.TopicSpec
+	84,  // 71: weir.v1.ChangeSubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
+	84,  // 72: weir.v1.ChangeSubscriptionRequest.expected_spec:type_name -> weir.v1.SubscriptionSpec
+	2,   // 73: weir.v1.ExchangeSpec.type:type_name -> weir.v1.ExchangeType
+	121, // 74: weir.v1.Exchange.spec:type_name -> weir.v1.ExchangeSpec
+	5,   // 75: weir.v1.Binding.arguments:type_name -> weir.v1.Header
+	121, // 76: weir.v1.ApplyExchangeRequest.spec:type_name -> weir.v1.ExchangeSpec
+	123, // 77: weir.v1.ApplyExchangeRequest.bindings:type_name -> weir.v1.Binding
+	122, // 78: weir.v1.ListExchangesResponse.exchanges:type_name -> weir.v1.Exchange
+	123, // 79: weir.v1.ListBindingsRequest.after:type_name -> weir.v1.Binding
+	130, // 80: weir.v1.ListBindingsResponse.bindings:type_name -> weir.v1.BindingStatus
+	123, // 81: weir.v1.BindingStatus.binding:type_name -> weir.v1.Binding
+	165, // 82: weir.v1.ForwardedSession.hello:type_name -> weir.v1.PeerHello
+	165, // 83: weir.v1.PassReplyRequest.hello:type_name -> weir.v1.PeerHello
+	4,   // 84: weir.v1.PassReplyRequest.message:type_name -> weir.v1.Message
+	165, // 85: weir.v1.CommittedRequest.hello:type_name -> weir.v1.PeerHello
+	135, // 86: weir.v1.CommittedResponse.groups:type_name -> weir.v1.CommittedGroup
+	165, // 87: weir.v1.ReportDemandRequest.hello:type_name -> weir.v1.PeerHello
+	137, // 88: weir.v1.ReportDemandRequest.demands:type_name -> weir.v1.QuotaDemand
+	165, // 89: weir.v1.PositionedRequest.hello:type_name -> weir.v1.PeerHello
+	165, // 90: weir.v1.AwaitVersionRequest.hello:type_name -> weir.v1.PeerHello
+	165, // 91: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
+	145, // 92: weir.v1.GroupPositionsResponse.groups:type_name -> weir.v1.GroupPositions
+	172, // 93: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
+	165, // 94: weir.v1.TransactRequest.hello:type_name -> weir.v1.PeerHello
+	165, // 95: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
+	152, // 96: weir.v1.HelloResponse.members:type_name -> weir.v1.PeerMember
+	165, // 97: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
+	165, // 98: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
+	165, // 99: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
+	168, // 100: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
+	166, // 101: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
+	3,   // 102: weir.v1.PeerFrame.disk:type_name -> weir.v1.DiskState
+	164, // 103: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
+	161, // 104: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
+	162, // 105: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
+	163, // 106: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
+	167, // 107: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
+	160, // 108: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
+	169, // 109: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
+	6,   // 110: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
+	12,  // 111: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
+	10,  // 112: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
+	15,  // 113: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
+	21,  // 114: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
+	21,  // 115: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
+	24,  // 116: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
+	26,  // 117: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
+	17,  // 118: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
+	19,  // 119: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
+	53,  // 120: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
+	28,  // 121: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
+	31,  // 122: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
+	33,  // 123: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
+	34,  // 124: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
+	35,  // 125: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
+	38,  // 126: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
+	42,  // 127: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
+	39,  // 128: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
+	44,  // 129: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
+	46,  // 130: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
+	67,  // 131: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
+	65,  // 132: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
+	74,  // 133: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
+	69,  // 134: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
+	93,  // 135: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
+	95,  // 136: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
+	97,  // 137: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
+	99,  // 138: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
+	101, // 139: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
+	103, // 140: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
+	105, // 141: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
+	107, // 142: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
+	112, // 143: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
+	106, // 144: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
+	108, // 145: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
+	112, // 146: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
+	109, // 147: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
+	109, // 148: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
+	110, // 149: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
+	113, // 150: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
+	115, // 151: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
+	116, // 152: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
+	117, // 153: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
+	119, // 154: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
+	124, // 155: weir.v1.Exchanges.ApplyExchange:input_type -> weir.v1.ApplyExchangeRequest
+	112, // 156: weir.v1.Exchanges.DeleteExchange:input_type -> weir.v1.DeleteRequest
+	123, // 157: weir.v1.Exchanges.Bind:input_type -> weir.v1.Binding
+	123, // 158: weir.v1.Exchanges.Unbind:input_type -> weir.v1.Binding
+	125, // 159: weir.v1.Exchanges.GetExchange:input_type -> weir.v1.GetExchangeRequest
+	126, // 160: weir.v1.Exchanges.ListExchanges:input_type -> weir.v1.ListExchangesRequest
+	128, // 161: weir.v1.Exchanges.ListBindings:input_type -> weir.v1.ListBindingsRequest
+	150, // 162: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
+	153, // 163: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
+	153, // 164: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
+	155, // 165: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
+	157, // 166: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
+	159, // 167: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
+	148, // 168: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
+	132, // 169: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
+	133, // 170: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
+	139, // 171: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
+	143, // 172: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
+	136, // 173: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
+	146, // 174: weir.v1.Peer.Transact:input_type -> weir.v1.TransactRequest
+	141, // 175: weir.v1.Peer.AwaitVersion:input_type -> weir.v1.AwaitVersionRequest
+	8,   // 176: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
+	13,  // 177: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
+	11,  // 178: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
+	16,  // 179: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
+	22,  // 180: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
+	22,  // 181: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
+	25,  // 182: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
+	27,  // 183: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
+	18,  // 184: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
+	20,  // 185: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
+	59,  // 186: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
+	29,  // 187: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
+	32,  // 188: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
+	36,  // 189: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
+	36,  // 190: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
+	36,  // 191: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
+	41,  // 192: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
+	43,  // 193: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
+	40,  // 194: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
+	45,  // 195: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
+	49,  // 196: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
+	68,  // 197: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
+	66,  // 198: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
+	75,  // 199: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
+	70,  // 200: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
+	94,  // 201: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
+	96,  // 202: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
+	98,  // 203: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
+	100, // 204: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
+	102, // 205: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
+	104, // 206: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
+	120, // 207: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
+	120, // 208: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
+	120, // 209: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
+	120, // 210: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
+	120, // 211: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
+	120, // 212: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
+	120, // 213: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
+	120, // 214: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
+	111, // 215: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
+	114, // 216: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
+	120, // 217: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
+	120, // 218: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
+	118, // 219: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
+	120, // 220: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
+	120, // 221: weir.v1.Exchanges.ApplyExchange:output_type -> weir.v1.ApplyResponse
+	120, // 222: weir.v1.Exchanges.DeleteExchange:output_type -> weir.v1.ApplyResponse
+	120, // 223: weir.v1.Exchanges.Bind:output_type -> weir.v1.ApplyResponse
+	120, // 224: weir.v1.Exchanges.Unbind:output_type -> weir.v1.ApplyResponse
+	122, // 225: weir.v1.Exchanges.GetExchange:output_type -> weir.v1.Exchange
+	127, // 226: weir.v1.Exchanges.ListExchanges:output_type -> weir.v1.ListExchangesResponse
+	129, // 227: weir.v1.Exchanges.ListBindings:output_type -> weir.v1.ListBindingsResponse
+	151, // 228: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
+	154, // 229: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
+	154, // 230: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
+	156, // 231: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
+	158, // 232: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
+	170, // 233: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
+	149, // 234: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
+	104, // 235: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
+	134, // 236: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
+	140, // 237: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
+	144, // 238: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
+	138, // 239: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
+	147, // 240: weir.v1.Peer.Transact:output_type -> weir.v1.TransactResponse
+	142, // 241: weir.v1.Peer.AwaitVersion:output_type -> weir.v1.AwaitVersionResponse
+	176, // [176:242] is the sub-list for method output_type
+	110, // [110:176] is the sub-list for method input_type
+	110, // [110:110] is the sub-list for extension type_name
+	110, // [110:110] is the sub-list for extension extendee
+	0,   // [0:110] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_weir_proto_init() }
@@ -12478,35 +13854,36 @@ func file_weir_v1_weir_proto_init() {
 	}
 	file_weir_v1_weir_proto_msgTypes[52].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[53].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[59].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[61].OneofWrappers = []any{
+	file_weir_v1_weir_proto_msgTypes[61].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[63].OneofWrappers = []any{
 		(*SeekRequest_Offset)(nil),
 		(*SeekRequest_TimeMs)(nil),
 		(*SeekRequest_Earliest)(nil),
 		(*SeekRequest_Latest)(nil),
 		(*SeekRequest_Snapshot)(nil),
 	}
-	file_weir_v1_weir_proto_msgTypes[62].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[67].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[73].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[74].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[64].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[69].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[75].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[76].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[77].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[78].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[83].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[99].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[100].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[146].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[79].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[80].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[81].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[82].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[87].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[103].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[104].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[162].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_weir_proto_rawDesc), len(file_weir_v1_weir_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   152,
+			NumEnums:      4,
+			NumMessages:   169,
 			NumExtensions: 0,
-			NumServices:   8,
+			NumServices:   9,
 		},
 		GoTypes:           file_weir_v1_weir_proto_goTypes,
 		DependencyIndexes: file_weir_v1_weir_proto_depIdxs,

@@ -2378,6 +2378,362 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
+	Exchanges_ApplyExchange_FullMethodName  = "/weir.v1.Exchanges/ApplyExchange"
+	Exchanges_DeleteExchange_FullMethodName = "/weir.v1.Exchanges/DeleteExchange"
+	Exchanges_Bind_FullMethodName           = "/weir.v1.Exchanges/Bind"
+	Exchanges_Unbind_FullMethodName         = "/weir.v1.Exchanges/Unbind"
+	Exchanges_GetExchange_FullMethodName    = "/weir.v1.Exchanges/GetExchange"
+	Exchanges_ListExchanges_FullMethodName  = "/weir.v1.Exchanges/ListExchanges"
+	Exchanges_ListBindings_FullMethodName   = "/weir.v1.Exchanges/ListBindings"
+)
+
+// ExchangesClient is the client API for Exchanges service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Exchanges route the messages of queue protocols to topics, and store none. An exchange is
+// authorized as the topic of its name. Every namespace has the exchanges amq.direct, amq.fanout,
+// amq.topic, amq.headers and amq.match, which take bindings but cannot be applied or deleted. All
+// calls are idempotent, and any broker accepts them. Changes require feature level 10.
+type ExchangesClient interface {
+	// Creates or changes an exchange with its list of bindings. Clients can no longer delete it.
+	ApplyExchange(ctx context.Context, in *ApplyExchangeRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
+	// Deletes an exchange with the bindings from it and to it.
+	DeleteExchange(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
+	// Adds one binding, as a client does. Both of its ends must exist.
+	Bind(ctx context.Context, in *Binding, opts ...grpc.CallOption) (*ApplyResponse, error)
+	// Removes one binding, if it exists. A binding of the exchange's list is refused.
+	Unbind(ctx context.Context, in *Binding, opts ...grpc.CallOption) (*ApplyResponse, error)
+	// Returns an exchange, or fails with NOT_FOUND.
+	GetExchange(ctx context.Context, in *GetExchangeRequest, opts ...grpc.CallOption) (*Exchange, error)
+	// Lists the exchanges that the caller may describe, by name. A predefined one is listed while it
+	// has bindings.
+	ListExchanges(ctx context.Context, in *ListExchangesRequest, opts ...grpc.CallOption) (*ListExchangesResponse, error)
+	// Lists the bindings from an exchange, by key and destination.
+	ListBindings(ctx context.Context, in *ListBindingsRequest, opts ...grpc.CallOption) (*ListBindingsResponse, error)
+}
+
+type exchangesClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewExchangesClient(cc grpc.ClientConnInterface) ExchangesClient {
+	return &exchangesClient{cc}
+}
+
+func (c *exchangesClient) ApplyExchange(ctx context.Context, in *ApplyExchangeRequest, opts ...grpc.CallOption) (*ApplyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ApplyResponse)
+	err := c.cc.Invoke(ctx, Exchanges_ApplyExchange_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *exchangesClient) DeleteExchange(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*ApplyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ApplyResponse)
+	err := c.cc.Invoke(ctx, Exchanges_DeleteExchange_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *exchangesClient) Bind(ctx context.Context, in *Binding, opts ...grpc.CallOption) (*ApplyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ApplyResponse)
+	err := c.cc.Invoke(ctx, Exchanges_Bind_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *exchangesClient) Unbind(ctx context.Context, in *Binding, opts ...grpc.CallOption) (*ApplyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ApplyResponse)
+	err := c.cc.Invoke(ctx, Exchanges_Unbind_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *exchangesClient) GetExchange(ctx context.Context, in *GetExchangeRequest, opts ...grpc.CallOption) (*Exchange, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Exchange)
+	err := c.cc.Invoke(ctx, Exchanges_GetExchange_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *exchangesClient) ListExchanges(ctx context.Context, in *ListExchangesRequest, opts ...grpc.CallOption) (*ListExchangesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListExchangesResponse)
+	err := c.cc.Invoke(ctx, Exchanges_ListExchanges_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *exchangesClient) ListBindings(ctx context.Context, in *ListBindingsRequest, opts ...grpc.CallOption) (*ListBindingsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListBindingsResponse)
+	err := c.cc.Invoke(ctx, Exchanges_ListBindings_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// ExchangesServer is the server API for Exchanges service.
+// All implementations must embed UnimplementedExchangesServer
+// for forward compatibility.
+//
+// Exchanges route the messages of queue protocols to topics, and store none. An exchange is
+// authorized as the topic of its name. Every namespace has the exchanges amq.direct, amq.fanout,
+// amq.topic, amq.headers and amq.match, which take bindings but cannot be applied or deleted. All
+// calls are idempotent, and any broker accepts them. Changes require feature level 10.
+type ExchangesServer interface {
+	// Creates or changes an exchange with its list of bindings. Clients can no longer delete it.
+	ApplyExchange(context.Context, *ApplyExchangeRequest) (*ApplyResponse, error)
+	// Deletes an exchange with the bindings from it and to it.
+	DeleteExchange(context.Context, *DeleteRequest) (*ApplyResponse, error)
+	// Adds one binding, as a client does. Both of its ends must exist.
+	Bind(context.Context, *Binding) (*ApplyResponse, error)
+	// Removes one binding, if it exists. A binding of the exchange's list is refused.
+	Unbind(context.Context, *Binding) (*ApplyResponse, error)
+	// Returns an exchange, or fails with NOT_FOUND.
+	GetExchange(context.Context, *GetExchangeRequest) (*Exchange, error)
+	// Lists the exchanges that the caller may describe, by name. A predefined one is listed while it
+	// has bindings.
+	ListExchanges(context.Context, *ListExchangesRequest) (*ListExchangesResponse, error)
+	// Lists the bindings from an exchange, by key and destination.
+	ListBindings(context.Context, *ListBindingsRequest) (*ListBindingsResponse, error)
+	mustEmbedUnimplementedExchangesServer()
+}
+
+// UnimplementedExchangesServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedExchangesServer struct{}
+
+func (UnimplementedExchangesServer) ApplyExchange(context.Context, *ApplyExchangeRequest) (*ApplyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ApplyExchange not implemented")
+}
+func (UnimplementedExchangesServer) DeleteExchange(context.Context, *DeleteRequest) (*ApplyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DeleteExchange not implemented")
+}
+func (UnimplementedExchangesServer) Bind(context.Context, *Binding) (*ApplyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Bind not implemented")
+}
+func (UnimplementedExchangesServer) Unbind(context.Context, *Binding) (*ApplyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Unbind not implemented")
+}
+func (UnimplementedExchangesServer) GetExchange(context.Context, *GetExchangeRequest) (*Exchange, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetExchange not implemented")
+}
+func (UnimplementedExchangesServer) ListExchanges(context.Context, *ListExchangesRequest) (*ListExchangesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListExchanges not implemented")
+}
+func (UnimplementedExchangesServer) ListBindings(context.Context, *ListBindingsRequest) (*ListBindingsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListBindings not implemented")
+}
+func (UnimplementedExchangesServer) mustEmbedUnimplementedExchangesServer() {}
+func (UnimplementedExchangesServer) testEmbeddedByValue()                   {}
+
+// UnsafeExchangesServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to ExchangesServer will
+// result in compilation errors.
+type UnsafeExchangesServer interface {
+	mustEmbedUnimplementedExchangesServer()
+}
+
+func RegisterExchangesServer(s grpc.ServiceRegistrar, srv ExchangesServer) {
+	// If the following call panics, it indicates UnimplementedExchangesServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Exchanges_ServiceDesc, srv)
+}
+
+func _Exchanges_ApplyExchange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ApplyExchangeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ExchangesServer).ApplyExchange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Exchanges_ApplyExchange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ExchangesServer).ApplyExchange(ctx, req.(*ApplyExchangeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Exchanges_DeleteExchange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DeleteRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ExchangesServer).DeleteExchange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Exchanges_DeleteExchange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ExchangesServer).DeleteExchange(ctx, req.(*DeleteRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Exchanges_Bind_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(Binding)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ExchangesServer).Bind(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Exchanges_Bind_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ExchangesServer).Bind(ctx, req.(*Binding))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Exchanges_Unbind_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(Binding)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ExchangesServer).Unbind(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Exchanges_Unbind_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ExchangesServer).Unbind(ctx, req.(*Binding))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Exchanges_GetExchange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetExchangeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ExchangesServer).GetExchange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Exchanges_GetExchange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ExchangesServer).GetExchange(ctx, req.(*GetExchangeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Exchanges_ListExchanges_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListExchangesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ExchangesServer).ListExchanges(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Exchanges_ListExchanges_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ExchangesServer).ListExchanges(ctx, req.(*ListExchangesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Exchanges_ListBindings_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListBindingsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ExchangesServer).ListBindings(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Exchanges_ListBindings_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ExchangesServer).ListBindings(ctx, req.(*ListBindingsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Exchanges_ServiceDesc is the grpc.ServiceDesc for Exchanges service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Exchanges_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "weir.v1.Exchanges",
+	HandlerType: (*ExchangesServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "ApplyExchange",
+			Handler:    _Exchanges_ApplyExchange_Handler,
+		},
+		{
+			MethodName: "DeleteExchange",
+			Handler:    _Exchanges_DeleteExchange_Handler,
+		},
+		{
+			MethodName: "Bind",
+			Handler:    _Exchanges_Bind_Handler,
+		},
+		{
+			MethodName: "Unbind",
+			Handler:    _Exchanges_Unbind_Handler,
+		},
+		{
+			MethodName: "GetExchange",
+			Handler:    _Exchanges_GetExchange_Handler,
+		},
+		{
+			MethodName: "ListExchanges",
+			Handler:    _Exchanges_ListExchanges_Handler,
+		},
+		{
+			MethodName: "ListBindings",
+			Handler:    _Exchanges_ListBindings_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "weir/v1/weir.proto",
+}
+
+const (
 	Peer_Hello_FullMethodName          = "/weir.v1.Peer/Hello"
 	Peer_Prepare_FullMethodName        = "/weir.v1.Peer/Prepare"
 	Peer_Activate_FullMethodName       = "/weir.v1.Peer/Activate"
@@ -2391,6 +2747,7 @@ const (
 	Peer_GroupPositions_FullMethodName = "/weir.v1.Peer/GroupPositions"
 	Peer_ReportDemand_FullMethodName   = "/weir.v1.Peer/ReportDemand"
 	Peer_Transact_FullMethodName       = "/weir.v1.Peer/Transact"
+	Peer_AwaitVersion_FullMethodName   = "/weir.v1.Peer/AwaitVersion"
 )
 
 // PeerClient is the client API for Peer service.
@@ -2434,6 +2791,9 @@ type PeerClient interface {
 	// Passes an authorized request about a transaction to the leader of its coordinator, or of a
 	// partition in which it reserves messages. Requires feature level 9.
 	Transact(ctx context.Context, in *TransactRequest, opts ...grpc.CallOption) (*TransactResponse, error)
+	// Waits up to two seconds until the receiver has applied a version of the metadata. Requires
+	// feature level 10.
+	AwaitVersion(ctx context.Context, in *AwaitVersionRequest, opts ...grpc.CallOption) (*AwaitVersionResponse, error)
 }
 
 type peerClient struct {
@@ -2577,6 +2937,16 @@ func (c *peerClient) Transact(ctx context.Context, in *TransactRequest, opts ...
 	return out, nil
 }
 
+func (c *peerClient) AwaitVersion(ctx context.Context, in *AwaitVersionRequest, opts ...grpc.CallOption) (*AwaitVersionResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AwaitVersionResponse)
+	err := c.cc.Invoke(ctx, Peer_AwaitVersion_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // PeerServer is the server API for Peer service.
 // All implementations must embed UnimplementedPeerServer
 // for forward compatibility.
@@ -2618,6 +2988,9 @@ type PeerServer interface {
 	// Passes an authorized request about a transaction to the leader of its coordinator, or of a
 	// partition in which it reserves messages. Requires feature level 9.
 	Transact(context.Context, *TransactRequest) (*TransactResponse, error)
+	// Waits up to two seconds until the receiver has applied a version of the metadata. Requires
+	// feature level 10.
+	AwaitVersion(context.Context, *AwaitVersionRequest) (*AwaitVersionResponse, error)
 	mustEmbedUnimplementedPeerServer()
 }
 
@@ -2666,6 +3039,9 @@ func (UnimplementedPeerServer) ReportDemand(context.Context, *ReportDemandReques
 }
 func (UnimplementedPeerServer) Transact(context.Context, *TransactRequest) (*TransactResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Transact not implemented")
+}
+func (UnimplementedPeerServer) AwaitVersion(context.Context, *AwaitVersionRequest) (*AwaitVersionResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AwaitVersion not implemented")
 }
 func (UnimplementedPeerServer) mustEmbedUnimplementedPeerServer() {}
 func (UnimplementedPeerServer) testEmbeddedByValue()              {}
@@ -2911,6 +3287,24 @@ func _Peer_Transact_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_AwaitVersion_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AwaitVersionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).AwaitVersion(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_AwaitVersion_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).AwaitVersion(ctx, req.(*AwaitVersionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Peer_ServiceDesc is the grpc.ServiceDesc for Peer service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -2965,6 +3359,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Transact",
 			Handler:    _Peer_Transact_Handler,
+		},
+		{
+			MethodName: "AwaitVersion",
+			Handler:    _Peer_AwaitVersion_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -12,6 +12,7 @@ mod connection;
 pub mod consumer;
 mod credentials;
 mod error;
+mod exchanges;
 #[doc(hidden)] // for the gateway of brokers
 pub mod follow;
 mod keyring;

@@ -1394,6 +1394,47 @@ pub struct Subscription {
     /// Last recorded use, if the subscription expires. It lags by up to 5% of expire_after_ms.
     #[prost(uint64, optional, tag = "12")]
     pub used_ms: ::core::option::Option<u64>,
+    /// Set if a client of a queue protocol has declared the subscription with its topic.
+    #[prost(message, optional, tag = "13")]
+    pub queue: ::core::option::Option<Queue>,
+}
+/// What a client has declared about a queue, beyond its topic and its subscription. It never changes.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Queue {
+    /// The known flags and arguments as text. Later declarations must have the same.
+    #[prost(map = "string, string", tag = "1")]
+    pub arguments: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// The queue is deleted when its last consumer leaves.
+    #[prost(bool, tag = "2")]
+    pub auto_delete: bool,
+    /// Only consumers count as uses, and the time to expire starts with the first.
+    #[prost(bool, tag = "3")]
+    pub waits_for_consumer: bool,
+    /// One consumer receives all messages, until it leaves.
+    #[prost(bool, tag = "4")]
+    pub single_active_consumer: bool,
+    /// Higher priorities count as this one; 0 for no limit.
+    #[prost(uint32, tag = "5")]
+    pub priority_max: u32,
+    /// It applies unless the subscription has a dead-letter topic.
+    #[prost(message, optional, tag = "6")]
+    pub dead_letters: ::core::option::Option<DeadLetterExchange>,
+    /// Time for which a consumer may hold a message; 0 for no limit.
+    #[prost(uint64, tag = "7")]
+    pub consumer_timeout_ms: u64,
+}
+/// Where a queue publishes its dead letters.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeadLetterExchange {
+    /// Full name, which need not exist; empty if the routing key names a topic.
+    #[prost(string, tag = "1")]
+    pub exchange: ::prost::alloc::string::String,
+    /// Replaces the routing key of each message.
+    #[prost(string, optional, tag = "2")]
+    pub key: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubscriptionSpec {
@@ -1799,6 +1840,128 @@ pub struct ApplyResponse {
     /// Version of the metadata after the change.
     #[prost(uint64, tag = "1")]
     pub version: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExchangeSpec {
+    /// It cannot change.
+    #[prost(enumeration = "ExchangeType", tag = "1")]
+    pub r#type: i32,
+    /// Only other exchanges publish to it.
+    #[prost(bool, tag = "2")]
+    pub internal: bool,
+    /// Exchange of the same namespace for messages that match no binding. It need not exist.
+    #[prost(string, tag = "3")]
+    pub alternate: ::prost::alloc::string::String,
+    /// The header x-delay of a message delays it.
+    #[prost(bool, tag = "4")]
+    pub delays: bool,
+    /// It is deleted with the last binding from it. ApplyExchange refuses this.
+    #[prost(bool, tag = "5")]
+    pub auto_delete: bool,
+    /// A client has declared it as not durable. It is stored nevertheless.
+    #[prost(bool, tag = "6")]
+    pub transient: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Exchange {
+    /// Full name. A topic may have the same one.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub spec: ::core::option::Option<ExchangeSpec>,
+    /// Uid of the resource that declared the exchange; otherwise empty.
+    #[prost(string, tag = "3")]
+    pub owner_uid: ::prost::alloc::string::String,
+    /// Generation of that resource.
+    #[prost(uint64, tag = "4")]
+    pub generation: u64,
+    /// True after ApplyExchange; false if a client has declared it, or if it is predefined.
+    #[prost(bool, tag = "5")]
+    pub applied: bool,
+    /// True if every namespace has it.
+    #[prost(bool, tag = "6")]
+    pub predefined: bool,
+}
+/// A binding, which all its fields identify. It has at most 4 KiB.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Binding {
+    /// Name of the exchange. In ApplyExchangeRequest it may be empty.
+    #[prost(string, tag = "1")]
+    pub source: ::prost::alloc::string::String,
+    /// Routing key, or a pattern of them, of at most 255 bytes.
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    /// Name of a topic or an exchange. Without a namespace it has that of the source; it cannot have
+    /// another.
+    #[prost(string, tag = "3")]
+    pub destination: ::prost::alloc::string::String,
+    /// True if the destination is an exchange.
+    #[prost(bool, tag = "4")]
+    pub to_exchange: bool,
+    /// For an exchange of the type HEADERS: the headers to match, with distinct names, in any order.
+    /// One without a value matches any. `x-match` is `all`, `any`, `all-with-x` or `any-with-x`.
+    #[prost(message, repeated, tag = "5")]
+    pub arguments: ::prost::alloc::vec::Vec<Header>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ApplyExchangeRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub spec: ::core::option::Option<ExchangeSpec>,
+    /// Uid of the resource that declares the exchange; empty for the command line.
+    #[prost(string, tag = "3")]
+    pub owner_uid: ::prost::alloc::string::String,
+    /// Generation of that resource.
+    #[prost(uint64, tag = "4")]
+    pub generation: u64,
+    /// Bindings from the exchange, whose destinations must exist. They replace those of the last list.
+    /// Those of clients and of Bind remain.
+    #[prost(message, repeated, tag = "5")]
+    pub bindings: ::prost::alloc::vec::Vec<Binding>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetExchangeRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListExchangesRequest {
+    /// Token from the previous page; empty for the first page.
+    #[prost(string, tag = "1")]
+    pub page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListExchangesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub exchanges: ::prost::alloc::vec::Vec<Exchange>,
+    /// Empty on the last page.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListBindingsRequest {
+    #[prost(string, tag = "1")]
+    pub exchange: ::prost::alloc::string::String,
+    /// Last binding of the previous page; absent for the first page.
+    #[prost(message, optional, tag = "2")]
+    pub after: ::core::option::Option<Binding>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListBindingsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub bindings: ::prost::alloc::vec::Vec<BindingStatus>,
+    /// True if further bindings follow the last one.
+    #[prost(bool, tag = "2")]
+    pub has_more: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BindingStatus {
+    #[prost(message, optional, tag = "1")]
+    pub binding: ::core::option::Option<Binding>,
+    /// True if it is in the list of ApplyExchange; false if a client or Bind has added it.
+    #[prost(bool, tag = "2")]
+    pub listed: bool,
 }
 /// The caller of a call to Publisher, Subscriber or Log on the peer port. The broker to which the
 /// caller is connected sends it as the metadata `weir-forwarded-session-bin`.
@@ -2344,6 +2507,44 @@ impl SubscriptionMode {
             "SHARED" => Some(Self::Shared),
             "KEY_SHARED" => Some(Self::KeyShared),
             "GROUP" => Some(Self::Group),
+            _ => None,
+        }
+    }
+}
+/// How an exchange selects among its bindings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ExchangeType {
+    /// Those whose key is the routing key.
+    Direct = 0,
+    /// All.
+    Fanout = 1,
+    /// Those whose key is a pattern that matches the routing key. `*` matches one word between dots,
+    /// and `#` matches any number of words.
+    Topic = 2,
+    /// Those whose arguments match the headers.
+    Headers = 3,
+}
+impl ExchangeType {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Direct => "EXCHANGE_TYPE_DIRECT",
+            Self::Fanout => "EXCHANGE_TYPE_FANOUT",
+            Self::Topic => "EXCHANGE_TYPE_TOPIC",
+            Self::Headers => "EXCHANGE_TYPE_HEADERS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "EXCHANGE_TYPE_DIRECT" => Some(Self::Direct),
+            "EXCHANGE_TYPE_FANOUT" => Some(Self::Fanout),
+            "EXCHANGE_TYPE_TOPIC" => Some(Self::Topic),
+            "EXCHANGE_TYPE_HEADERS" => Some(Self::Headers),
             _ => None,
         }
     }
@@ -7367,6 +7568,743 @@ pub mod admin_server {
     }
 }
 /// Generated client implementations.
+pub mod exchanges_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Exchanges route the messages of queue protocols to topics, and store none. An exchange is
+    /// authorized as the topic of its name. Every namespace has the exchanges amq.direct, amq.fanout,
+    /// amq.topic, amq.headers and amq.match, which take bindings but cannot be applied or deleted. All
+    /// calls are idempotent, and any broker accepts them. Changes require feature level 10.
+    #[derive(Debug, Clone)]
+    pub struct ExchangesClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl ExchangesClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> ExchangesClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ExchangesClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            ExchangesClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Creates or changes an exchange with its list of bindings. Clients can no longer delete it.
+        pub async fn apply_exchange(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ApplyExchangeRequest>,
+        ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Exchanges/ApplyExchange",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Exchanges", "ApplyExchange"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes an exchange with the bindings from it and to it.
+        pub async fn delete_exchange(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteRequest>,
+        ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Exchanges/DeleteExchange",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Exchanges", "DeleteExchange"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Adds one binding, as a client does. Both of its ends must exist.
+        pub async fn bind(
+            &mut self,
+            request: impl tonic::IntoRequest<super::Binding>,
+        ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Exchanges/Bind");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Exchanges", "Bind"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Removes one binding, if it exists. A binding of the exchange's list is refused.
+        pub async fn unbind(
+            &mut self,
+            request: impl tonic::IntoRequest<super::Binding>,
+        ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Exchanges/Unbind");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Exchanges", "Unbind"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns an exchange, or fails with NOT_FOUND.
+        pub async fn get_exchange(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetExchangeRequest>,
+        ) -> std::result::Result<tonic::Response<super::Exchange>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Exchanges/GetExchange",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Exchanges", "GetExchange"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the exchanges that the caller may describe, by name. A predefined one is listed while it
+        /// has bindings.
+        pub async fn list_exchanges(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListExchangesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListExchangesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Exchanges/ListExchanges",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Exchanges", "ListExchanges"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the bindings from an exchange, by key and destination.
+        pub async fn list_bindings(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListBindingsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListBindingsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Exchanges/ListBindings",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Exchanges", "ListBindings"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod exchanges_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with ExchangesServer.
+    #[async_trait]
+    pub trait Exchanges: std::marker::Send + std::marker::Sync + 'static {
+        /// Creates or changes an exchange with its list of bindings. Clients can no longer delete it.
+        async fn apply_exchange(
+            &self,
+            request: tonic::Request<super::ApplyExchangeRequest>,
+        ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status>;
+        /// Deletes an exchange with the bindings from it and to it.
+        async fn delete_exchange(
+            &self,
+            request: tonic::Request<super::DeleteRequest>,
+        ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status>;
+        /// Adds one binding, as a client does. Both of its ends must exist.
+        async fn bind(
+            &self,
+            request: tonic::Request<super::Binding>,
+        ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status>;
+        /// Removes one binding, if it exists. A binding of the exchange's list is refused.
+        async fn unbind(
+            &self,
+            request: tonic::Request<super::Binding>,
+        ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status>;
+        /// Returns an exchange, or fails with NOT_FOUND.
+        async fn get_exchange(
+            &self,
+            request: tonic::Request<super::GetExchangeRequest>,
+        ) -> std::result::Result<tonic::Response<super::Exchange>, tonic::Status>;
+        /// Lists the exchanges that the caller may describe, by name. A predefined one is listed while it
+        /// has bindings.
+        async fn list_exchanges(
+            &self,
+            request: tonic::Request<super::ListExchangesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListExchangesResponse>,
+            tonic::Status,
+        >;
+        /// Lists the bindings from an exchange, by key and destination.
+        async fn list_bindings(
+            &self,
+            request: tonic::Request<super::ListBindingsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListBindingsResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Exchanges route the messages of queue protocols to topics, and store none. An exchange is
+    /// authorized as the topic of its name. Every namespace has the exchanges amq.direct, amq.fanout,
+    /// amq.topic, amq.headers and amq.match, which take bindings but cannot be applied or deleted. All
+    /// calls are idempotent, and any broker accepts them. Changes require feature level 10.
+    #[derive(Debug)]
+    pub struct ExchangesServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> ExchangesServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for ExchangesServer<T>
+    where
+        T: Exchanges,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/weir.v1.Exchanges/ApplyExchange" => {
+                    #[allow(non_camel_case_types)]
+                    struct ApplyExchangeSvc<T: Exchanges>(pub Arc<T>);
+                    impl<
+                        T: Exchanges,
+                    > tonic::server::UnaryService<super::ApplyExchangeRequest>
+                    for ApplyExchangeSvc<T> {
+                        type Response = super::ApplyResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ApplyExchangeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Exchanges>::apply_exchange(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ApplyExchangeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Exchanges/DeleteExchange" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteExchangeSvc<T: Exchanges>(pub Arc<T>);
+                    impl<T: Exchanges> tonic::server::UnaryService<super::DeleteRequest>
+                    for DeleteExchangeSvc<T> {
+                        type Response = super::ApplyResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Exchanges>::delete_exchange(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteExchangeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Exchanges/Bind" => {
+                    #[allow(non_camel_case_types)]
+                    struct BindSvc<T: Exchanges>(pub Arc<T>);
+                    impl<T: Exchanges> tonic::server::UnaryService<super::Binding>
+                    for BindSvc<T> {
+                        type Response = super::ApplyResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::Binding>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Exchanges>::bind(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BindSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Exchanges/Unbind" => {
+                    #[allow(non_camel_case_types)]
+                    struct UnbindSvc<T: Exchanges>(pub Arc<T>);
+                    impl<T: Exchanges> tonic::server::UnaryService<super::Binding>
+                    for UnbindSvc<T> {
+                        type Response = super::ApplyResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::Binding>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Exchanges>::unbind(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UnbindSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Exchanges/GetExchange" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetExchangeSvc<T: Exchanges>(pub Arc<T>);
+                    impl<
+                        T: Exchanges,
+                    > tonic::server::UnaryService<super::GetExchangeRequest>
+                    for GetExchangeSvc<T> {
+                        type Response = super::Exchange;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetExchangeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Exchanges>::get_exchange(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetExchangeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Exchanges/ListExchanges" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListExchangesSvc<T: Exchanges>(pub Arc<T>);
+                    impl<
+                        T: Exchanges,
+                    > tonic::server::UnaryService<super::ListExchangesRequest>
+                    for ListExchangesSvc<T> {
+                        type Response = super::ListExchangesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListExchangesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Exchanges>::list_exchanges(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListExchangesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Exchanges/ListBindings" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListBindingsSvc<T: Exchanges>(pub Arc<T>);
+                    impl<
+                        T: Exchanges,
+                    > tonic::server::UnaryService<super::ListBindingsRequest>
+                    for ListBindingsSvc<T> {
+                        type Response = super::ListBindingsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListBindingsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Exchanges>::list_bindings(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListBindingsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for ExchangesServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "weir.v1.Exchanges";
+    impl<T> tonic::server::NamedService for ExchangesServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Generated client implementations.
 pub mod peer_client {
     #![allow(
         unused_variables,
@@ -11167,7 +12105,19 @@ pub struct CommitRestoreRequest {
     /// Raft groups of the partitions that SealPartition has sealed for this restore.
     #[prost(uint64, repeated, tag = "4")]
     pub sealed: ::prost::alloc::vec::Vec<u64>,
+    /// Makes queues of the new subscriptions with these full names. Requires feature level 10.
+    #[prost(map = "string, message", tag = "5")]
+    pub queues: ::std::collections::HashMap<::prost::alloc::string::String, Queue>,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreExchangeRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub spec: ::core::option::Option<ExchangeSpec>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreExchangeResponse {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AbortRestoreRequest {
     /// 0 for the open restore.
@@ -11490,6 +12440,31 @@ pub mod backup_client {
                 .insert(GrpcMethod::new("weir.v1.Backup", "CommitRestore"));
             self.inner.unary(req, path, codec).await
         }
+        /// Creates an exchange as a client declares it, unless it exists. Requires feature level 10.
+        pub async fn restore_exchange(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestoreExchangeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreExchangeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Backup/RestoreExchange",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Backup", "RestoreExchange"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Deletes the staged topics of a restore that is not committed.
         pub async fn abort_restore(
             &mut self,
@@ -11598,6 +12573,14 @@ pub mod backup_server {
             &self,
             request: tonic::Request<super::CommitRestoreRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status>;
+        /// Creates an exchange as a client declares it, unless it exists. Requires feature level 10.
+        async fn restore_exchange(
+            &self,
+            request: tonic::Request<super::RestoreExchangeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreExchangeResponse>,
+            tonic::Status,
+        >;
         /// Deletes the staged topics of a restore that is not committed.
         async fn abort_restore(
             &self,
@@ -12067,6 +13050,51 @@ pub mod backup_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CommitRestoreSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Backup/RestoreExchange" => {
+                    #[allow(non_camel_case_types)]
+                    struct RestoreExchangeSvc<T: Backup>(pub Arc<T>);
+                    impl<
+                        T: Backup,
+                    > tonic::server::UnaryService<super::RestoreExchangeRequest>
+                    for RestoreExchangeSvc<T> {
+                        type Response = super::RestoreExchangeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RestoreExchangeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Backup>::restore_exchange(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RestoreExchangeSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

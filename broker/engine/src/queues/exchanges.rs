@@ -186,6 +186,19 @@ impl Queues {
         Ok(self.engine.view.metadata().version)
     }
 
+    /// Creates an exchange of a backup as a client has declared it, unless it exists.
+    pub async fn restore_exchange(
+        &self,
+        session: &Session,
+        name: &str,
+        spec: ExchangeSpec,
+    ) -> Result<u64, Error> {
+        self.engine.authorize(session, Action::Administer, Resource::Cluster)?;
+        let command = CommandKind::DeclareExchange(DeclareExchange { name: name.into(), spec });
+        self.audited(session, "RestoreExchange", name, command).await?;
+        Ok(self.engine.view.metadata().version)
+    }
+
     /// Deletes an exchange with its bindings, or removes its owner.
     pub async fn delete_exchange(&self, session: &Session, change: Delete) -> Result<u64, Error> {
         let name = change.name.clone();

@@ -163,13 +163,28 @@ impl Backup for GrpcContext {
         request: Request<v1::CommitRestoreRequest>,
     ) -> RpcResult<v1::ApplyResponse> {
         let session = self.administrator(&request)?;
-        let v1::CommitRestoreRequest { restore, topics, subscriptions, sealed } =
+        let v1::CommitRestoreRequest { restore, topics, subscriptions, sealed, mut queues } =
             request.into_inner();
-        let subscriptions =
-            subscriptions.into_iter().map(|change| subscription(Names(&session.namespace), change));
-        let subscriptions = subscriptions.collect::<Result<_, _>>().or_status()?;
+        let subscriptions = subscriptions.into_iter().map(|change| {
+            let mut change = subscription(Names(&session.namespace), change)?;
+            change.queue = queues.remove(&change.name).map(declare::queues::queue).map(Box::new);
+            Ok(change)
+        });
+        let subscriptions = subscriptions.collect::<Result<_, Error>>().or_status()?;
         let commit = RestoreCommit { topics, subscriptions, sealed };
         applied(self.broker.commit_restore(&session, restore, commit).await)
+    }
+
+    async fn restore_exchange(
+        &self,
+        request: Request<v1::RestoreExchangeRequest>,
+    ) -> RpcResult<v1::RestoreExchangeResponse> {
+        let session = self.administrator(&request)?;
+        let v1::RestoreExchangeRequest { name, spec } = request.into_inner();
+        let name = Names(&session.namespace).full(&name).or_status()?;
+        let spec = declare::queues::exchange(&name, spec).or_status()?;
+        self.queues.restore_exchange(&session, &name, spec).await.or_status()?;
+        Ok(Response::new(v1::RestoreExchangeResponse {}))
     }
 
     async fn abort_restore(

@@ -6,6 +6,7 @@ mod apis;
 mod authentication;
 mod backup;
 mod change;
+mod exchanges;
 mod forwarded;
 mod groups;
 mod leases;

@@ -81,6 +81,7 @@ fn subscription(cluster: &ClusterView<'_>, s: &model::Subscription) -> v1::Subsc
         internal: cluster.is_internal(&s.name),
         snapshot: s.snapshot().to_owned(),
         redrive_of: s.redrive_of,
+        queue: s.queue.as_deref().map(declare::queues::queue_declared),
         used_ms: Some(s.used_ms).filter(|ms| *ms > 0),
         access_denied: cluster.access_denied(s).map(|error| error.message).unwrap_or_default(),
     }

@@ -49,8 +49,10 @@ pub(crate) fn needs(path: &str) -> Option<Needs> {
             | "ChangeTopic" | "ChangeSubscription"
             | "DeleteSubscription" | "TakeSnapshot" | "DeleteSnapshot" | "OpenRedrive" | "AddBroker"
             | "DrainBroker" | "SetBrokerRack" | "FinalizeUpgrade" | "SetLogLevel")
+        | ("weir.v1.Exchanges", "ApplyExchange" | "DeleteExchange" | "Bind" | "Unbind"
+            | "GetExchange" | "ListExchanges" | "ListBindings")
         | ("weir.v1.Backup", "ReadPositions" | "ReadGroups" | "AwaitTransactions"
-            | "BeginRestore" | "StageTopic"
+            | "BeginRestore" | "StageTopic" | "RestoreExchange"
             | "RestorePart" | "RestoreGroup" | "SealPartition" | "CommitRestore" | "AbortRestore")
         | ("weir.v1.Session", "WhoAmI" | "Renew")
         | ("weir.v1.Security", "ApplyPolicy" | "DeletePolicy" | "ApplyUser" | "DeleteUser"

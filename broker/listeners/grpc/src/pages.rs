@@ -18,7 +18,7 @@ pub(crate) fn wrong(token: &str) -> Error {
 }
 
 /// Refuses tokens that are too long, before they are parsed.
-fn bounded(token: &str) -> Result<&str, Error> {
+pub(crate) fn bounded(token: &str) -> Result<&str, Error> {
     let bytes = token.len();
     let text = || {
         format!(

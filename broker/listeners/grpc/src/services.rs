@@ -7,10 +7,11 @@ use tonic_reflection::server::Error;
 use weir_engine::memory::budget::Requests;
 use weir_proto::v1::{
     access_server::AccessServer, admin_server::AdminServer, backup_server::BackupServer,
-    groups_server::GroupsServer, log_server::LogServer, metadata_server::MetadataServer,
-    publisher_server::PublisherServer, requester_server::RequesterServer,
-    security_server::SecurityServer, session_server::SessionServer,
-    subscriber_server::SubscriberServer, transactions_server::TransactionsServer,
+    exchanges_server::ExchangesServer, groups_server::GroupsServer, log_server::LogServer,
+    metadata_server::MetadataServer, publisher_server::PublisherServer,
+    requester_server::RequesterServer, security_server::SecurityServer,
+    session_server::SessionServer, subscriber_server::SubscriberServer,
+    transactions_server::TransactionsServer,
 };
 use weir_rpc::call_layer::CallLayer;
 use weir_rpc::response::Reserving;
@@ -32,7 +33,7 @@ impl GrpcContext {
         let transactions = TransactionsServer::new(self.clone()).max_decoding_message_size(limit);
         let requests = &self.budget().client_requests();
         let listed = "Publisher Subscriber Requester Log Groups Session Metadata Admin Security Access Backup \
-                      Transactions";
+                      Transactions Exchanges";
         let services = self
             .common_services(listed, requests)?
             .add_service(self.layered(self.relaying(publisher), requests))
@@ -49,7 +50,8 @@ impl GrpcContext {
     /// Builds the services of the admin listener.
     pub fn admin_services(&self) -> Result<Routes, Error> {
         let requests = &self.budget().admin_requests();
-        Ok(self.authenticated(self.common_services("Admin Metadata Security Access", requests)?))
+        let listed = "Admin Metadata Security Access Exchanges";
+        Ok(self.authenticated(self.common_services(listed, requests)?))
     }
 
     /// The services of every listener. Reflection shows only those of `weir.v1` that are `listed`.
@@ -67,6 +69,7 @@ impl GrpcContext {
         Ok(Routes::new(Reserving::new(reflection, self.budget(), REFLECTION_BYTES))
             .add_service(health.max_decoding_message_size(SMALL_REQUEST_BYTES_MAX))
             .add_service(self.layered(AdminServer::new(self.clone()), requests))
+            .add_service(self.layered(ExchangesServer::new(self.clone()), requests))
             .add_service(self.layered(SecurityServer::new(self.clone()), requests))
             .add_service(self.layered(AccessServer::new(self.clone()), requests))
             .add_service(self.layered(MetadataServer::new(self.clone()), requests)))

@@ -301,6 +301,7 @@ impl Restore<'_> {
                 .map(|s| self.declared(s, observer))
                 .collect(),
             sealed: Vec::new(),
+            queues: HashMap::new(),
         };
         let mut attempts = 0;
         let version = loop {

@@ -130,16 +130,37 @@ class SealPartitionResponse(_message.Message):
     def __init__(self) -> None: ...
 
 class CommitRestoreRequest(_message.Message):
-    __slots__ = ("restore", "topics", "subscriptions", "sealed")
+    __slots__ = ("restore", "topics", "subscriptions", "sealed", "queues")
+    class QueuesEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: _weir_pb2.Queue
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[_Union[_weir_pb2.Queue, _Mapping]] = ...) -> None: ...
     RESTORE_FIELD_NUMBER: _ClassVar[int]
     TOPICS_FIELD_NUMBER: _ClassVar[int]
     SUBSCRIPTIONS_FIELD_NUMBER: _ClassVar[int]
     SEALED_FIELD_NUMBER: _ClassVar[int]
+    QUEUES_FIELD_NUMBER: _ClassVar[int]
     restore: int
     topics: _containers.RepeatedScalarFieldContainer[int]
     subscriptions: _containers.RepeatedCompositeFieldContainer[_weir_pb2.ApplySubscriptionRequest]
     sealed: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, restore: _Optional[int] = ..., topics: _Optional[_Iterable[int]] = ..., subscriptions: _Optional[_Iterable[_Union[_weir_pb2.ApplySubscriptionRequest, _Mapping]]] = ..., sealed: _Optional[_Iterable[int]] = ...) -> None: ...
+    queues: _containers.MessageMap[str, _weir_pb2.Queue]
+    def __init__(self, restore: _Optional[int] = ..., topics: _Optional[_Iterable[int]] = ..., subscriptions: _Optional[_Iterable[_Union[_weir_pb2.ApplySubscriptionRequest, _Mapping]]] = ..., sealed: _Optional[_Iterable[int]] = ..., queues: _Optional[_Mapping[str, _weir_pb2.Queue]] = ...) -> None: ...
+
+class RestoreExchangeRequest(_message.Message):
+    __slots__ = ("name", "spec")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SPEC_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    spec: _weir_pb2.ExchangeSpec
+    def __init__(self, name: _Optional[str] = ..., spec: _Optional[_Union[_weir_pb2.ExchangeSpec, _Mapping]] = ...) -> None: ...
+
+class RestoreExchangeResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
 
 class AbortRestoreRequest(_message.Message):
     __slots__ = ("restore",)

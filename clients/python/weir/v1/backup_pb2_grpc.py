@@ -83,6 +83,11 @@ class BackupStub(object):
                 request_serializer=weir_dot_v1_dot_backup__pb2.CommitRestoreRequest.SerializeToString,
                 response_deserializer=weir_dot_v1_dot_weir__pb2.ApplyResponse.FromString,
                 _registered_method=True)
+        self.RestoreExchange = channel.unary_unary(
+                '/weir.v1.Backup/RestoreExchange',
+                request_serializer=weir_dot_v1_dot_backup__pb2.RestoreExchangeRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_backup__pb2.RestoreExchangeResponse.FromString,
+                _registered_method=True)
         self.AbortRestore = channel.unary_unary(
                 '/weir.v1.Backup/AbortRestore',
                 request_serializer=weir_dot_v1_dot_backup__pb2.AbortRestoreRequest.SerializeToString,
@@ -161,6 +166,13 @@ class BackupServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def RestoreExchange(self, request, context):
+        """Creates an exchange as a client declares it, unless it exists. Requires feature level 10.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def AbortRestore(self, request, context):
         """Deletes the staged topics of a restore that is not committed.
         """
@@ -215,6 +227,11 @@ def add_BackupServicer_to_server(servicer, server):
                     servicer.CommitRestore,
                     request_deserializer=weir_dot_v1_dot_backup__pb2.CommitRestoreRequest.FromString,
                     response_serializer=weir_dot_v1_dot_weir__pb2.ApplyResponse.SerializeToString,
+            ),
+            'RestoreExchange': grpc.unary_unary_rpc_method_handler(
+                    servicer.RestoreExchange,
+                    request_deserializer=weir_dot_v1_dot_backup__pb2.RestoreExchangeRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_backup__pb2.RestoreExchangeResponse.SerializeToString,
             ),
             'AbortRestore': grpc.unary_unary_rpc_method_handler(
                     servicer.AbortRestore,
@@ -468,6 +485,33 @@ class Backup(object):
             '/weir.v1.Backup/CommitRestore',
             weir_dot_v1_dot_backup__pb2.CommitRestoreRequest.SerializeToString,
             weir_dot_v1_dot_weir__pb2.ApplyResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RestoreExchange(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Backup/RestoreExchange',
+            weir_dot_v1_dot_backup__pb2.RestoreExchangeRequest.SerializeToString,
+            weir_dot_v1_dot_backup__pb2.RestoreExchangeResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -170,6 +170,22 @@ _BackupCommitRestoreType = typing_extensions.TypeVar(
     ],
 )
 
+_BackupRestoreExchangeType = typing_extensions.TypeVar(
+    '_BackupRestoreExchangeType',
+    grpc.UnaryUnaryMultiCallable[
+        weir.v1.backup_pb2.RestoreExchangeRequest,
+        weir.v1.backup_pb2.RestoreExchangeResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.backup_pb2.RestoreExchangeRequest,
+        weir.v1.backup_pb2.RestoreExchangeResponse,
+    ],
+    default=grpc.UnaryUnaryMultiCallable[
+        weir.v1.backup_pb2.RestoreExchangeRequest,
+        weir.v1.backup_pb2.RestoreExchangeResponse,
+    ],
+)
+
 _BackupAbortRestoreType = typing_extensions.TypeVar(
     '_BackupAbortRestoreType',
     grpc.UnaryUnaryMultiCallable[
@@ -186,7 +202,7 @@ _BackupAbortRestoreType = typing_extensions.TypeVar(
     ],
 )
 
-class BackupStub(typing.Generic[_BackupReadPositionsType, _BackupReadGroupsType, _BackupAwaitTransactionsType, _BackupBeginRestoreType, _BackupStageTopicType, _BackupRestorePartType, _BackupRestoreGroupType, _BackupSealPartitionType, _BackupCommitRestoreType, _BackupAbortRestoreType]):
+class BackupStub(typing.Generic[_BackupReadPositionsType, _BackupReadGroupsType, _BackupAwaitTransactionsType, _BackupBeginRestoreType, _BackupStageTopicType, _BackupRestorePartType, _BackupRestoreGroupType, _BackupSealPartitionType, _BackupCommitRestoreType, _BackupRestoreExchangeType, _BackupAbortRestoreType]):
     """All calls need an administrator, and can be repeated. A backup reads records with Log.Fetch. A
     restore, which requires feature level 7, writes them to staged topics that only administrators
     see, and then commits those. Calls about a partition or a group are answered by its leader.
@@ -229,6 +245,10 @@ class BackupStub(typing.Generic[_BackupReadPositionsType, _BackupReadGroupsType,
         grpc.UnaryUnaryMultiCallable[
             weir.v1.backup_pb2.CommitRestoreRequest,
             weir.v1.weir_pb2.ApplyResponse,
+        ],
+        grpc.UnaryUnaryMultiCallable[
+            weir.v1.backup_pb2.RestoreExchangeRequest,
+            weir.v1.backup_pb2.RestoreExchangeResponse,
         ],
         grpc.UnaryUnaryMultiCallable[
             weir.v1.backup_pb2.AbortRestoreRequest,
@@ -275,6 +295,10 @@ class BackupStub(typing.Generic[_BackupReadPositionsType, _BackupReadGroupsType,
             weir.v1.weir_pb2.ApplyResponse,
         ],
         grpc.aio.UnaryUnaryMultiCallable[
+            weir.v1.backup_pb2.RestoreExchangeRequest,
+            weir.v1.backup_pb2.RestoreExchangeResponse,
+        ],
+        grpc.aio.UnaryUnaryMultiCallable[
             weir.v1.backup_pb2.AbortRestoreRequest,
             weir.v1.backup_pb2.RestoreResponse,
         ],
@@ -310,6 +334,9 @@ class BackupStub(typing.Generic[_BackupReadPositionsType, _BackupReadGroupsType,
     """Gives staged topics their names and creates subscriptions, all or none. Fails with the reason
     STALE if one of the names belongs to a topic that is not sealed.
     """
+
+    RestoreExchange: _BackupRestoreExchangeType
+    """Creates an exchange as a client declares it, unless it exists. Requires feature level 10."""
 
     AbortRestore: _BackupAbortRestoreType
     """Deletes the staged topics of a restore that is not committed."""
@@ -350,6 +377,10 @@ BackupAsyncStub: typing_extensions.TypeAlias = BackupStub[
     grpc.aio.UnaryUnaryMultiCallable[
         weir.v1.backup_pb2.CommitRestoreRequest,
         weir.v1.weir_pb2.ApplyResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.backup_pb2.RestoreExchangeRequest,
+        weir.v1.backup_pb2.RestoreExchangeResponse,
     ],
     grpc.aio.UnaryUnaryMultiCallable[
         weir.v1.backup_pb2.AbortRestoreRequest,
@@ -438,6 +469,14 @@ class BackupServicer(metaclass=abc.ABCMeta):
         """Gives staged topics their names and creates subscriptions, all or none. Fails with the reason
         STALE if one of the names belongs to a topic that is not sealed.
         """
+
+    @abc.abstractmethod
+    def RestoreExchange(
+        self,
+        request: weir.v1.backup_pb2.RestoreExchangeRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[weir.v1.backup_pb2.RestoreExchangeResponse, collections.abc.Awaitable[weir.v1.backup_pb2.RestoreExchangeResponse]]:
+        """Creates an exchange as a client declares it, unless it exists. Requires feature level 10."""
 
     @abc.abstractmethod
     def AbortRestore(

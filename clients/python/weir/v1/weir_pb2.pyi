@@ -23,6 +23,13 @@ class SubscriptionMode(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     KEY_SHARED: _ClassVar[SubscriptionMode]
     GROUP: _ClassVar[SubscriptionMode]
 
+class ExchangeType(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    EXCHANGE_TYPE_DIRECT: _ClassVar[ExchangeType]
+    EXCHANGE_TYPE_FANOUT: _ClassVar[ExchangeType]
+    EXCHANGE_TYPE_TOPIC: _ClassVar[ExchangeType]
+    EXCHANGE_TYPE_HEADERS: _ClassVar[ExchangeType]
+
 class DiskState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     DISK_STATE_UNSPECIFIED: _ClassVar[DiskState]
@@ -36,6 +43,10 @@ FAILOVER: SubscriptionMode
 SHARED: SubscriptionMode
 KEY_SHARED: SubscriptionMode
 GROUP: SubscriptionMode
+EXCHANGE_TYPE_DIRECT: ExchangeType
+EXCHANGE_TYPE_FANOUT: ExchangeType
+EXCHANGE_TYPE_TOPIC: ExchangeType
+EXCHANGE_TYPE_HEADERS: ExchangeType
 DISK_STATE_UNSPECIFIED: DiskState
 DISK_STATE_AVAILABLE: DiskState
 DISK_STATE_FULL: DiskState
@@ -339,7 +350,7 @@ class PullMessagesResponse(_message.Message):
     def __init__(self, messages: _Optional[_Iterable[_Union[ReceivedMessage, _Mapping]]] = ..., ready: bool = ...) -> None: ...
 
 class ReceivedMessage(_message.Message):
-    __slots__ = ("partition", "offset", "delivery_attempt", "message", "append_time_ms", "topic", "topic_id", "subscription_id", "lease", "ack_id")
+    __slots__ = ("partition", "offset", "delivery_attempt", "message", "append_time_ms", "topic", "topic_id", "subscription_id", "lease", "ack_id", "redelivered")
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     DELIVERY_ATTEMPT_FIELD_NUMBER: _ClassVar[int]
@@ -350,6 +361,7 @@ class ReceivedMessage(_message.Message):
     SUBSCRIPTION_ID_FIELD_NUMBER: _ClassVar[int]
     LEASE_FIELD_NUMBER: _ClassVar[int]
     ACK_ID_FIELD_NUMBER: _ClassVar[int]
+    REDELIVERED_FIELD_NUMBER: _ClassVar[int]
     partition: int
     offset: int
     delivery_attempt: int
@@ -360,7 +372,8 @@ class ReceivedMessage(_message.Message):
     subscription_id: int
     lease: int
     ack_id: str
-    def __init__(self, partition: _Optional[int] = ..., offset: _Optional[int] = ..., delivery_attempt: _Optional[int] = ..., message: _Optional[_Union[Message, _Mapping]] = ..., append_time_ms: _Optional[int] = ..., topic: _Optional[str] = ..., topic_id: _Optional[int] = ..., subscription_id: _Optional[int] = ..., lease: _Optional[int] = ..., ack_id: _Optional[str] = ...) -> None: ...
+    redelivered: bool
+    def __init__(self, partition: _Optional[int] = ..., offset: _Optional[int] = ..., delivery_attempt: _Optional[int] = ..., message: _Optional[_Union[Message, _Mapping]] = ..., append_time_ms: _Optional[int] = ..., topic: _Optional[str] = ..., topic_id: _Optional[int] = ..., subscription_id: _Optional[int] = ..., lease: _Optional[int] = ..., ack_id: _Optional[str] = ..., redelivered: bool = ...) -> None: ...
 
 class ReceiveRequest(_message.Message):
     __slots__ = ("subscription", "consumer", "max_outstanding_messages", "max_outstanding_bytes", "confirms_starts")
@@ -607,7 +620,7 @@ class Extension(_message.Message):
     def __init__(self, start: _Optional[int] = ..., end: _Optional[int] = ..., deadline_ms: _Optional[int] = ...) -> None: ...
 
 class PullRequest(_message.Message):
-    __slots__ = ("open", "credit_messages", "acks", "nacks", "extensions", "unreadable", "outstanding", "lease", "report", "lost", "one_per_key", "reports_starts", "started")
+    __slots__ = ("open", "credit_messages", "acks", "nacks", "extensions", "unreadable", "outstanding", "lease", "report", "lost", "one_per_key", "reports_starts", "started", "reclaims", "cancel", "question")
     OPEN_FIELD_NUMBER: _ClassVar[int]
     CREDIT_MESSAGES_FIELD_NUMBER: _ClassVar[int]
     ACKS_FIELD_NUMBER: _ClassVar[int]
@@ -621,6 +634,9 @@ class PullRequest(_message.Message):
     ONE_PER_KEY_FIELD_NUMBER: _ClassVar[int]
     REPORTS_STARTS_FIELD_NUMBER: _ClassVar[int]
     STARTED_FIELD_NUMBER: _ClassVar[int]
+    RECLAIMS_FIELD_NUMBER: _ClassVar[int]
+    CANCEL_FIELD_NUMBER: _ClassVar[int]
+    QUESTION_FIELD_NUMBER: _ClassVar[int]
     open: PullOpen
     credit_messages: int
     acks: _containers.RepeatedCompositeFieldContainer[OffsetRange]
@@ -634,7 +650,10 @@ class PullRequest(_message.Message):
     one_per_key: bool
     reports_starts: bool
     started: _containers.RepeatedCompositeFieldContainer[OffsetRange]
-    def __init__(self, open: _Optional[_Union[PullOpen, _Mapping]] = ..., credit_messages: _Optional[int] = ..., acks: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., nacks: _Optional[_Iterable[_Union[Nacked, _Mapping]]] = ..., extensions: _Optional[_Iterable[_Union[Extension, _Mapping]]] = ..., unreadable: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., outstanding: _Optional[_Union[Outstanding, _Mapping]] = ..., lease: _Optional[_Union[LeaseDuration, _Mapping]] = ..., report: _Optional[int] = ..., lost: bool = ..., one_per_key: bool = ..., reports_starts: bool = ..., started: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ...) -> None: ...
+    reclaims: _containers.RepeatedCompositeFieldContainer[OffsetRange]
+    cancel: bool
+    question: PullQuestion
+    def __init__(self, open: _Optional[_Union[PullOpen, _Mapping]] = ..., credit_messages: _Optional[int] = ..., acks: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., nacks: _Optional[_Iterable[_Union[Nacked, _Mapping]]] = ..., extensions: _Optional[_Iterable[_Union[Extension, _Mapping]]] = ..., unreadable: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., outstanding: _Optional[_Union[Outstanding, _Mapping]] = ..., lease: _Optional[_Union[LeaseDuration, _Mapping]] = ..., report: _Optional[int] = ..., lost: bool = ..., one_per_key: bool = ..., reports_starts: bool = ..., started: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., reclaims: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., cancel: bool = ..., question: _Optional[_Union[PullQuestion, _Mapping]] = ...) -> None: ...
 
 class Outstanding(_message.Message):
     __slots__ = ("messages", "bytes")
@@ -661,7 +680,7 @@ class WhileAttached(_message.Message):
     def __init__(self, max_ms: _Optional[int] = ...) -> None: ...
 
 class PullOpen(_message.Message):
-    __slots__ = ("subscription", "partition", "consumer", "messages", "topic", "topic_id", "subscription_id")
+    __slots__ = ("subscription", "partition", "consumer", "messages", "topic", "topic_id", "subscription_id", "passive", "rank", "alone")
     SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     CONSUMER_FIELD_NUMBER: _ClassVar[int]
@@ -669,6 +688,9 @@ class PullOpen(_message.Message):
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     SUBSCRIPTION_ID_FIELD_NUMBER: _ClassVar[int]
+    PASSIVE_FIELD_NUMBER: _ClassVar[int]
+    RANK_FIELD_NUMBER: _ClassVar[int]
+    ALONE_FIELD_NUMBER: _ClassVar[int]
     subscription: str
     partition: int
     consumer: str
@@ -676,7 +698,10 @@ class PullOpen(_message.Message):
     topic: str
     topic_id: int
     subscription_id: int
-    def __init__(self, subscription: _Optional[str] = ..., partition: _Optional[int] = ..., consumer: _Optional[str] = ..., messages: bool = ..., topic: _Optional[str] = ..., topic_id: _Optional[int] = ..., subscription_id: _Optional[int] = ...) -> None: ...
+    passive: bool
+    rank: int
+    alone: bool
+    def __init__(self, subscription: _Optional[str] = ..., partition: _Optional[int] = ..., consumer: _Optional[str] = ..., messages: bool = ..., topic: _Optional[str] = ..., topic_id: _Optional[int] = ..., subscription_id: _Optional[int] = ..., passive: bool = ..., rank: _Optional[int] = ..., alone: bool = ...) -> None: ...
 
 class OffsetRange(_message.Message):
     __slots__ = ("start", "end")
@@ -687,7 +712,7 @@ class OffsetRange(_message.Message):
     def __init__(self, start: _Optional[int] = ..., end: _Optional[int] = ...) -> None: ...
 
 class PullResponse(_message.Message):
-    __slots__ = ("batches", "from_offset", "high_watermark", "until_offset", "messages", "redelivered", "passed_over", "confirm_starts", "report")
+    __slots__ = ("batches", "from_offset", "high_watermark", "until_offset", "messages", "redelivered", "passed_over", "confirm_starts", "report", "answer")
     BATCHES_FIELD_NUMBER: _ClassVar[int]
     FROM_OFFSET_FIELD_NUMBER: _ClassVar[int]
     HIGH_WATERMARK_FIELD_NUMBER: _ClassVar[int]
@@ -697,6 +722,7 @@ class PullResponse(_message.Message):
     PASSED_OVER_FIELD_NUMBER: _ClassVar[int]
     CONFIRM_STARTS_FIELD_NUMBER: _ClassVar[int]
     REPORT_FIELD_NUMBER: _ClassVar[int]
+    ANSWER_FIELD_NUMBER: _ClassVar[int]
     batches: _containers.RepeatedCompositeFieldContainer[Batch]
     from_offset: int
     high_watermark: int
@@ -706,7 +732,30 @@ class PullResponse(_message.Message):
     passed_over: _containers.RepeatedCompositeFieldContainer[PassedOver]
     confirm_starts: bool
     report: LeaseReport
-    def __init__(self, batches: _Optional[_Iterable[_Union[Batch, _Mapping]]] = ..., from_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., until_offset: _Optional[int] = ..., messages: _Optional[_Iterable[_Union[ReceivedMessage, _Mapping]]] = ..., redelivered: _Optional[_Iterable[_Union[Redelivered, _Mapping]]] = ..., passed_over: _Optional[_Iterable[_Union[PassedOver, _Mapping]]] = ..., confirm_starts: bool = ..., report: _Optional[_Union[LeaseReport, _Mapping]] = ...) -> None: ...
+    answer: PullAnswer
+    def __init__(self, batches: _Optional[_Iterable[_Union[Batch, _Mapping]]] = ..., from_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., until_offset: _Optional[int] = ..., messages: _Optional[_Iterable[_Union[ReceivedMessage, _Mapping]]] = ..., redelivered: _Optional[_Iterable[_Union[Redelivered, _Mapping]]] = ..., passed_over: _Optional[_Iterable[_Union[PassedOver, _Mapping]]] = ..., confirm_starts: bool = ..., report: _Optional[_Union[LeaseReport, _Mapping]] = ..., answer: _Optional[_Union[PullAnswer, _Mapping]] = ...) -> None: ...
+
+class PullQuestion(_message.Message):
+    __slots__ = ("number", "get", "purge")
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    GET_FIELD_NUMBER: _ClassVar[int]
+    PURGE_FIELD_NUMBER: _ClassVar[int]
+    number: int
+    get: bool
+    purge: bool
+    def __init__(self, number: _Optional[int] = ..., get: bool = ..., purge: bool = ...) -> None: ...
+
+class PullAnswer(_message.Message):
+    __slots__ = ("number", "available", "consumers", "purged")
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    AVAILABLE_FIELD_NUMBER: _ClassVar[int]
+    CONSUMERS_FIELD_NUMBER: _ClassVar[int]
+    PURGED_FIELD_NUMBER: _ClassVar[int]
+    number: int
+    available: int
+    consumers: int
+    purged: int
+    def __init__(self, number: _Optional[int] = ..., available: _Optional[int] = ..., consumers: _Optional[int] = ..., purged: _Optional[int] = ...) -> None: ...
 
 class LeaseReport(_message.Message):
     __slots__ = ("number", "messages", "bytes")
@@ -945,7 +994,7 @@ class Broker(_message.Message):
     def __init__(self, id: _Optional[int] = ..., name: _Optional[str] = ..., client_address: _Optional[str] = ..., admin_address: _Optional[str] = ..., rack: _Optional[str] = ..., phase: _Optional[str] = ..., rebuilt_because: _Optional[str] = ..., version: _Optional[str] = ..., feature_level_max: _Optional[int] = ...) -> None: ...
 
 class Topic(_message.Message):
-    __slots__ = ("name", "id", "spec", "partitions", "owner_uid", "generation", "internal", "scheduled_for")
+    __slots__ = ("name", "id", "spec", "partitions", "owner_uid", "generation", "internal", "scheduled_for", "temporary")
     NAME_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
@@ -954,6 +1003,7 @@ class Topic(_message.Message):
     GENERATION_FIELD_NUMBER: _ClassVar[int]
     INTERNAL_FIELD_NUMBER: _ClassVar[int]
     SCHEDULED_FOR_FIELD_NUMBER: _ClassVar[int]
+    TEMPORARY_FIELD_NUMBER: _ClassVar[int]
     name: str
     id: int
     spec: TopicSpec
@@ -962,7 +1012,8 @@ class Topic(_message.Message):
     generation: int
     internal: bool
     scheduled_for: str
-    def __init__(self, name: _Optional[str] = ..., id: _Optional[int] = ..., spec: _Optional[_Union[TopicSpec, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., owner_uid: _Optional[str] = ..., generation: _Optional[int] = ..., internal: bool = ..., scheduled_for: _Optional[str] = ...) -> None: ...
+    temporary: bool
+    def __init__(self, name: _Optional[str] = ..., id: _Optional[int] = ..., spec: _Optional[_Union[TopicSpec, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., owner_uid: _Optional[str] = ..., generation: _Optional[int] = ..., internal: bool = ..., scheduled_for: _Optional[str] = ..., temporary: bool = ...) -> None: ...
 
 class Partition(_message.Message):
     __slots__ = ("partition", "group", "leader", "replicas", "settled", "leader_epoch")
@@ -981,7 +1032,7 @@ class Partition(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., group: _Optional[int] = ..., leader: _Optional[int] = ..., replicas: _Optional[_Iterable[int]] = ..., settled: bool = ..., leader_epoch: _Optional[int] = ...) -> None: ...
 
 class TopicSpec(_message.Message):
-    __slots__ = ("partitions", "replicas", "retention_ms", "retention_bytes", "message_bytes_max", "quorum_memory", "publish_bytes_per_second", "cleanup", "log_append_time")
+    __slots__ = ("partitions", "replicas", "retention_ms", "retention_bytes", "message_bytes_max", "quorum_memory", "publish_bytes_per_second", "cleanup", "log_append_time", "memory", "until_acknowledged")
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     REPLICAS_FIELD_NUMBER: _ClassVar[int]
     RETENTION_MS_FIELD_NUMBER: _ClassVar[int]
@@ -991,6 +1042,8 @@ class TopicSpec(_message.Message):
     PUBLISH_BYTES_PER_SECOND_FIELD_NUMBER: _ClassVar[int]
     CLEANUP_FIELD_NUMBER: _ClassVar[int]
     LOG_APPEND_TIME_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_ACKNOWLEDGED_FIELD_NUMBER: _ClassVar[int]
     partitions: int
     replicas: int
     retention_ms: int
@@ -1000,7 +1053,9 @@ class TopicSpec(_message.Message):
     publish_bytes_per_second: int
     cleanup: Cleanup
     log_append_time: bool
-    def __init__(self, partitions: _Optional[int] = ..., replicas: _Optional[int] = ..., retention_ms: _Optional[int] = ..., retention_bytes: _Optional[int] = ..., message_bytes_max: _Optional[int] = ..., quorum_memory: bool = ..., publish_bytes_per_second: _Optional[int] = ..., cleanup: _Optional[_Union[Cleanup, _Mapping]] = ..., log_append_time: bool = ...) -> None: ...
+    memory: bool
+    until_acknowledged: bool
+    def __init__(self, partitions: _Optional[int] = ..., replicas: _Optional[int] = ..., retention_ms: _Optional[int] = ..., retention_bytes: _Optional[int] = ..., message_bytes_max: _Optional[int] = ..., quorum_memory: bool = ..., publish_bytes_per_second: _Optional[int] = ..., cleanup: _Optional[_Union[Cleanup, _Mapping]] = ..., log_append_time: bool = ..., memory: bool = ..., until_acknowledged: bool = ...) -> None: ...
 
 class Cleanup(_message.Message):
     __slots__ = ("policy", "min_lag_ms", "max_lag_ms", "delete_retention_ms", "dirty_percent")
@@ -1017,7 +1072,7 @@ class Cleanup(_message.Message):
     def __init__(self, policy: _Optional[_Union[CleanupPolicy, str]] = ..., min_lag_ms: _Optional[int] = ..., max_lag_ms: _Optional[int] = ..., delete_retention_ms: _Optional[int] = ..., dirty_percent: _Optional[int] = ...) -> None: ...
 
 class Subscription(_message.Message):
-    __slots__ = ("name", "id", "spec", "owner_uid", "generation", "snapshot_of", "topics", "internal", "snapshot", "redrive_of", "access_denied", "used_ms")
+    __slots__ = ("name", "id", "spec", "owner_uid", "generation", "snapshot_of", "topics", "internal", "snapshot", "redrive_of", "access_denied", "used_ms", "queue")
     NAME_FIELD_NUMBER: _ClassVar[int]
     ID_FIELD_NUMBER: _ClassVar[int]
     SPEC_FIELD_NUMBER: _ClassVar[int]
@@ -1030,6 +1085,7 @@ class Subscription(_message.Message):
     REDRIVE_OF_FIELD_NUMBER: _ClassVar[int]
     ACCESS_DENIED_FIELD_NUMBER: _ClassVar[int]
     USED_MS_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
     name: str
     id: int
     spec: SubscriptionSpec
@@ -1042,7 +1098,41 @@ class Subscription(_message.Message):
     redrive_of: int
     access_denied: str
     used_ms: int
-    def __init__(self, name: _Optional[str] = ..., id: _Optional[int] = ..., spec: _Optional[_Union[SubscriptionSpec, _Mapping]] = ..., owner_uid: _Optional[str] = ..., generation: _Optional[int] = ..., snapshot_of: _Optional[int] = ..., topics: _Optional[_Iterable[str]] = ..., internal: bool = ..., snapshot: _Optional[str] = ..., redrive_of: _Optional[int] = ..., access_denied: _Optional[str] = ..., used_ms: _Optional[int] = ...) -> None: ...
+    queue: Queue
+    def __init__(self, name: _Optional[str] = ..., id: _Optional[int] = ..., spec: _Optional[_Union[SubscriptionSpec, _Mapping]] = ..., owner_uid: _Optional[str] = ..., generation: _Optional[int] = ..., snapshot_of: _Optional[int] = ..., topics: _Optional[_Iterable[str]] = ..., internal: bool = ..., snapshot: _Optional[str] = ..., redrive_of: _Optional[int] = ..., access_denied: _Optional[str] = ..., used_ms: _Optional[int] = ..., queue: _Optional[_Union[Queue, _Mapping]] = ...) -> None: ...
+
+class Queue(_message.Message):
+    __slots__ = ("arguments", "auto_delete", "waits_for_consumer", "single_active_consumer", "priority_max", "dead_letters", "consumer_timeout_ms")
+    class ArgumentsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
+    AUTO_DELETE_FIELD_NUMBER: _ClassVar[int]
+    WAITS_FOR_CONSUMER_FIELD_NUMBER: _ClassVar[int]
+    SINGLE_ACTIVE_CONSUMER_FIELD_NUMBER: _ClassVar[int]
+    PRIORITY_MAX_FIELD_NUMBER: _ClassVar[int]
+    DEAD_LETTERS_FIELD_NUMBER: _ClassVar[int]
+    CONSUMER_TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
+    arguments: _containers.ScalarMap[str, str]
+    auto_delete: bool
+    waits_for_consumer: bool
+    single_active_consumer: bool
+    priority_max: int
+    dead_letters: DeadLetterExchange
+    consumer_timeout_ms: int
+    def __init__(self, arguments: _Optional[_Mapping[str, str]] = ..., auto_delete: bool = ..., waits_for_consumer: bool = ..., single_active_consumer: bool = ..., priority_max: _Optional[int] = ..., dead_letters: _Optional[_Union[DeadLetterExchange, _Mapping]] = ..., consumer_timeout_ms: _Optional[int] = ...) -> None: ...
+
+class DeadLetterExchange(_message.Message):
+    __slots__ = ("exchange", "key")
+    EXCHANGE_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    exchange: str
+    key: str
+    def __init__(self, exchange: _Optional[str] = ..., key: _Optional[str] = ...) -> None: ...
 
 class SubscriptionSpec(_message.Message):
     __slots__ = ("topic", "from_earliest", "ack_deadline_ms", "mode", "backoff_min_ms", "backoff_max_ms", "in_flight_max", "deliveries_max", "dead_letter_topic", "filter", "selector", "messages_per_second", "bytes_per_second", "burst_messages", "in_flight_consumer_max", "priorities", "routing_keys", "push", "start_ms", "message_ttl_ms", "backlog_quota", "expire_after_ms", "group_id", "hold_retention", "paused")
@@ -1394,8 +1484,112 @@ class ApplyResponse(_message.Message):
     version: int
     def __init__(self, version: _Optional[int] = ...) -> None: ...
 
+class ExchangeSpec(_message.Message):
+    __slots__ = ("type", "internal", "alternate", "delays", "auto_delete", "transient")
+    TYPE_FIELD_NUMBER: _ClassVar[int]
+    INTERNAL_FIELD_NUMBER: _ClassVar[int]
+    ALTERNATE_FIELD_NUMBER: _ClassVar[int]
+    DELAYS_FIELD_NUMBER: _ClassVar[int]
+    AUTO_DELETE_FIELD_NUMBER: _ClassVar[int]
+    TRANSIENT_FIELD_NUMBER: _ClassVar[int]
+    type: ExchangeType
+    internal: bool
+    alternate: str
+    delays: bool
+    auto_delete: bool
+    transient: bool
+    def __init__(self, type: _Optional[_Union[ExchangeType, str]] = ..., internal: bool = ..., alternate: _Optional[str] = ..., delays: bool = ..., auto_delete: bool = ..., transient: bool = ...) -> None: ...
+
+class Exchange(_message.Message):
+    __slots__ = ("name", "spec", "owner_uid", "generation", "applied", "predefined")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SPEC_FIELD_NUMBER: _ClassVar[int]
+    OWNER_UID_FIELD_NUMBER: _ClassVar[int]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
+    APPLIED_FIELD_NUMBER: _ClassVar[int]
+    PREDEFINED_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    spec: ExchangeSpec
+    owner_uid: str
+    generation: int
+    applied: bool
+    predefined: bool
+    def __init__(self, name: _Optional[str] = ..., spec: _Optional[_Union[ExchangeSpec, _Mapping]] = ..., owner_uid: _Optional[str] = ..., generation: _Optional[int] = ..., applied: bool = ..., predefined: bool = ...) -> None: ...
+
+class Binding(_message.Message):
+    __slots__ = ("source", "key", "destination", "to_exchange", "arguments")
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    DESTINATION_FIELD_NUMBER: _ClassVar[int]
+    TO_EXCHANGE_FIELD_NUMBER: _ClassVar[int]
+    ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
+    source: str
+    key: str
+    destination: str
+    to_exchange: bool
+    arguments: _containers.RepeatedCompositeFieldContainer[Header]
+    def __init__(self, source: _Optional[str] = ..., key: _Optional[str] = ..., destination: _Optional[str] = ..., to_exchange: bool = ..., arguments: _Optional[_Iterable[_Union[Header, _Mapping]]] = ...) -> None: ...
+
+class ApplyExchangeRequest(_message.Message):
+    __slots__ = ("name", "spec", "owner_uid", "generation", "bindings")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SPEC_FIELD_NUMBER: _ClassVar[int]
+    OWNER_UID_FIELD_NUMBER: _ClassVar[int]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
+    BINDINGS_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    spec: ExchangeSpec
+    owner_uid: str
+    generation: int
+    bindings: _containers.RepeatedCompositeFieldContainer[Binding]
+    def __init__(self, name: _Optional[str] = ..., spec: _Optional[_Union[ExchangeSpec, _Mapping]] = ..., owner_uid: _Optional[str] = ..., generation: _Optional[int] = ..., bindings: _Optional[_Iterable[_Union[Binding, _Mapping]]] = ...) -> None: ...
+
+class GetExchangeRequest(_message.Message):
+    __slots__ = ("name",)
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    def __init__(self, name: _Optional[str] = ...) -> None: ...
+
+class ListExchangesRequest(_message.Message):
+    __slots__ = ("page_token",)
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    page_token: str
+    def __init__(self, page_token: _Optional[str] = ...) -> None: ...
+
+class ListExchangesResponse(_message.Message):
+    __slots__ = ("exchanges", "next_page_token")
+    EXCHANGES_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    exchanges: _containers.RepeatedCompositeFieldContainer[Exchange]
+    next_page_token: str
+    def __init__(self, exchanges: _Optional[_Iterable[_Union[Exchange, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+
+class ListBindingsRequest(_message.Message):
+    __slots__ = ("exchange", "after")
+    EXCHANGE_FIELD_NUMBER: _ClassVar[int]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    exchange: str
+    after: Binding
+    def __init__(self, exchange: _Optional[str] = ..., after: _Optional[_Union[Binding, _Mapping]] = ...) -> None: ...
+
+class ListBindingsResponse(_message.Message):
+    __slots__ = ("bindings", "has_more")
+    BINDINGS_FIELD_NUMBER: _ClassVar[int]
+    HAS_MORE_FIELD_NUMBER: _ClassVar[int]
+    bindings: _containers.RepeatedCompositeFieldContainer[BindingStatus]
+    has_more: bool
+    def __init__(self, bindings: _Optional[_Iterable[_Union[BindingStatus, _Mapping]]] = ..., has_more: bool = ...) -> None: ...
+
+class BindingStatus(_message.Message):
+    __slots__ = ("binding", "listed")
+    BINDING_FIELD_NUMBER: _ClassVar[int]
+    LISTED_FIELD_NUMBER: _ClassVar[int]
+    binding: Binding
+    listed: bool
+    def __init__(self, binding: _Optional[_Union[Binding, _Mapping]] = ..., listed: bool = ...) -> None: ...
+
 class ForwardedSession(_message.Message):
-    __slots__ = ("hello", "principal", "groups", "namespace", "method", "listener", "address", "counted")
+    __slots__ = ("hello", "principal", "groups", "namespace", "method", "listener", "address", "counted", "authorized")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     PRINCIPAL_FIELD_NUMBER: _ClassVar[int]
     GROUPS_FIELD_NUMBER: _ClassVar[int]
@@ -1404,6 +1598,7 @@ class ForwardedSession(_message.Message):
     LISTENER_FIELD_NUMBER: _ClassVar[int]
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     COUNTED_FIELD_NUMBER: _ClassVar[int]
+    AUTHORIZED_FIELD_NUMBER: _ClassVar[int]
     hello: PeerHello
     principal: str
     groups: _containers.RepeatedScalarFieldContainer[str]
@@ -1412,7 +1607,8 @@ class ForwardedSession(_message.Message):
     listener: str
     address: str
     counted: bool
-    def __init__(self, hello: _Optional[_Union[PeerHello, _Mapping]] = ..., principal: _Optional[str] = ..., groups: _Optional[_Iterable[str]] = ..., namespace: _Optional[str] = ..., method: _Optional[str] = ..., listener: _Optional[str] = ..., address: _Optional[str] = ..., counted: bool = ...) -> None: ...
+    authorized: bool
+    def __init__(self, hello: _Optional[_Union[PeerHello, _Mapping]] = ..., principal: _Optional[str] = ..., groups: _Optional[_Iterable[str]] = ..., namespace: _Optional[str] = ..., method: _Optional[str] = ..., listener: _Optional[str] = ..., address: _Optional[str] = ..., counted: bool = ..., authorized: bool = ...) -> None: ...
 
 class PassReplyRequest(_message.Message):
     __slots__ = ("hello", "address", "message")
@@ -1477,6 +1673,20 @@ class PositionedResponse(_message.Message):
     GROUPS_FIELD_NUMBER: _ClassVar[int]
     groups: _containers.RepeatedScalarFieldContainer[int]
     def __init__(self, groups: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class AwaitVersionRequest(_message.Message):
+    __slots__ = ("hello", "version")
+    HELLO_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    hello: PeerHello
+    version: int
+    def __init__(self, hello: _Optional[_Union[PeerHello, _Mapping]] = ..., version: _Optional[int] = ...) -> None: ...
+
+class AwaitVersionResponse(_message.Message):
+    __slots__ = ("version",)
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    version: int
+    def __init__(self, version: _Optional[int] = ...) -> None: ...
 
 class GroupPositionsRequest(_message.Message):
     __slots__ = ("hello", "names")

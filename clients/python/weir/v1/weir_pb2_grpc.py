@@ -2278,6 +2278,356 @@ class Admin(object):
             _registered_method=True)
 
 
+class ExchangesStub(object):
+    """Exchanges route the messages of queue protocols to topics, and store none. An exchange is
+    authorized as the topic of its name. Every namespace has the exchanges amq.direct, amq.fanout,
+    amq.topic, amq.headers and amq.match, which take bindings but cannot be applied or deleted. All
+    calls are idempotent, and any broker accepts them. Changes require feature level 10.
+    """
+
+    def __init__(self, channel):
+        """Constructor.
+
+        Args:
+            channel: A grpc.Channel.
+        """
+        self.ApplyExchange = channel.unary_unary(
+                '/weir.v1.Exchanges/ApplyExchange',
+                request_serializer=weir_dot_v1_dot_weir__pb2.ApplyExchangeRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_weir__pb2.ApplyResponse.FromString,
+                _registered_method=True)
+        self.DeleteExchange = channel.unary_unary(
+                '/weir.v1.Exchanges/DeleteExchange',
+                request_serializer=weir_dot_v1_dot_weir__pb2.DeleteRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_weir__pb2.ApplyResponse.FromString,
+                _registered_method=True)
+        self.Bind = channel.unary_unary(
+                '/weir.v1.Exchanges/Bind',
+                request_serializer=weir_dot_v1_dot_weir__pb2.Binding.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_weir__pb2.ApplyResponse.FromString,
+                _registered_method=True)
+        self.Unbind = channel.unary_unary(
+                '/weir.v1.Exchanges/Unbind',
+                request_serializer=weir_dot_v1_dot_weir__pb2.Binding.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_weir__pb2.ApplyResponse.FromString,
+                _registered_method=True)
+        self.GetExchange = channel.unary_unary(
+                '/weir.v1.Exchanges/GetExchange',
+                request_serializer=weir_dot_v1_dot_weir__pb2.GetExchangeRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_weir__pb2.Exchange.FromString,
+                _registered_method=True)
+        self.ListExchanges = channel.unary_unary(
+                '/weir.v1.Exchanges/ListExchanges',
+                request_serializer=weir_dot_v1_dot_weir__pb2.ListExchangesRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_weir__pb2.ListExchangesResponse.FromString,
+                _registered_method=True)
+        self.ListBindings = channel.unary_unary(
+                '/weir.v1.Exchanges/ListBindings',
+                request_serializer=weir_dot_v1_dot_weir__pb2.ListBindingsRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_weir__pb2.ListBindingsResponse.FromString,
+                _registered_method=True)
+
+
+class ExchangesServicer(object):
+    """Exchanges route the messages of queue protocols to topics, and store none. An exchange is
+    authorized as the topic of its name. Every namespace has the exchanges amq.direct, amq.fanout,
+    amq.topic, amq.headers and amq.match, which take bindings but cannot be applied or deleted. All
+    calls are idempotent, and any broker accepts them. Changes require feature level 10.
+    """
+
+    def ApplyExchange(self, request, context):
+        """Creates or changes an exchange with its list of bindings. Clients can no longer delete it.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DeleteExchange(self, request, context):
+        """Deletes an exchange with the bindings from it and to it.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Bind(self, request, context):
+        """Adds one binding, as a client does. Both of its ends must exist.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Unbind(self, request, context):
+        """Removes one binding, if it exists. A binding of the exchange's list is refused.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetExchange(self, request, context):
+        """Returns an exchange, or fails with NOT_FOUND.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListExchanges(self, request, context):
+        """Lists the exchanges that the caller may describe, by name. A predefined one is listed while it
+        has bindings.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListBindings(self, request, context):
+        """Lists the bindings from an exchange, by key and destination.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+
+def add_ExchangesServicer_to_server(servicer, server):
+    rpc_method_handlers = {
+            'ApplyExchange': grpc.unary_unary_rpc_method_handler(
+                    servicer.ApplyExchange,
+                    request_deserializer=weir_dot_v1_dot_weir__pb2.ApplyExchangeRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_weir__pb2.ApplyResponse.SerializeToString,
+            ),
+            'DeleteExchange': grpc.unary_unary_rpc_method_handler(
+                    servicer.DeleteExchange,
+                    request_deserializer=weir_dot_v1_dot_weir__pb2.DeleteRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_weir__pb2.ApplyResponse.SerializeToString,
+            ),
+            'Bind': grpc.unary_unary_rpc_method_handler(
+                    servicer.Bind,
+                    request_deserializer=weir_dot_v1_dot_weir__pb2.Binding.FromString,
+                    response_serializer=weir_dot_v1_dot_weir__pb2.ApplyResponse.SerializeToString,
+            ),
+            'Unbind': grpc.unary_unary_rpc_method_handler(
+                    servicer.Unbind,
+                    request_deserializer=weir_dot_v1_dot_weir__pb2.Binding.FromString,
+                    response_serializer=weir_dot_v1_dot_weir__pb2.ApplyResponse.SerializeToString,
+            ),
+            'GetExchange': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetExchange,
+                    request_deserializer=weir_dot_v1_dot_weir__pb2.GetExchangeRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_weir__pb2.Exchange.SerializeToString,
+            ),
+            'ListExchanges': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListExchanges,
+                    request_deserializer=weir_dot_v1_dot_weir__pb2.ListExchangesRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_weir__pb2.ListExchangesResponse.SerializeToString,
+            ),
+            'ListBindings': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListBindings,
+                    request_deserializer=weir_dot_v1_dot_weir__pb2.ListBindingsRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_weir__pb2.ListBindingsResponse.SerializeToString,
+            ),
+    }
+    generic_handler = grpc.method_handlers_generic_handler(
+            'weir.v1.Exchanges', rpc_method_handlers)
+    server.add_generic_rpc_handlers((generic_handler,))
+    server.add_registered_method_handlers('weir.v1.Exchanges', rpc_method_handlers)
+
+
+ # This class is part of an EXPERIMENTAL API.
+class Exchanges(object):
+    """Exchanges route the messages of queue protocols to topics, and store none. An exchange is
+    authorized as the topic of its name. Every namespace has the exchanges amq.direct, amq.fanout,
+    amq.topic, amq.headers and amq.match, which take bindings but cannot be applied or deleted. All
+    calls are idempotent, and any broker accepts them. Changes require feature level 10.
+    """
+
+    @staticmethod
+    def ApplyExchange(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Exchanges/ApplyExchange',
+            weir_dot_v1_dot_weir__pb2.ApplyExchangeRequest.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.ApplyResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DeleteExchange(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Exchanges/DeleteExchange',
+            weir_dot_v1_dot_weir__pb2.DeleteRequest.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.ApplyResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Bind(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Exchanges/Bind',
+            weir_dot_v1_dot_weir__pb2.Binding.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.ApplyResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Unbind(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Exchanges/Unbind',
+            weir_dot_v1_dot_weir__pb2.Binding.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.ApplyResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetExchange(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Exchanges/GetExchange',
+            weir_dot_v1_dot_weir__pb2.GetExchangeRequest.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.Exchange.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListExchanges(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Exchanges/ListExchanges',
+            weir_dot_v1_dot_weir__pb2.ListExchangesRequest.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.ListExchangesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListBindings(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Exchanges/ListBindings',
+            weir_dot_v1_dot_weir__pb2.ListBindingsRequest.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.ListBindingsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+
 class PeerStub(object):
     """Internal calls between brokers.
     """
@@ -2352,6 +2702,11 @@ class PeerStub(object):
                 '/weir.v1.Peer/Transact',
                 request_serializer=weir_dot_v1_dot_weir__pb2.TransactRequest.SerializeToString,
                 response_deserializer=weir_dot_v1_dot_weir__pb2.TransactResponse.FromString,
+                _registered_method=True)
+        self.AwaitVersion = channel.unary_unary(
+                '/weir.v1.Peer/AwaitVersion',
+                request_serializer=weir_dot_v1_dot_weir__pb2.AwaitVersionRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_weir__pb2.AwaitVersionResponse.FromString,
                 _registered_method=True)
 
 
@@ -2459,6 +2814,14 @@ class PeerServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def AwaitVersion(self, request, context):
+        """Waits up to two seconds until the receiver has applied a version of the metadata. Requires
+        feature level 10.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_PeerServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -2526,6 +2889,11 @@ def add_PeerServicer_to_server(servicer, server):
                     servicer.Transact,
                     request_deserializer=weir_dot_v1_dot_weir__pb2.TransactRequest.FromString,
                     response_serializer=weir_dot_v1_dot_weir__pb2.TransactResponse.SerializeToString,
+            ),
+            'AwaitVersion': grpc.unary_unary_rpc_method_handler(
+                    servicer.AwaitVersion,
+                    request_deserializer=weir_dot_v1_dot_weir__pb2.AwaitVersionRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_weir__pb2.AwaitVersionResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -2880,6 +3248,33 @@ class Peer(object):
             '/weir.v1.Peer/Transact',
             weir_dot_v1_dot_weir__pb2.TransactRequest.SerializeToString,
             weir_dot_v1_dot_weir__pb2.TransactResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AwaitVersion(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Peer/AwaitVersion',
+            weir_dot_v1_dot_weir__pb2.AwaitVersionRequest.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.AwaitVersionResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -2040,6 +2040,310 @@ class AdminServicer(metaclass=abc.ABCMeta):
 
 def add_AdminServicer_to_server(servicer: AdminServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...
 
+_ExchangesApplyExchangeType = typing_extensions.TypeVar(
+    '_ExchangesApplyExchangeType',
+    grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ApplyExchangeRequest,
+        weir.v1.weir_pb2.ApplyResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ApplyExchangeRequest,
+        weir.v1.weir_pb2.ApplyResponse,
+    ],
+    default=grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ApplyExchangeRequest,
+        weir.v1.weir_pb2.ApplyResponse,
+    ],
+)
+
+_ExchangesDeleteExchangeType = typing_extensions.TypeVar(
+    '_ExchangesDeleteExchangeType',
+    grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.DeleteRequest,
+        weir.v1.weir_pb2.ApplyResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.DeleteRequest,
+        weir.v1.weir_pb2.ApplyResponse,
+    ],
+    default=grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.DeleteRequest,
+        weir.v1.weir_pb2.ApplyResponse,
+    ],
+)
+
+_ExchangesBindType = typing_extensions.TypeVar(
+    '_ExchangesBindType',
+    grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.Binding,
+        weir.v1.weir_pb2.ApplyResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.Binding,
+        weir.v1.weir_pb2.ApplyResponse,
+    ],
+    default=grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.Binding,
+        weir.v1.weir_pb2.ApplyResponse,
+    ],
+)
+
+_ExchangesUnbindType = typing_extensions.TypeVar(
+    '_ExchangesUnbindType',
+    grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.Binding,
+        weir.v1.weir_pb2.ApplyResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.Binding,
+        weir.v1.weir_pb2.ApplyResponse,
+    ],
+    default=grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.Binding,
+        weir.v1.weir_pb2.ApplyResponse,
+    ],
+)
+
+_ExchangesGetExchangeType = typing_extensions.TypeVar(
+    '_ExchangesGetExchangeType',
+    grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.GetExchangeRequest,
+        weir.v1.weir_pb2.Exchange,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.GetExchangeRequest,
+        weir.v1.weir_pb2.Exchange,
+    ],
+    default=grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.GetExchangeRequest,
+        weir.v1.weir_pb2.Exchange,
+    ],
+)
+
+_ExchangesListExchangesType = typing_extensions.TypeVar(
+    '_ExchangesListExchangesType',
+    grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ListExchangesRequest,
+        weir.v1.weir_pb2.ListExchangesResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ListExchangesRequest,
+        weir.v1.weir_pb2.ListExchangesResponse,
+    ],
+    default=grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ListExchangesRequest,
+        weir.v1.weir_pb2.ListExchangesResponse,
+    ],
+)
+
+_ExchangesListBindingsType = typing_extensions.TypeVar(
+    '_ExchangesListBindingsType',
+    grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ListBindingsRequest,
+        weir.v1.weir_pb2.ListBindingsResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ListBindingsRequest,
+        weir.v1.weir_pb2.ListBindingsResponse,
+    ],
+    default=grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ListBindingsRequest,
+        weir.v1.weir_pb2.ListBindingsResponse,
+    ],
+)
+
+class ExchangesStub(typing.Generic[_ExchangesApplyExchangeType, _ExchangesDeleteExchangeType, _ExchangesBindType, _ExchangesUnbindType, _ExchangesGetExchangeType, _ExchangesListExchangesType, _ExchangesListBindingsType]):
+    """Exchanges route the messages of queue protocols to topics, and store none. An exchange is
+    authorized as the topic of its name. Every namespace has the exchanges amq.direct, amq.fanout,
+    amq.topic, amq.headers and amq.match, which take bindings but cannot be applied or deleted. All
+    calls are idempotent, and any broker accepts them. Changes require feature level 10.
+    """
+
+    @typing.overload
+    def __init__(self: ExchangesStub[
+        grpc.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.ApplyExchangeRequest,
+            weir.v1.weir_pb2.ApplyResponse,
+        ],
+        grpc.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.DeleteRequest,
+            weir.v1.weir_pb2.ApplyResponse,
+        ],
+        grpc.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.Binding,
+            weir.v1.weir_pb2.ApplyResponse,
+        ],
+        grpc.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.Binding,
+            weir.v1.weir_pb2.ApplyResponse,
+        ],
+        grpc.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.GetExchangeRequest,
+            weir.v1.weir_pb2.Exchange,
+        ],
+        grpc.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.ListExchangesRequest,
+            weir.v1.weir_pb2.ListExchangesResponse,
+        ],
+        grpc.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.ListBindingsRequest,
+            weir.v1.weir_pb2.ListBindingsResponse,
+        ],
+    ], channel: grpc.Channel) -> None: ...
+
+    @typing.overload
+    def __init__(self: ExchangesStub[
+        grpc.aio.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.ApplyExchangeRequest,
+            weir.v1.weir_pb2.ApplyResponse,
+        ],
+        grpc.aio.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.DeleteRequest,
+            weir.v1.weir_pb2.ApplyResponse,
+        ],
+        grpc.aio.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.Binding,
+            weir.v1.weir_pb2.ApplyResponse,
+        ],
+        grpc.aio.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.Binding,
+            weir.v1.weir_pb2.ApplyResponse,
+        ],
+        grpc.aio.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.GetExchangeRequest,
+            weir.v1.weir_pb2.Exchange,
+        ],
+        grpc.aio.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.ListExchangesRequest,
+            weir.v1.weir_pb2.ListExchangesResponse,
+        ],
+        grpc.aio.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.ListBindingsRequest,
+            weir.v1.weir_pb2.ListBindingsResponse,
+        ],
+    ], channel: grpc.aio.Channel) -> None: ...
+
+    ApplyExchange: _ExchangesApplyExchangeType
+    """Creates or changes an exchange with its list of bindings. Clients can no longer delete it."""
+
+    DeleteExchange: _ExchangesDeleteExchangeType
+    """Deletes an exchange with the bindings from it and to it."""
+
+    Bind: _ExchangesBindType
+    """Adds one binding, as a client does. Both of its ends must exist."""
+
+    Unbind: _ExchangesUnbindType
+    """Removes one binding, if it exists. A binding of the exchange's list is refused."""
+
+    GetExchange: _ExchangesGetExchangeType
+    """Returns an exchange, or fails with NOT_FOUND."""
+
+    ListExchanges: _ExchangesListExchangesType
+    """Lists the exchanges that the caller may describe, by name. A predefined one is listed while it
+    has bindings.
+    """
+
+    ListBindings: _ExchangesListBindingsType
+    """Lists the bindings from an exchange, by key and destination."""
+
+ExchangesAsyncStub: typing_extensions.TypeAlias = ExchangesStub[
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ApplyExchangeRequest,
+        weir.v1.weir_pb2.ApplyResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.DeleteRequest,
+        weir.v1.weir_pb2.ApplyResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.Binding,
+        weir.v1.weir_pb2.ApplyResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.Binding,
+        weir.v1.weir_pb2.ApplyResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.GetExchangeRequest,
+        weir.v1.weir_pb2.Exchange,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ListExchangesRequest,
+        weir.v1.weir_pb2.ListExchangesResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ListBindingsRequest,
+        weir.v1.weir_pb2.ListBindingsResponse,
+    ],
+]
+
+class ExchangesServicer(metaclass=abc.ABCMeta):
+    """Exchanges route the messages of queue protocols to topics, and store none. An exchange is
+    authorized as the topic of its name. Every namespace has the exchanges amq.direct, amq.fanout,
+    amq.topic, amq.headers and amq.match, which take bindings but cannot be applied or deleted. All
+    calls are idempotent, and any broker accepts them. Changes require feature level 10.
+    """
+
+    @abc.abstractmethod
+    def ApplyExchange(
+        self,
+        request: weir.v1.weir_pb2.ApplyExchangeRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]:
+        """Creates or changes an exchange with its list of bindings. Clients can no longer delete it."""
+
+    @abc.abstractmethod
+    def DeleteExchange(
+        self,
+        request: weir.v1.weir_pb2.DeleteRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]:
+        """Deletes an exchange with the bindings from it and to it."""
+
+    @abc.abstractmethod
+    def Bind(
+        self,
+        request: weir.v1.weir_pb2.Binding,
+        context: _ServicerContext,
+    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]:
+        """Adds one binding, as a client does. Both of its ends must exist."""
+
+    @abc.abstractmethod
+    def Unbind(
+        self,
+        request: weir.v1.weir_pb2.Binding,
+        context: _ServicerContext,
+    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]:
+        """Removes one binding, if it exists. A binding of the exchange's list is refused."""
+
+    @abc.abstractmethod
+    def GetExchange(
+        self,
+        request: weir.v1.weir_pb2.GetExchangeRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[weir.v1.weir_pb2.Exchange, collections.abc.Awaitable[weir.v1.weir_pb2.Exchange]]:
+        """Returns an exchange, or fails with NOT_FOUND."""
+
+    @abc.abstractmethod
+    def ListExchanges(
+        self,
+        request: weir.v1.weir_pb2.ListExchangesRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[weir.v1.weir_pb2.ListExchangesResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ListExchangesResponse]]:
+        """Lists the exchanges that the caller may describe, by name. A predefined one is listed while it
+        has bindings.
+        """
+
+    @abc.abstractmethod
+    def ListBindings(
+        self,
+        request: weir.v1.weir_pb2.ListBindingsRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[weir.v1.weir_pb2.ListBindingsResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ListBindingsResponse]]:
+        """Lists the bindings from an exchange, by key and destination."""
+
+def add_ExchangesServicer_to_server(servicer: ExchangesServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...
+
 _PeerHelloType = typing_extensions.TypeVar(
     '_PeerHelloType',
     grpc.UnaryUnaryMultiCallable[
@@ -2248,7 +2552,23 @@ _PeerTransactType = typing_extensions.TypeVar(
     ],
 )
 
-class PeerStub(typing.Generic[_PeerHelloType, _PeerPrepareType, _PeerActivateType, _PeerJoinType, _PeerProposeType, _PeerExchangeType, _PeerForwardType, _PeerPassReplyType, _PeerCommittedType, _PeerPositionedType, _PeerGroupPositionsType, _PeerReportDemandType, _PeerTransactType]):
+_PeerAwaitVersionType = typing_extensions.TypeVar(
+    '_PeerAwaitVersionType',
+    grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.AwaitVersionRequest,
+        weir.v1.weir_pb2.AwaitVersionResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.AwaitVersionRequest,
+        weir.v1.weir_pb2.AwaitVersionResponse,
+    ],
+    default=grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.AwaitVersionRequest,
+        weir.v1.weir_pb2.AwaitVersionResponse,
+    ],
+)
+
+class PeerStub(typing.Generic[_PeerHelloType, _PeerPrepareType, _PeerActivateType, _PeerJoinType, _PeerProposeType, _PeerExchangeType, _PeerForwardType, _PeerPassReplyType, _PeerCommittedType, _PeerPositionedType, _PeerGroupPositionsType, _PeerReportDemandType, _PeerTransactType, _PeerAwaitVersionType]):
     """Internal calls between brokers."""
 
     @typing.overload
@@ -2305,6 +2625,10 @@ class PeerStub(typing.Generic[_PeerHelloType, _PeerPrepareType, _PeerActivateTyp
             weir.v1.weir_pb2.TransactRequest,
             weir.v1.weir_pb2.TransactResponse,
         ],
+        grpc.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.AwaitVersionRequest,
+            weir.v1.weir_pb2.AwaitVersionResponse,
+        ],
     ], channel: grpc.Channel) -> None: ...
 
     @typing.overload
@@ -2360,6 +2684,10 @@ class PeerStub(typing.Generic[_PeerHelloType, _PeerPrepareType, _PeerActivateTyp
         grpc.aio.UnaryUnaryMultiCallable[
             weir.v1.weir_pb2.TransactRequest,
             weir.v1.weir_pb2.TransactResponse,
+        ],
+        grpc.aio.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.AwaitVersionRequest,
+            weir.v1.weir_pb2.AwaitVersionResponse,
         ],
     ], channel: grpc.aio.Channel) -> None: ...
 
@@ -2419,6 +2747,11 @@ class PeerStub(typing.Generic[_PeerHelloType, _PeerPrepareType, _PeerActivateTyp
     partition in which it reserves messages. Requires feature level 9.
     """
 
+    AwaitVersion: _PeerAwaitVersionType
+    """Waits up to two seconds until the receiver has applied a version of the metadata. Requires
+    feature level 10.
+    """
+
 PeerAsyncStub: typing_extensions.TypeAlias = PeerStub[
     grpc.aio.UnaryUnaryMultiCallable[
         weir.v1.weir_pb2.HelloRequest,
@@ -2471,6 +2804,10 @@ PeerAsyncStub: typing_extensions.TypeAlias = PeerStub[
     grpc.aio.UnaryUnaryMultiCallable[
         weir.v1.weir_pb2.TransactRequest,
         weir.v1.weir_pb2.TransactResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.AwaitVersionRequest,
+        weir.v1.weir_pb2.AwaitVersionResponse,
     ],
 ]
 
@@ -2596,6 +2933,16 @@ class PeerServicer(metaclass=abc.ABCMeta):
     ) -> typing.Union[weir.v1.weir_pb2.TransactResponse, collections.abc.Awaitable[weir.v1.weir_pb2.TransactResponse]]:
         """Passes an authorized request about a transaction to the leader of its coordinator, or of a
         partition in which it reserves messages. Requires feature level 9.
+        """
+
+    @abc.abstractmethod
+    def AwaitVersion(
+        self,
+        request: weir.v1.weir_pb2.AwaitVersionRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[weir.v1.weir_pb2.AwaitVersionResponse, collections.abc.Awaitable[weir.v1.weir_pb2.AwaitVersionResponse]]:
+        """Waits up to two seconds until the receiver has applied a version of the metadata. Requires
+        feature level 10.
         """
 
 def add_PeerServicer_to_server(servicer: PeerServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...

@@ -34,6 +34,10 @@ async fn without_a_grant_every_call_is_refused_alike_for_missing_and_existing_ob
     let missing = refusals(x.0.clone()).await;
     operator.apply_topic("a/a", "").await.unwrap();
     operator.subscribe("a/a", reading("a/a")).await.unwrap();
+    let spec = Some(v1::ExchangeSpec::default());
+    let exchange = message!(ApplyExchangeRequest { name: "a/a".into(), spec: spec });
+    let mut exchanges = v1::exchanges_client::ExchangesClient::new(operator.0.clone());
+    exchanges.apply_exchange(exchange).await.unwrap();
     assert_eq!(refusals(x.0.clone()).await, missing);
     assert_eq!(missing.into_keys().collect::<BTreeSet<_>>(), declared_calls());
     assert_eq!(
@@ -204,6 +208,17 @@ async fn refusals(channel: Channel) -> BTreeMap<String, Vec<u8>> {
     denied!(admin.finalize_upgrade(FinalizeUpgradeRequest {}));
     denied!(admin.set_log_level(SetLogLevelRequest { filter: "info".into() }));
 
+    let mut exchanges = v1::exchanges_client::ExchangesClient::new(channel.clone());
+    let spec = Some(v1::ExchangeSpec::default());
+    denied!(exchanges.apply_exchange(ApplyExchangeRequest { name: name(), spec: spec }));
+    denied!(exchanges.delete_exchange(DeleteRequest { name: name() }));
+    denied!(exchanges.bind(Binding { source: name(), destination: name() }));
+    denied!(exchanges.unbind(Binding { source: name(), destination: name() }));
+    denied!(exchanges.get_exchange(GetExchangeRequest { name: name() }));
+    denied!(exchanges.list_bindings(ListBindingsRequest { exchange: name() }));
+    let listed = exchanges.list_exchanges(message!(ListExchangesRequest {})).await.unwrap();
+    called.insert(key("exchanges", "list_exchanges"), listed.get_ref().encode_to_vec());
+
     let mut access = AccessClient::new(channel.clone());
     let permission = Some(on_topic(Read, "a"));
     denied!(access.check(CheckAccessRequest { principal: Y.into(), permission: permission }));
@@ -247,6 +262,7 @@ async fn refusals(channel: Channel) -> BTreeMap<String, Vec<u8>> {
     denied!(backup.restore_group(ResetGroupRequest { name: name() }));
     denied!(backup.seal_partition(SealPartitionRequest {}));
     denied!(backup.commit_restore(CommitRestoreRequest {}));
+    denied!(backup.restore_exchange(RestoreExchangeRequest {}));
     denied!(backup.abort_restore(AbortRestoreRequest {}));
     called
 }

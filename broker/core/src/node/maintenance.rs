@@ -6,7 +6,7 @@ use crate::entry::{Control, Cut};
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, SubscriptionId, Ticket, TopicId};
 use crate::machine::metadata::index::Metadata;
 use crate::machine::metadata::plan;
-use crate::machine::metadata::state::{Assignment, Start, Subscription, Topic, TopicSpec};
+use crate::machine::metadata::state::{Assignment, Start, Subscription, Topic};
 use crate::machine::partition::PartitionState;
 use crate::machine::partition::cursor::{CursorUpdate, STAGED_IDS, staged_id};
 use crate::node::Node;
@@ -398,13 +398,13 @@ impl Node {
     }
 
     /// Proposes a cut of a partition's log, if this broker leads the partition. Records expire only
-    /// while a majority of the cluster's clocks confirms the one here. Records before the last
-    /// `bytes_max` are removed even if subscriptions need them. Returns true if a cut is under way.
+    /// while a majority of the cluster's clocks confirms the one here. `forced` is the index of a
+    /// checkpoint before which all is removed in any case. Returns true if a cut is under way.
     pub(super) fn decide_cut(
         &mut self,
         id: RaftGroupId,
         topic: &Topic,
-        bytes_max: Option<u64>,
+        forced: Option<u64>,
     ) -> bool {
         let stamp_ms = self.clocks.stamp_ms(self.now.log_ms);
         let now_ms = self.clocks.confirmed_ms(self.now.log_ms);
@@ -415,11 +415,6 @@ impl Node {
         let points = group.log().checkpoints();
         let sized = group.sized_checkpoints();
         let found = retention::cut(sized, &topic.spec, group.total_bytes(), now_ms, keep);
-        let forced = bytes_max.and_then(|retention_bytes| {
-            let spec = TopicSpec { retention_bytes, ..Default::default() };
-            let open = state.transactions.first_open();
-            retention::cut(points.iter(), &spec, group.total_bytes(), None, open)
-        });
         // Records before the start of the log were deleted on request, and still take space.
         let deleted = points.iter().rfind(|c| c.next_offset <= state.cut.offset);
         let found =

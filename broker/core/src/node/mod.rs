@@ -349,13 +349,13 @@ impl Node {
         }
     }
 
-    /// Returns everything to do now. While too many rounds are in flight, replicas write nothing
-    /// and send only heartbeats. If this disk is slower than the others, they do not send them
-    /// either, because another broker should lead.
+    /// Returns everything to do now. While too many rounds are in flight, stored replicas write
+    /// nothing and send only heartbeats. If this disk is slower than the others, they do not send
+    /// them either, because another broker should lead.
     pub fn take_effects(&mut self) -> Effects {
         let may_write = self.rounds.len() < self.limits.rounds_max;
+        let parts = self.process_replicas(may_write);
         if may_write {
-            let parts = self.process_replicas();
             self.begin_round(parts);
         } else if std::mem::take(&mut self.has_ticked) && !self.syncs.is_slow() {
             for id in &self.dirty {
@@ -380,13 +380,22 @@ impl Node {
         out
     }
 
+    /// Takes the next replica with work. Those of memory topics do not wait for the disk.
+    fn next_dirty(&mut self, may_write: bool) -> Option<RaftGroupId> {
+        if may_write {
+            return self.dirty.pop_first();
+        }
+        let id = *self.dirty.intersection(&self.volatile.groups).next()?;
+        self.dirty.take(&id)
+    }
+
     /// Lets all replicas with work write, send, apply and answer. Returns what waits for the
     /// writes.
-    fn process_replicas(&mut self) -> Vec<PendingPersist> {
+    fn process_replicas(&mut self, may_write: bool) -> Vec<PendingPersist> {
         let mut parts = Vec::new();
         self.volatile.write(&mut self.ops, 0);
         // Applied metadata may open replicas, which are then processed in the same call.
-        while let Some(id) = self.dirty.pop_first() {
+        while let Some(id) = self.next_dirty(may_write) {
             let Some(group) = self.groups.get_mut(&id) else { continue };
             let replica = group.replica();
             let is_volatile = group.is_volatile;

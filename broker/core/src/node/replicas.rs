@@ -183,6 +183,7 @@ impl Node {
             self.configure(*id);
         }
         self.start_replicas();
+        self.start_memory_subscriptions(&before);
         for id in changed {
             // Data is removed only by a recorded decision: the topic was deleted, or the group has
             // settled without this broker. Metadata that is older than the replica decides nothing
@@ -191,8 +192,7 @@ impl Node {
                 .assignment(id)
                 .is_some_and(|a| a.is_settled() && a.replica_on(self.broker).is_none());
             let known = self.held_replica(id).is_some_and(|r| r.0 <= meta.last_id);
-            let is_gone = self.volatile.groups.contains(&id) && meta.assignment(id).is_none();
-            if id != METADATA_GROUP && known && (meta.is_deleted(id) || left || is_gone) {
+            if id != METADATA_GROUP && known && (meta.is_deleted(id) || left) {
                 self.destroy(id);
             }
         }

@@ -4,10 +4,13 @@
 use crate::effects::Refusal;
 use crate::ids::{RaftGroupId, TopicId};
 use crate::limits::Limits;
+use crate::machine::metadata::state::MetadataState;
 use crate::memory_store::MemoryStore;
 use crate::node::Node;
+use crate::node::maintenance::needed_from;
 use crate::replica::{PendingPersist, Replica};
 use crate::storage::WriteOp;
+use imbl::ordmap::DiffItem;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -75,6 +78,18 @@ impl Node {
         self.volatile.may_create
     }
 
+    /// Gives the new subscriptions of memory queues their positions without waiting for a tick.
+    pub(super) fn start_memory_subscriptions(&mut self, before: &MetadataState) {
+        let meta = self.meta.clone();
+        for change in before.subscriptions.diff(&meta.subscriptions) {
+            if let DiffItem::Add(_, added) = change
+                && let Some(topic) = meta.topic(TopicId(added.topic_id)).filter(|t| t.spec.memory)
+            {
+                topic.groups.iter().for_each(|id| self.start_queue(RaftGroupId(*id)));
+            }
+        }
+    }
+
     /// Completes what a replica has just requested: `self.ops[from..]`, and `parts`.
     pub(super) fn complete_volatile(
         &mut self,
@@ -113,19 +128,35 @@ impl Node {
     }
 
     /// Removes the records that retention allows. Beyond `bytes_max`, a temporary queue is given
-    /// up, and another topic loses its oldest records.
-    fn free_memory(&mut self, id: RaftGroupId, bytes_max: u64) {
+    /// up, and another topic loses its oldest records. Returns true if a cut is under way.
+    fn free_memory(&mut self, id: RaftGroupId, bytes_max: u64) -> bool {
         let meta = self.meta.clone();
-        let Some(topic) = meta.assignment(id).and_then(|a| meta.topic(TopicId(a.topic))) else {
-            return;
+        let Some((topic, group)) = meta.topic_of(id).zip(self.groups.get(&id)) else {
+            return false;
         };
-        let drops = !self.refuses_when_full(id);
-        let has_cut =
-            self.decide_cut(id, topic, (drops && !topic.is_temporary).then_some(bytes_max));
-        let is_full = self.groups.get(&id).is_some_and(|group| group.kept_bytes() > bytes_max);
-        if is_full && drops && topic.is_temporary && !has_cut {
+        let Some(state) = group.machine().partition() else { return false };
+        let kept = group.kept_bytes();
+        let refuses = self.refuses_when_full(id);
+        let mut points = group.log().checkpoints().iter();
+        let forced = if refuses {
+            // Acknowledged records must not be the reason for which publishers wait.
+            let is_scarce = kept > bytes_max / 2
+                || self.memory_topics_bytes() > self.limits.memory_topics_bytes_max / 2;
+            let needed = needed_from(&meta, TopicId(topic.id), state).filter(|_| is_scarce);
+            needed.and_then(|from| points.rfind(|c| c.next_offset <= from))
+        } else if topic.is_temporary {
+            None
+        } else {
+            let open = state.transactions.first_open().unwrap_or(u64::MAX);
+            points
+                .rfind(|c| group.total_bytes() - c.log_bytes >= bytes_max && c.next_offset <= open)
+        };
+        let forced = forced.map(|point| point.index);
+        let has_cut = self.decide_cut(id, topic, forced);
+        if kept > bytes_max && topic.is_temporary && !refuses && !has_cut {
             self.volatile.overflowed.insert(id);
         }
+        has_cut
     }
 
     /// Frees the acknowledged records of the replicas that have not written a checkpoint lately.
@@ -145,7 +176,8 @@ impl Node {
         }
     }
 
-    /// Halves the largest topic that may lose records, if this broker's memory is nearly full.
+    /// Halves the largest topic that may lose records, if this broker's memory is nearly full. It
+    /// is emptied if its last batch is more than that half.
     pub(super) fn relieve_memory(&mut self) {
         let limit = self.limits.memory_topics_bytes_max;
         if self.volatile.groups.is_empty() || self.memory_topics_bytes() < limit - limit / 8 {
@@ -157,8 +189,10 @@ impl Node {
         let sizes = Vec::from_iter(yielding.filter_map(size));
         // Otherwise topics that refuse publishes hold the memory, and their publishers must wait.
         let is_worth_it = sizes.iter().map(|(bytes, _)| bytes).sum::<u64>() >= limit / 4;
-        if let Some((bytes, id)) = sizes.into_iter().max().filter(|_| is_worth_it) {
-            self.free_memory(id, bytes / 2);
+        if let Some((bytes, id)) = sizes.into_iter().max().filter(|_| is_worth_it)
+            && !self.free_memory(id, bytes / 2)
+        {
+            self.free_memory(id, 0);
         }
     }
 }

@@ -101,3 +101,102 @@ fn only_a_first_delivery_is_not_marked_as_redelivered() {
     d.grants(0, 100);
     assert_eq!([0, 1, 2].map(|offset| d.is_redelivered(offset)), [true, false, true]);
 }
+
+#[test]
+fn a_passive_consumer_is_not_counted_and_receives_nothing() {
+    let mut d = with(&[sharing(Sharing::Alone)], 3);
+    d.attach_passive(2, "c2");
+    d.credit(2, 9);
+    assert_eq!((receivers(&mut d), d.consumer_count(), d.wants()), (vec![1, 1], 1, 0));
+    d.leave(1);
+    d.attach_with(3, "c3", sharing(Sharing::Alone)).unwrap();
+}
+
+#[test]
+fn a_get_takes_one_message_before_all_consumers() {
+    let mut d = with(&[Precedence { rank: 5, ..Default::default() }], 4);
+    d.attach_passive(2, "c2");
+    d.credit(2, 9);
+    d.begin_get(2);
+    d.begin_get(1);
+    assert_eq!(receivers(&mut d), [2, 1, 1], "a subscribed consumer stays as it is");
+    assert_eq!((d.has_credit(2), d.consumer_count()), (false, 1));
+    d.cancel(2);
+    d.begin_get(2);
+    assert_eq!((receivers(&mut d), d.leased_by(2)), (vec![2], 2));
+}
+
+#[test]
+fn a_get_that_has_ended_takes_no_later_message() {
+    for mode in [Mode::Shared, Mode::Exclusive, Mode::Failover, Mode::KeyShared] {
+        let mut d = begin(mode);
+        d.attach_passive(1, "a");
+        d.begin_get(1);
+        assert_eq!((d.wants(), d.has_credit(1)), (1, true), "{mode:?}");
+        d.cancel(1);
+        d.feed(7, 0);
+        assert_eq!(receivers(&mut d), [], "{mode:?}");
+        d.begin_get(1);
+        assert_eq!(receivers(&mut d), [1], "{mode:?}");
+    }
+}
+
+#[test]
+fn messages_expire_one_after_the_other_without_a_consumer() {
+    let mut d = begin(Mode::Shared);
+    assert_eq!(d.wants(), 0);
+    d.keep_head_ready();
+    for expires_ms in [10, 20] {
+        assert_eq!(d.wants(), 1);
+        d.feed_with(Arrival { key_hash: 0, priority: 0, bytes: 0, expires_ms });
+        assert_eq!((d.wants(), d.next_expiry_ms()), (0, Some(expires_ms)));
+        d.expire(expires_ms);
+    }
+    assert_eq!((exhausted(&d).len(), d.next_expiry_ms()), (2, None));
+}
+
+#[test]
+fn held_messages_are_read_without_credit_and_reclaimed_if_they_are_ready() {
+    let mut d = with(&[Precedence::default()], 0);
+    d.attach_passive(2, "c2");
+    d.expect_reclaims(6);
+    assert_eq!(d.wants(), 6);
+    (0..6).for_each(|_| d.feed(0, 0));
+    assert_eq!((offsets(&d.grants(0, 100), 1), d.wants()), (vec![0, 1], 0));
+    d.ack(range(0, 1));
+    d.reclaim_all(2, range(0, 4), 0);
+    d.reclaim_all(2, range(5, u64::MAX), 0);
+    assert_eq!((d.leased_by(1), d.leased_by(2), d.has_credit(2)), (1, 3, false));
+    d.credit(1, 9);
+    assert_eq!(offsets(&d.grants(0, 100), 1), [4]);
+
+    d.expect_reclaims(u64::MAX);
+    assert!(d.wants() < d.policy.window_max(), "a claim does not exceed the window");
+}
+
+#[test]
+fn a_delivery_rests_unless_it_has_a_deadline_a_backoff_or_a_dead_letter() {
+    let leased = |lease| {
+        let mut d = with(&[Precedence::default()], 3);
+        d.set_lease(1, lease);
+        assert!(d.is_at_rest());
+        assert_eq!(receivers(&mut d), [1, 1]);
+        d
+    };
+    for lease in [Lease::Deadline { ms: 100 }, Lease::WhileAttached { max_ms: 100 }] {
+        let mut d = leased(lease);
+        assert!(!d.is_at_rest(), "{lease:?}");
+        d.ack(range(0, 2));
+        assert!(d.is_at_rest(), "{lease:?}");
+    }
+    let mut d = leased(Lease::WhileAttached { max_ms: 0 });
+    assert!(d.is_at_rest());
+    nack(&mut d, range(0, 1), Some(50), 0);
+    assert!(!d.is_at_rest());
+    d.tick(50);
+    assert!(d.is_at_rest());
+    d.remove_leased(range(1, 2), &Cause::Expired);
+    assert!(!d.is_at_rest());
+    d.dead_letter(1);
+    assert!(d.is_at_rest());
+}

@@ -182,11 +182,9 @@ impl MetadataState {
         }
     }
 
-    /// Records the deletion of a group, unless it has no stored data.
+    /// Removes a group, and records its deletion.
     pub(super) fn remove_group(&mut self, group: u64) {
-        if self.groups.remove(&group).is_some_and(|gone| gone.is_volatile) {
-            return;
-        }
+        self.groups.remove(&group);
         if self.feature_level() < LEVEL_QUEUES {
             self.deleted_groups.insert(group, true);
             return;

@@ -13,6 +13,14 @@ pub(super) fn declaration(name: &str) -> DeclareQueue {
     DeclareQueue { name: name.into(), topic, subscription, brokers: vec![1], ..Default::default() }
 }
 
+/// A temporary queue at a broker, whose owner is there, too.
+pub(super) fn temporary(name: &str, broker: u64) -> DeclareQueue {
+    let mut queue = DeclareQueue { brokers: vec![broker], ..declaration(name) };
+    queue.topic.memory = true;
+    queue.queue.owner = Some(Owner { broker, connection: 7 });
+    queue
+}
+
 pub(super) fn declare(change: DeclareQueue) -> CommandKind {
     CommandKind::DeclareQueue(Box::new(change))
 }
@@ -175,6 +183,12 @@ fn a_broker_of_level_9_applies_no_command_of_queues() {
         CommandKind::DeleteExchange(Default::default()),
         CommandKind::Bind(Default::default()),
         CommandKind::Unbind(Default::default()),
+        CommandKind::LoseMemory(Default::default()),
+        placed(NAME, TopicSpec { memory: true, ..Default::default() }, &[]),
+        CommandKind::ApplySubscription(ApplySubscription {
+            queue: Some(Box::default()),
+            ..Default::default()
+        }),
     ] {
         let command = Command::from(kind);
         let read = |level| Command::read(&command.to_bytes(), level);

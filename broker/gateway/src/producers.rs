@@ -182,7 +182,8 @@ impl Producers {
                 at.1,
                 client.ids.clone(),
             );
-            let task = tokio::spawn(sender.only_for(at.0).run());
+            let sender = sender.only_for(at.0).refusing_when_full(caller.session.is_authorized);
+            let task = tokio::spawn(sender.run());
             let ends_with_topic = caller.session.is_authorized.then(|| task.abort_handle());
             (Arc::new(Producer { buffer, memory: client.memory.clone(), ends_with_topic }), now)
         };

@@ -13,5 +13,5 @@ work=$(mktemp -d)
 . "$here/server.sh"
 start_server
 cd "$here"
-PYTHONDONTWRITEBYTECODE=1 "$venv/bin/python" -m pytest --quiet -p no:cacheprovider --basetemp "$work/tests" \
+PYTHONDONTWRITEBYTECODE=1 "$venv/bin/python" -m pytest --quiet --show-capture=no -p no:cacheprovider --basetemp "$work/tests" \
   --numprocesses 4 --dist worksteal -m 'not application' "$@"

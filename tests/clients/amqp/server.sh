@@ -8,9 +8,9 @@ server_processes=()
 start_weir() {
   local printed
   exec 3< <(WEIR_LOG=${WEIR_LOG:-warn} exec "${WEIR_BIN_DIR:?it must name the folder of the program weir}/weir" serve \
-    --output json --amqp=0 --listen 127.0.0.1:0 --no-console --data "$work/data")
+    --output json --amqp=0 --listen 127.0.0.1:0 --no-console --data "$work/data" 2>"$work/weir.log")
   server_processes=("$!")
-  read -r -t 120 -u 3 printed || { echo "weir serve has not started" >&2 && return 1; }
+  read -r -t 120 -u 3 printed || { cat "$work/weir.log" >&2 && echo "weir serve has not started" >&2 && return 1; }
   AMQP_PORT=$(jq -er '.brokers[0].amqp | split(":")[-1]' <<<"$printed")
 }
 
@@ -51,6 +51,7 @@ stop_server() {
   for process in "${server_processes[@]}"; do
     kill "$process" 2>/dev/null && tail --pid "$process" --sleep-interval 0.1 -f /dev/null
   done
+  grep -s -E 'ERROR|panicked' "$work/weir.log" >&2 || true
   rm -rf "$work"
 }
 

@@ -130,7 +130,8 @@ def test_properties(broker):
         "headers with the names of properties": round_trip(
             headers={"content-type": "a", "priority": "b"}, content_type="c"
         ),
-        "header with weir-": round_trip(headers={"weir-key": "k", "weir-mine": "a"}),
+        "header weir-key": round_trip(headers={"weir-key": "k"}),
+        "other header with weir-": refusal(broker, "", queue, headers={"weir-mine": "a"}),
     }
 
 

@@ -164,6 +164,11 @@ impl Answers {
         self.hold(self.empty().grown_to(bytes.max(1)).await)
     }
 
+    /// Holds no memory, for a small answer that must not wait.
+    pub(crate) fn nothing(&self) -> Held {
+        self.hold(self.empty())
+    }
+
     fn empty(&self) -> Reservation {
         let mut empty = self.pool.empty_in(Some(self.unwritten.account.clone()));
         empty.is_spare = self.is_spare;

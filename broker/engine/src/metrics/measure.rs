@@ -111,6 +111,10 @@ impl Engine {
         let groups = self.coordinated_groups().await;
         let view = &self.view;
         let metadata = self.view.metadata();
+        // each would leave series behind under its random name
+        partitions.retain(|(at, _)| {
+            metadata.topics.get(&at.topic).is_none_or(|topic| !topic.is_temporary)
+        });
         let here = metadata.groups.iter().filter(|(_, a)| a.replica_on(view.broker).is_some());
         // a leader that commits nothing, not even its first entry, does not count
         let is_led = |g| view.leader(g).is_some_and(|b| b != view.broker || view.serves(g));

@@ -137,10 +137,12 @@ impl Queues {
         }
         let is_bound = meta.routes.bindings().contains_key(&binding);
         if is_bound && is_wanted && owner.is_none() {
-            return self.engine.authorize(session, Action::Describe, Resource::Topic(destination));
+            self.engine.authorize(session, Action::Describe, Resource::Topic(destination))?;
+        } else {
+            self.authorize_binding(session, &binding)?;
         }
-        self.authorize_binding(session, &binding)?;
         if is_bound == is_wanted {
+            self.spread().await;
             return Ok(());
         }
         if !to_exchange && !meta.topics.contains_key(destination) {

@@ -62,6 +62,12 @@ impl Queues {
         self.visibility.catch_up(&self.engine).await
     }
 
+    /// Waits until every broker routes by what this one knows. A declaration of something that
+    /// exists needs that, because the first one may not be answered yet.
+    pub async fn spread(&self) {
+        Box::pin(super::visibility::spread(&self.engine)).await;
+    }
+
     /// Returns true if a subscription exists. It is not authorized.
     pub fn exists(&self, subscription_id: u64) -> bool {
         let id = weir_core::ids::SubscriptionId(subscription_id);

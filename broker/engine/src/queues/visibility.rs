@@ -106,9 +106,14 @@ pub(super) async fn spread(engine: &Engine) {
     let _ = timeout(LEASE, futures::future::join_all(each)).await;
 }
 
-/// Returns true if a broker does not answer.
-pub(super) async fn is_unreachable(engine: &Engine, broker: BrokerId) -> bool {
+/// Returns true if a broker does not answer for [`LEASE`].
+pub(super) async fn is_unreachable(engine: &Engine, id: BrokerId) -> bool {
     let meta = engine.view.metadata();
-    let Some(broker) = meta.broker(broker) else { return true };
-    !matches!(timeout(LEASE, engine.remote.await_version(broker, 0)).await, Ok(Ok(_)))
+    let Some(broker) = meta.broker(id) else { return true };
+    let answered = async {
+        while engine.remote.await_version(broker, 0).await.is_err() {
+            sleep(PAUSE).await;
+        }
+    };
+    timeout(LEASE, answered).await.is_err()
 }

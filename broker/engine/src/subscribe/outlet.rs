@@ -2,7 +2,7 @@
 //! Their messages count as not delivered: when the stream ends for any reason they are returned
 //! uncounted, and until then their leases are extended.
 
-use super::response::Response;
+use super::response::{Content, Response};
 use crate::error::Error;
 use crate::memory::budget::{Answers, Held};
 use crate::quota::ReadGate;
@@ -181,13 +181,19 @@ impl Outlet {
         self.forget_taken();
         let Ok(place) = self.to.try_reserve() else { return false };
         let bytes = response.bytes_max();
-        if !self.untaken.is_empty() && self.bytes + bytes > self.queue_bytes_max() {
-            return false;
-        }
-        let Some(held) = self.answers.try_take(bytes) else { return false };
-        if self.gate.as_mut().is_some_and(|gate| !gate.try_pass(bytes, &self.progress.wake)) {
-            return false;
-        }
+        // a consumer keeps the messages before an answer until it has that answer
+        let held = if matches!(response.content, Content::Answer(_)) {
+            self.answers.nothing()
+        } else {
+            if !self.untaken.is_empty() && self.bytes + bytes > self.queue_bytes_max() {
+                return false;
+            }
+            let Some(held) = self.answers.try_take(bytes) else { return false };
+            if self.gate.as_mut().is_some_and(|gate| !gate.try_pass(bytes, &self.progress.wake)) {
+                return false;
+            }
+            held
+        };
         let pieces = self.progress.pieces.load(Ordering::Relaxed);
         self.still_since.get_or_insert_with(|| (Instant::now(), pieces));
         self.untaken.push_back(Untaken { number: self.sent, bytes, ranges: ranges.to_vec() });

@@ -23,11 +23,10 @@ use weir_security::Session;
 /// Limit of the unused transactional ids of one namespace.
 const IDLE_IDS_MAX: usize = 256;
 
-/// A transactional id that is ready for its next transaction.
 struct Id {
     name: TransactionName,
-    epoch: u64,
-    sequence: u64,
+    /// The epoch and the sequence number of its next transaction; `None` if it needs a new epoch.
+    next: Option<(u64, u64)>,
 }
 
 /// The unused transactional ids of a broker, by namespace.
@@ -122,43 +121,43 @@ impl Transaction {
         let session = &Session { is_authorized: true, ..session.clone() };
         let deadline = Instant::now() + PATIENCE;
         let mut backoff = follow::backoff();
-        let mut id = ids.0.lock().get_mut(namespace).and_then(Vec::pop);
+        let unused = ids.0.lock().get_mut(namespace).and_then(Vec::pop);
+        let mut id = unused.unwrap_or_else(|| {
+            let name = format!("{namespace}/amqp-{}", TransactionName::random_id());
+            Id { name: TransactionName::new(name), next: None }
+        });
         let mut is_first = true;
-        loop {
+        let outcome = loop {
             let attempt = async {
-                let Id { name, epoch, sequence } = match &mut id {
-                    Some(id) => id,
-                    none => {
-                        let name = TransactionName::new(format!(
-                            "{namespace}/amqp-{}",
-                            TransactionName::random_id()
-                        ));
-                        let epoch = broker.transactions.init(session, &name).await?;
-                        none.insert(Id { name, epoch, sequence: 1 })
+                let (epoch, sequence) = match id.next {
+                    Some(next) => next,
+                    None => {
+                        *id.next.insert((broker.transactions.init(session, &id.name).await?, 1))
                     }
                 };
-                let commit = NativeCommit { epoch: *epoch, sequence: *sequence, ..commit.clone() };
-                broker.transactions.commit(session, name, commit).await
+                let commit = NativeCommit { epoch, sequence, ..commit.clone() };
+                broker.transactions.commit(session, &id.name, commit).await
             };
             match attempt.await {
-                Ok(()) => break,
                 // nothing was stored under it; after a repetition, something may have been
                 Err(Error {
                     kind: ErrorKind::TransactionalIdExpired | ErrorKind::ProducerFenced,
                     ..
-                }) if is_first => id = None,
+                }) if is_first => id.next = None,
                 Err(error) if is_passing(&error) && Instant::now() < deadline => {
                     sleep(backoff.next().unwrap_or(BACKOFF_MAX)).await;
                 }
-                Err(error) => return Err(error),
+                outcome => break outcome,
             }
             is_first = false;
-        }
+        };
+        id.next =
+            id.next.filter(|_| outcome.is_ok()).map(|(epoch, sequence)| (epoch, sequence + 1));
         let mut all = ids.0.lock();
         let idle = all.entry(namespace.to_owned()).or_default();
         if idle.len() < IDLE_IDS_MAX {
-            idle.extend(id.map(|id| Id { sequence: id.sequence + 1, ..id }));
+            idle.push(id);
         }
-        Ok(())
+        outcome
     }
 }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::Notify;
 use tokio::time::timeout;
-use weir_engine::error::Error;
+use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::OffsetRange;
 use weir_engine::subscribe::dispatcher::Update;
 use weir_engine::subscribe::response::Answer;
@@ -47,6 +47,8 @@ struct State {
     accounts: BTreeMap<Key, Account>,
     last_question: u64,
     is_cancelled: bool,
+    /// Why no answer arrives any more.
+    end: Option<Error>,
     /// Whether something was settled after the last question to all partitions.
     is_dirty: bool,
     /// The partition that was last asked for a message.
@@ -147,21 +149,28 @@ impl Ledger {
                 }
             }
         };
-        timeout(PATIENCE, answered).await.map_err(|_| unreachable("it does not answer"))
+        timeout(PATIENCE, answered).await.map_err(|_| unreachable("it does not answer"))?
     }
 
     /// Returns `None` while a question is open.
-    fn sum(&self, keys: &[Key]) -> Option<Answer> {
+    fn sum(&self, keys: &[Key]) -> Option<Result<Answer, Error>> {
         let state = self.state.lock();
-        let mut accounts = keys.iter().filter_map(|key| state.accounts.get(key));
-        accounts.try_fold(Answer::default(), |sum, Account { question, answer, .. }| {
+        if let Some(end) = &state.end {
+            return Some(Err(end.clone()));
+        }
+        let mut accounts = keys.iter().filter_map(|key| state.accounts.get(key)).peekable();
+        if accounts.peek().is_none() && !keys.is_empty() {
+            return Some(Err(Error::new(ErrorKind::UnknownTopic, "the topic was deleted")));
+        }
+        let sum = accounts.try_fold(Answer::default(), |sum, Account { question, answer, .. }| {
             question.is_none().then(|| Answer {
                 number: answer.number,
                 available: sum.available + answer.available,
                 consumers: sum.consumers.max(answer.consumers),
                 purged: sum.purged + answer.purged,
             })
-        })
+        });
+        sum.map(Ok)
     }
 }
 
@@ -181,9 +190,9 @@ impl Ledger {
         self.answered.notify_waiters();
     }
 
-    /// Ends the open questions, because no answer will be taken any more.
-    pub(super) fn close(&self) {
-        self.state.lock().accounts.values_mut().for_each(|account| account.question = None);
+    /// Fails all questions, because no answer will be taken any more.
+    pub(super) fn close(&self, why: Error) {
+        self.state.lock().end.get_or_insert(why);
         self.answered.notify_waiters();
     }
 
@@ -263,5 +272,16 @@ mod tests {
         let sent = ledger.next_update(KEY).unwrap().settlements;
         assert_eq!(sent, [(OffsetRange::one(3), Settlement::Ack)]);
         assert!(ledger.next_update(KEY).is_none() && !ledger.is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_question_that_nobody_answers_is_no_count_of_zero() {
+        let ledger = Ledger::default();
+        ledger.add(KEY);
+        let (asked, ()) = tokio::join!(ledger.ask_all(false), async { ledger.remove(KEY) });
+        assert_eq!(asked.unwrap_err().kind, ErrorKind::UnknownTopic);
+        ledger.add(KEY);
+        ledger.close(Error::stopping());
+        assert_eq!(ledger.ask_all(false).await.unwrap_err().kind, ErrorKind::Stopping);
     }
 }

@@ -35,6 +35,8 @@ use weir_security::{Action, Session};
 
 /// Interval at which credit is divided and new partitions are added.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The same for a queue of one partition. It has nothing to divide, and a broker has thousands.
+const QUEUE_INTERVAL: Duration = Duration::from_secs(10);
 /// Responses of one partition that may wait for their handover.
 const TURNS: u32 = 2;
 /// Time within which a leader must end a stream that is closed.
@@ -80,7 +82,7 @@ impl Receiver {
                 Err(failure) => {
                     self.set_clean(true); // the consumer has not failed
                     self.received.close();
-                    self.consumer.ledger.close();
+                    self.consumer.ledger.close(failure.clone());
                     return Err(self.failure.insert(failure).clone());
                 }
             }
@@ -115,6 +117,7 @@ impl Receiver {
 
     /// As [`Self::close`], with the choice of [`Self::set_clean`].
     pub(crate) async fn detach(self) {
+        self.consumer.ledger.close(Error::stopping());
         drop(self.received);
         let _ = timeout(CLOSE_WITHIN, self.task).await;
     }
@@ -231,6 +234,7 @@ impl Shared {
             first.into_iter().map(|(source, attached)| self.follow(source, attached)).collect();
         let mut seen = None;
         loop {
+            let is_resting = self.spec.queue.is_some() && open.len() == 1;
             tokio::select! {
                 () = self.out.closed() => break,
                 Some((key, error)) = all.next() => {
@@ -244,7 +248,7 @@ impl Shared {
                     }
                     continue;
                 }
-                () = sleep(INTERVAL) => self.divide_after(|_| {}),
+                () = sleep(if is_resting { QUEUE_INTERVAL } else { INTERVAL }) => self.divide_after(|_| {}),
             }
             let version = Some(self.caller.broker().routes_version());
             match (seen != version).then(|| self.partitions()) {
@@ -302,6 +306,7 @@ impl Shared {
     /// Serves one stream, and returns the reason for its end.
     async fn serve(&self, source: &Source, attached: Attachment, turns: &Arc<Semaphore>) -> Error {
         let Attachment { leader, requests, mut events } = attached;
+        let is_remote = matches!(requests, Requests::Remote(_));
         let key = key(&source.place);
         let error = tokio::select! {
             biased;
@@ -309,7 +314,7 @@ impl Shared {
             error = self.deliver(key, &mut events, turns) => error,
             error = self.post(key, &requests), if self.spec.queue.is_some() => error,
             error = self.order(key, &requests) => error,
-            error = self.caller.replaced(source.at(), leader) => error,
+            error = self.caller.replaced(source.at(), leader), if is_remote => error,
         };
         if !self.out.is_closed() {
             self.divide_after(|shares| shares.close(key));

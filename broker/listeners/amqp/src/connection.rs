@@ -27,6 +27,8 @@ use weir_net::Accepted;
 
 /// Time within which a connection must be open.
 const OPEN_WITHIN: Duration = Duration::from_secs(10);
+/// Time within which a client must take its answers, once they stop the reading of its requests.
+const READ_WITHIN: Duration = Duration::from_secs(300);
 /// Time for a client to read the last frames, which a reset could overtake.
 const LINGER: Duration = Duration::from_secs(2);
 
@@ -140,7 +142,10 @@ impl Connection {
         join_all(self.channels.into_values().flatten().map(|channel| channel.close(how))).await;
         let queues = self.client.queues().clone();
         Box::pin(queues.release(self.client.ownership)).await;
-        end
+        match (end, output.check()) {
+            (End::Asked | End::Lost, Err(why)) => why.into(),
+            (end, _) => end,
+        }
     }
 
     async fn read(&mut self, input: &mut Input) -> Result<Infallible, End> {
@@ -148,10 +153,15 @@ impl Connection {
             while let Some(frame) = input.received()? {
                 self.handle(frame).await?;
             }
-            self.client.output.room_for_answers().await;
+            timeout(READ_WITHIN, self.client.output.room_for_answers())
+                .await
+                .map_err(|_| End::Lost)?;
             let is_incomplete = Arc::strong_count(&self.client.incomplete) > 1;
-            let mut channels = self.channels.values().flatten();
-            input.fill(is_incomplete && channels.any(|channel| channel.holds_memory())).await?;
+            let holding = || {
+                self.channels.values().flatten().filter_map(|one| one.holds_memory_since()).min()
+            };
+            let holds_since = is_incomplete.then(holding).flatten();
+            input.fill(holds_since).await?;
             self.client.is_caught_up = false;
         }
     }
@@ -173,6 +183,7 @@ impl Connection {
             Ok(true) => {
                 self.close_channel(number).await;
                 self.channels.remove(&number);
+                self.client.output.check()?;
                 self.client.output.send(number, ChannelCloseOk {});
                 Ok(())
             }

@@ -4,7 +4,7 @@
 use crate::codec::{Frame, Malformed};
 use crate::errors::{Code, Exception};
 use bytes::BufMut as _;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt as _, ReadHalf};
 use weir_engine::memory::budget::STALLED_AFTER;
 use weir_engine::memory::{Pool, Reservation};
@@ -75,14 +75,17 @@ impl Input {
     /// Waits for the next frame.
     pub(crate) async fn next(&mut self) -> Result<Frame<'_>, End> {
         while Frame::decode(&self.bytes[self.used..], self.frame_max)?.is_none() {
-            self.fill(false).await?;
+            self.fill(None).await?;
         }
         self.received()?.ok_or(End::Lost)
     }
 
-    /// Reads further bytes, once all complete frames are taken. `holds_memory` says that a message
-    /// in the budget waits for them.
-    pub(crate) async fn fill(&mut self, holds_memory: bool) -> Result<(), End> {
+    /// Reads further bytes, once all complete frames are taken. `holds_since` is the time since which
+    /// an incomplete message has memory in the budget.
+    pub(crate) async fn fill(&mut self, holds_since: Option<Instant>) -> Result<(), End> {
+        let holds_memory = holds_since.is_some();
+        let patience = STALLED_AFTER
+            .saturating_sub(holds_since.map(|since| since.elapsed()).unwrap_or_default());
         let was_busy = self.bytes.len() >= SMALL_BYTES;
         self.bytes.drain(..std::mem::take(&mut self.used));
         if !was_busy {
@@ -110,7 +113,7 @@ impl Input {
                     return if matches!(read, Ok(1..)) { Ok(()) } else { Err(End::Lost) };
                 }
                 () = &mut silence => return Err(End::Lost),
-                () = self.pool.overdue(STALLED_AFTER), if holds_memory || self.large.is_some() => {}
+                () = self.pool.overdue(patience), if holds_memory || self.large.is_some() => {}
             }
             if holds_memory || self.bytes.len() >= SMALL_BYTES {
                 let text = "a message arrives too slowly, and others need its memory";

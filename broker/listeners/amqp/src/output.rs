@@ -95,8 +95,13 @@ impl Output {
         }
     }
 
-    pub(crate) async fn room_for_deliveries(&self) {
-        self.until(|state| state.buffer.bytes.len() < DELIVERIES_BYTES_MAX).await;
+    /// Also ends once `is_over` holds, whose change [`Self::wake`] must follow.
+    pub(crate) async fn room_for_deliveries(&self, is_over: impl Fn() -> bool) {
+        self.until(|state| state.buffer.bytes.len() < DELIVERIES_BYTES_MAX || is_over()).await;
+    }
+
+    pub(crate) fn wake(&self) {
+        self.emptied.notify_waiters();
     }
 
     /// Deliveries do not count, because a client may read on only once it has written.
@@ -121,6 +126,11 @@ impl Output {
     /// Asks for the end of the connection, from another task than its own.
     pub(crate) fn fail(&self, why: Exception) {
         let _ = self.fault.set(why); // the first cause remains
+    }
+
+    /// Fails after [`Self::fail`], so that no later answer claims a success.
+    pub(crate) fn check(&self) -> Result<(), Exception> {
+        self.fault.get().cloned().map_or(Ok(()), Err)
     }
 
     /// Waits for [`Self::fail`].

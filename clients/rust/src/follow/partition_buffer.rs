@@ -64,6 +64,14 @@ pub struct Receipt {
     index: u32,
 }
 
+impl Receipt {
+    /// Returns true for the first record of a batch. All records of a batch have the same outcome,
+    /// so these receipts alone reveal every failure.
+    pub fn begins_batch(&self) -> bool {
+        self.index == 0
+    }
+}
+
 impl Future for Receipt {
     type Output = Result<Position, Error>;
 

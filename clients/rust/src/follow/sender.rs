@@ -95,6 +95,12 @@ pub struct PartitionSender<L: Links> {
     topic_id: u64,
     /// Batches are never sent to a re-created topic.
     is_bound: bool,
+    /// See [`Self::patient`].
+    is_patient: bool,
+    /// See [`Self::refusing_when_full`].
+    refuses_when_full: bool,
+    /// When a patient sender last found the topic full.
+    full_at: Option<Instant>,
     /// A batch was stored under the current producer id.
     has_stored: bool,
     next_sequence: i32,
@@ -136,6 +142,9 @@ impl<L: Links> PartitionSender<L> {
             producer_id: None,
             topic_id: 0,
             is_bound: false,
+            is_patient: false,
+            refuses_when_full: false,
+            full_at: None,
             has_stored: false,
             next_sequence: 0,
             in_flight: VecDeque::new(),
@@ -149,6 +158,19 @@ impl<L: Links> PartitionSender<L> {
     /// Refuses batches once the topic has another id.
     pub fn only_for(mut self, topic_id: u64) -> Self {
         (self.topic_id, self.is_bound) = (topic_id, true);
+        self
+    }
+
+    /// Whether a full backlog also fails the records that wait behind the refused batch. Trying
+    /// each of them would take a new stream for every few.
+    pub fn refusing_when_full(mut self, refuses: bool) -> Self {
+        self.refuses_when_full = refuses;
+        self
+    }
+
+    /// Whether batches are repeated while their topic is full, and after it was re-created.
+    pub(crate) fn patient(mut self, is_patient: bool) -> Self {
+        self.is_patient = is_patient;
         self
     }
 
@@ -228,6 +250,9 @@ impl<L: Links> PartitionSender<L> {
     /// the failed ones.
     fn expire(&mut self, last: &str) {
         let deadline = self.options.deadline;
+        if self.full_at.is_some_and(|at| at.elapsed() < deadline) {
+            return;
+        }
         let fail = |waiting: BatchWaiters| {
             waiting.complete(Err(Error::Deadline { after: deadline, last: last.to_owned() }))
         };
@@ -405,7 +430,13 @@ impl<L: Links> PartitionSender<L> {
                 return Some(StreamEnd::Reopen(self.on_topic_recreated(error)));
             }
             Outcome::Error(error) => {
-                let is_unstored = matches!(error.reason.as_str(), "NOT_LEADER" | "OVERLOADED");
+                let waits = self.is_patient
+                    && matches!(error.reason.as_str(), "BACKLOG_FULL" | "OVERLOADED");
+                if waits {
+                    self.full_at = Some(Instant::now());
+                }
+                let is_unstored =
+                    waits || matches!(error.reason.as_str(), "NOT_LEADER" | "OVERLOADED");
                 if is_unstored && at == 0 && self.in_flight[0].id >= self.uncertain_before {
                     return Some(StreamEnd::Refused(error.message));
                 }
@@ -454,6 +485,7 @@ impl<L: Links> PartitionSender<L> {
     fn on_refusals(&mut self) -> StreamEnd {
         self.producer_id = None;
         let first = self.in_flight.front().and_then(|batch| batch.refusal.clone());
+        let mut full = None;
         for mut batch in std::mem::take(&mut self.in_flight) {
             let v1::Error { code, reason, mut message, .. } =
                 batch.refusal.take().expect("all are refused");
@@ -469,7 +501,15 @@ impl<L: Links> PartitionSender<L> {
                 message = UNKNOWN_OUTCOME.to_owned();
             }
             let code = tonic::Code::from_i32(code);
-            batch.waiting.complete(Err(Error::Refused { code, reason, message }));
+            let is_full = self.refuses_when_full && reason == "BACKLOG_FULL";
+            let error = Error::Refused { code, reason, message };
+            if is_full {
+                full = Some(error.clone());
+            }
+            batch.waiting.complete(Err(error));
+        }
+        if let Some(error) = full {
+            self.fail_all(&error);
         }
         StreamEnd::Refused(first.map_or_else(String::new, |refusal| refusal.message))
     }
@@ -483,6 +523,9 @@ impl<L: Links> PartitionSender<L> {
             return error.message; // the next stream uses the id of the new topic
         }
         self.producer_id = None;
+        if self.is_patient {
+            return error.message; // the batches get the stamps of another producer id
+        }
         let v1::Error { code, message, reason, .. } = error;
         let code = tonic::Code::from_i32(code);
         for batch in std::mem::take(&mut self.in_flight) {

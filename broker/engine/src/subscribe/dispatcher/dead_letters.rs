@@ -23,6 +23,8 @@ use weir_records::Compression;
 /// returns to the minimum, so that an overloaded cluster gets no bursts.
 const MOVING_MIN: usize = 16;
 const MOVING_MAX: usize = 128;
+/// A dead-letter exchange gets messages in order, one at a time, unless more than these wait.
+const IN_ORDER_MAX: usize = 256;
 /// Backoff after a message could not be moved; it doubles until one is moved.
 const RETRY_MIN: Duration = Duration::from_millis(200);
 const RETRY_MAX: Duration = Duration::from_secs(60);
@@ -114,7 +116,10 @@ impl DeadLetters {
         if delivery.exhausted(0).next().is_none() {
             return Ok(());
         }
+        let keeps_order = scope.dead_letter_exchange().is_some()
+            && delivery.exhausted(0).nth(IN_ORDER_MAX).is_none();
         while self.may_start()
+            && (!keeps_order || self.moving.is_empty())
             && let Some(failed) = self.choose(delivery, |offset| results.is_pending(offset))
         {
             if !scope.has_dead_letters() {

@@ -21,6 +21,8 @@ const RECLAIMS_WITHIN: Duration = Duration::from_millis(500);
 struct Open {
     question: Question,
     purged: u64,
+    /// whether its answer must include the consumers of an earlier leader
+    counts_consumers: bool,
     /// completes when the acknowledgements before the question are in the log
     stored: Option<oneshot::Receiver<Result<u64, Error>>>,
 }
@@ -102,7 +104,8 @@ impl Questions {
         if self.open.remove(&id).is_some_and(|earlier| earlier.question.get) {
             delivery.cancel(id);
         }
-        let mut open = Open { question, purged: 0, stored: None };
+        let mut open =
+            Open { question, purged: 0, counts_consumers: scope.deletes_itself(), stored: None };
         if question.purge {
             let purged = delivery.purge(end);
             open.purged = purged.messages;
@@ -130,14 +133,14 @@ impl Questions {
         Outlook { end, is_head_known, may_deliver }: Outlook,
     ) {
         let is_holding = self.awaits_reclaims_until.is_some();
-        self.open.retain(|id, Open { question, purged, stored }| {
+        self.open.retain(|id, Open { question, purged, counts_consumers, stored }| {
             stored.take_if(|stored| !matches!(stored.try_recv(), Err(TryRecvError::Empty)));
             let waits = if question.get {
                 let may_come =
                     delivery.is_ready_for(*id) || delivery.next() < end && delivery.wants() > 0;
                 delivery.has_credit(*id) && may_come && (may_deliver || is_holding)
             } else {
-                !is_head_known
+                !is_head_known || *counts_consumers && is_holding
             };
             if waits || stored.is_some() || self.reclaims.contains_key(id) {
                 return true;

@@ -193,13 +193,20 @@ impl Scope {
         !self.spec.dead_letter_topic.is_empty() || self.dead_letter_exchange().is_some()
     }
 
-    /// Returns true for a queue with messages that an earlier leader may have delivered.
+    /// Returns true for a queue that must wait for the consumers of an earlier leader.
     pub(super) fn inherits(&self, delivery: &Delivery) -> bool {
         let view = &self.engine.view;
         let first_term =
             view.metadata().assignment(self.group).map_or(0, |a| a.first_term.max(1) + 1);
         let end = view.partition(self.group).map_or(0, |partition| partition.tail.high_watermark());
-        self.queue.is_some() && self.term > first_term && delivery.available(end) > 0
+        self.queue.is_some()
+            && self.term > first_term
+            && (self.deletes_itself() || delivery.available(end) > 0)
+    }
+
+    /// Returns true for a queue that ends with its last consumer.
+    pub(super) fn deletes_itself(&self) -> bool {
+        self.queue.as_ref().is_some_and(|queue| queue.auto_delete)
     }
 
     /// Higher priorities count as this one.

@@ -5,7 +5,7 @@ use crate::client::Client;
 use crate::codec::Value;
 use crate::codec::methods::QueueDeclare;
 use crate::errors::{Result, refuse};
-use crate::message::{integer, type_name};
+use crate::message::{integer, lifetime_ms, type_name};
 use std::collections::BTreeMap;
 use weir_engine::model::{DeadLetterExchange, Queue};
 use weir_engine::queues::QueueSpec;
@@ -128,6 +128,10 @@ impl Arguments {
             else {
                 continue;
             };
+            if matches!(kind, Kind::Text) && !matches!(value, Value::Text(_)) {
+                let found = type_name(value);
+                return refuse(format!("invalid type '{found}' for arg '{name}' in {object}"));
+            }
             texts.insert(name.into(), kind.read(value).or_else(|why| refuse(invalid(name, &why)))?);
         }
         if texts.contains_key(DEAD_LETTER_KEY) && !texts.contains_key(DEAD_LETTER_EXCHANGE) {
@@ -193,8 +197,9 @@ impl Arguments {
             ack_deadline_ms: Some(ACK_DEADLINE_MS),
             deliveries_max: failures_max.map(|most| (most + 1).min(DELIVERIES.max) as u32),
             priorities: priority_max > 0,
-            message_ttl_ms: within("x-message-ttl", &MESSAGE_TTL)
-                .map(|ms| if ms == 1 { 100 } else { ms }),
+            message_ttl_ms: self
+                .number("x-message-ttl")
+                .map(|ms| lifetime_ms(ms).min(MESSAGE_TTL.max)),
             backlog_quota: quota.messages.or(quota.bytes).map(|_| quota),
             expire_after_ms: expire_after_ms.or(waits_for_consumer.then_some(ABANDONED_MS)),
             ..Default::default()

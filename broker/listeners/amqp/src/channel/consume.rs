@@ -1,7 +1,7 @@
 //! The consumers and the gets of a channel.
 
 use super::Channel;
-use super::deliveries::{Outlet, Source, Verdict};
+use super::deliveries::{Deliveries, Outlet, Source, Unsettled, Verdict};
 use super::queues::{explain, require, saturated};
 use crate::client::Client;
 use crate::codec::Short;
@@ -89,7 +89,10 @@ impl Consumers {
         self.getters.retain(|_, (getter, _)| !getter.ledger().is_empty());
     }
 
-    pub(super) async fn close(self, how: Leaving) {
+    /// Completes the settlements, and returns the other messages to their queues.
+    pub(super) async fn close(mut self, deliveries: &Deliveries, how: Leaving) {
+        self.by_tag.values().for_each(|one| deliveries.expect_end(&one.source));
+        self.sync().await;
         let attached = self.by_tag.into_values().chain(self.cancelled);
         let getters = self.getters.into_values().filter(|_| how != Leaving::Lost);
         tokio::join!(
@@ -187,9 +190,9 @@ impl Channel {
         if let Some(replies) = self.replies.take_if(|replies| replies.tag == consumer_tag.bytes()) {
             replies.close().await;
         } else if let Some(one) = self.consumers.by_tag.remove(consumer_tag.bytes()) {
-            one.source.expect_end();
+            self.deliveries.expect_end(&one.source);
             one.consumer.cancel().await;
-            self.deliveries.release_waiting(&one.source);
+            self.deliveries.silence(&one.source);
             self.consumers.cancelled.push(one);
             self.consumers.dismiss();
         }
@@ -245,12 +248,8 @@ impl Channel {
         Ok(())
     }
 
-    /// As [`Deliveries::settle`](super::Deliveries::settle).
-    pub(super) fn end_deliveries(
-        &mut self,
-        taken: &[(u64, super::deliveries::Unsettled)],
-        verdict: Option<Verdict>,
-    ) {
+    /// As [`Deliveries::settle`].
+    pub(super) fn end_deliveries(&mut self, taken: &[(u64, Unsettled)], verdict: Option<Verdict>) {
         self.deliveries.settle(taken, verdict);
         self.consumers.dismiss();
     }

@@ -4,14 +4,14 @@
 use super::arguments::is_quorum;
 use crate::codec::methods::{BasicCancel, BasicDeliver, BasicGetOk};
 use crate::codec::{Method, Short};
-use crate::errors::{Result, is_deletion, refuse};
+use crate::errors::{Exception, Result, is_deletion, refuse};
 use crate::message::{Address, write_message};
 use crate::output::Output;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use weir_engine::error::Error;
+use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::Held;
 use weir_engine::queues::FoundQueue;
 use weir_gateway::queues::{Ledger, Sink};
@@ -43,6 +43,8 @@ pub(super) struct Source {
     requeue: Settlement,
     shows_failures: bool,
     is_cancelled: AtomicBool,
+    /// Set under the lock of its channel, when no further message may be sent.
+    is_silent: AtomicBool,
     has_failed: AtomicBool,
 }
 
@@ -66,13 +68,9 @@ impl Source {
             shows_failures: requeue != Settlement::Release,
             requeue,
             is_cancelled: AtomicBool::new(false),
+            is_silent: AtomicBool::new(false),
             has_failed: AtomicBool::new(false),
         })
-    }
-
-    /// From now on, the client is not told that the queue is deleted.
-    pub(super) fn expect_end(&self) {
-        self.is_cancelled.store(true, Ordering::Release);
     }
 
     pub(super) fn has_failed(&self) -> bool {
@@ -170,6 +168,11 @@ impl Deliveries {
         if state.is_closed || self.output.has_ended() {
             return;
         }
+        if source.is_silent.load(Ordering::Acquire) {
+            return source
+                .ledger
+                .settle(messages.iter().map(|one| one.ack_id), &Settlement::Release);
+        }
         let mut held = Some(held);
         let room = match state.prefetch {
             most @ 1.. if source.is_limited() => usize::from(most).saturating_sub(state.limited),
@@ -230,9 +233,17 @@ impl Deliveries {
         self.send_waiting(state);
     }
 
-    /// Returns the messages of a consumer that wait for the prefetch of the channel.
-    pub(super) fn release_waiting(&self, of: &Arc<Source>) {
-        self.state.lock().waiting.retain(|(source, message, _)| {
+    /// Lets a consumer that is about to end finish without room, and without telling the client.
+    pub(super) fn expect_end(&self, of: &Source) {
+        of.is_cancelled.store(true, Ordering::Release);
+        self.output.wake();
+    }
+
+    /// Returns the messages of a consumer that are not sent, now and later.
+    pub(super) fn silence(&self, of: &Arc<Source>) {
+        let state = &mut *self.state.lock();
+        of.is_silent.store(true, Ordering::Release);
+        state.waiting.retain(|(source, message, _)| {
             let is_own = Arc::ptr_eq(source, of);
             of.ledger.settle(is_own.then_some(message.ack_id), &Settlement::Release);
             !is_own
@@ -299,7 +310,8 @@ pub(super) struct Outlet {
 
 impl Sink for Outlet {
     async fn ready(&self) {
-        self.deliveries.output.room_for_deliveries().await;
+        let is_over = || self.source.is_cancelled.load(Ordering::Acquire);
+        self.deliveries.output.room_for_deliveries(is_over).await;
     }
 
     fn deliver(&mut self, messages: Vec<ReceivedMessage>, held: Held) {
@@ -308,13 +320,18 @@ impl Sink for Outlet {
 
     fn fail(&mut self, error: Error) {
         let Deliveries { to: (channel, _), output, state } = &*self.deliveries;
-        self.deliveries.release_waiting(&self.source);
+        self.deliveries.silence(&self.source);
         self.source.has_failed.store(true, Ordering::Release);
         let state = state.lock();
         if state.is_closed || self.source.is_cancelled.load(Ordering::Acquire) {
             return;
         }
-        if !is_deletion(&error) {
+        if error.kind == ErrorKind::LeaseTooLong {
+            let text = format!(
+                "delivery acknowledgement on channel {channel} timed out; see x-consumer-timeout"
+            );
+            output.fail(Exception { text, ..error.into() });
+        } else if !is_deletion(&error) {
             output.fail(error.into());
         } else if let Some(consumer_tag) =
             self.source.tag.as_deref().and_then(Short::new).filter(|_| self.takes_cancel)

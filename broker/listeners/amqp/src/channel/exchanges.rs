@@ -105,7 +105,10 @@ impl Channel {
         let object = client.describe("exchange", name);
         let spec = spec(client, &declare, &object)?;
         let exchange = match found {
-            Some(exchange) => exchange,
+            Some(exchange) => {
+                client.queues().spread().await;
+                exchange
+            }
             None if name.starts_with("amq.") => {
                 let text = format!("exchange name '{name}' contains reserved prefix 'amq.*'");
                 return Err(Code::AccessRefused.because(text));

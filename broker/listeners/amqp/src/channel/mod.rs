@@ -29,6 +29,7 @@ use deliveries::{Deliveries, Verdict};
 use publish::Publish;
 use replies::Replies;
 use std::sync::Arc;
+use std::time::Instant;
 use transaction::Open;
 use weir_engine::metrics::Protocol;
 use weir_gateway::queues::Leaving;
@@ -64,9 +65,9 @@ impl Channel {
         }
     }
 
-    /// Returns true if it has memory for a message that is incomplete.
-    pub(crate) fn holds_memory(&self) -> bool {
-        self.publish.as_ref().is_some_and(Publish::holds_memory)
+    /// The time since which it has memory for a message that is incomplete.
+    pub(crate) fn holds_memory_since(&self) -> Option<Instant> {
+        self.publish.as_ref()?.holds_memory_since()
     }
 
     /// Handles a frame. Returns true if the client closes the channel.
@@ -136,6 +137,11 @@ impl Channel {
             }
             _ => {
                 self.sync().await;
+                self.output.check()?;
+                // exchanges and queues; the other classes count by their bytes
+                if matches!(method.id(), (40 | 50, _)) {
+                    client.broker().quotas().admit_request(&client.session).await?;
+                }
                 client.catch_up().await?;
                 self.request_in_order(client, method).await
             }
@@ -181,7 +187,6 @@ impl Channel {
         if let Some(replies) = self.replies.take() {
             replies.close().await;
         }
-        self.sync().await;
-        self.consumers.close(how).await;
+        tokio::join!(self.confirms.sync(), self.consumers.close(&self.deliveries, how));
     }
 }

@@ -8,9 +8,10 @@ use crate::errors::{Code, Exception, Result, refuse};
 use crate::message::{Incoming, inbox_of, write_message};
 use bytes::Bytes;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 use weir_engine::error::ErrorKind;
+use weir_engine::memory::budget::STALLED_AFTER;
 use weir_engine::memory::{CallerKey, Reservation};
 use weir_engine::model::Routed;
 use weir_engine::queues::MESSAGE_BYTES_MAX;
@@ -34,13 +35,13 @@ pub(super) struct Publish {
     /// known from the content header on
     body_bytes: Option<usize>,
     body: Vec<u8>,
-    memory: Option<Reservation>,
+    memory: Option<(Reservation, Instant)>,
     _counted: Arc<()>,
 }
 
 impl Publish {
-    pub(super) fn holds_memory(&self) -> bool {
-        self.memory.is_some()
+    pub(super) fn holds_memory_since(&self) -> Option<Instant> {
+        self.memory.as_ref().map(|(_, since)| *since)
     }
 
     async fn take_header(
@@ -66,7 +67,7 @@ impl Publish {
             let memory = Box::pin(timeout(MEMORY_WITHIN, empty.grown_to(bytes))).await;
             let lacking =
                 |_| Code::ResourceError.because("the broker has no memory for the message; retry");
-            self.memory = Some(memory.map_err(lacking)?);
+            self.memory = Some((memory.map_err(lacking)?, Instant::now()));
         }
         self.body_bytes = Some(body_bytes);
         self.message.describe(&header.properties, &client.user, inbox)
@@ -177,10 +178,17 @@ impl Channel {
         let at_ms = weir_rpc::bounds::deliver_at(now_ms.saturating_add(delay_ms), now_ms)?;
         message.complete(body, now_ms, delay_ms);
         if to.route().targets.is_empty() && publish.is_mandatory {
-            Box::pin(self.send_back(client, message)).await;
+            self.send_back(client, message);
         }
         if client.queues().lacks_space(to.route()).await {
-            Box::pin(await_space(client, &to)).await;
+            let overdue = client.broker().budget().client_streams.overdue(STALLED_AFTER);
+            let blocked = async {
+                tokio::select! {
+                    () = await_space(client, &to) => Ok(()),
+                    () = overdue => Err(Code::ResourceError.because("a disk is full, and others need memory")),
+                }
+            };
+            Box::pin(blocked).await?;
         }
         let record = &message.record;
         let outcome = match &mut self.transaction {
@@ -197,8 +205,9 @@ impl Channel {
     }
 
     /// Returns a message that no queue receives.
-    async fn send_back(&self, client: &Client, message: &Incoming) {
-        let held = client.answers.take(weir_records::encoded_bytes_max(&message.record)).await;
+    fn send_back(&self, client: &Client, message: &Incoming) {
+        // without memory, no further requests are read until the client has taken it
+        let held = client.answers.try_take(weir_records::encoded_bytes_max(&message.record));
         let method = BasicReturn {
             reply_code: Code::NoRoute as u16,
             reply_text: Short::truncated(Code::NoRoute.name()),
@@ -206,7 +215,6 @@ impl Channel {
             routing_key: Short::truncated(&message.key),
         };
         let to = (self.number, self.output.frame_max());
-        self.output
-            .push(Some(held), |out| write_message(to, method.into(), &message.record, 0, out));
+        self.output.push(held, |out| write_message(to, method.into(), &message.record, 0, out));
     }
 }

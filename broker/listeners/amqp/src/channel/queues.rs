@@ -15,6 +15,9 @@ use weir_engine::subscribe::response::Answer;
 use weir_gateway::queues::Getter;
 use weir_security::Action;
 
+/// Limit of the attempts to declare a queue that is being deleted.
+const ATTEMPTS_MAX: u32 = 20;
+
 fn locked(client: &Client, name: &str) -> Exception {
     Code::ResourceLocked.because(format!(
         "cannot obtain exclusive access to locked {}. It could be originally declared on another \
@@ -65,7 +68,7 @@ async fn declare(client: &Client, name: &str, declare: &QueueDeclare<'_>) -> Res
             .because(format!("queue name '{name}' contains reserved prefix 'amq.*'")));
     }
     let arguments = Arguments::read(declare, client.describe("queue", name))?;
-    loop {
+    for _ in 0..ATTEMPTS_MAX {
         let (queue, is_new) = match find(client, Action::Describe, name).await? {
             Some(queue) => (queue, false),
             None => {
@@ -85,11 +88,13 @@ async fn declare(client: &Client, name: &str, declare: &QueueDeclare<'_>) -> Res
             return Ok(Answer::default());
         }
         if let Some(counts) = count(client, &queue, false).await? {
+            client.queues().spread().await;
             return Ok(counts);
         }
         // its leader has learned of the deletion first
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
+    Err(client.not_found("queue", name))
 }
 
 impl Channel {

@@ -12,8 +12,9 @@ use weir_records::Record;
 
 /// Longest lifetime, ms: ten years.
 const LIFETIME_MS_MAX: i64 = 315_360_000_000;
-/// The lifetime of a message that may only be delivered at once, ms.
-const LIFETIME_OF_ZERO_MS: u64 = 100;
+
+/// Limit of the keys in `CC` and `BCC`.
+const COPIES_MAX: usize = 256;
 const PRIORITY_MAX: u8 = 9;
 const DIGITS: &[u8; 10] = b"0123456789";
 
@@ -40,7 +41,7 @@ fn decimal(number: u64) -> Bytes {
     }
 }
 
-fn lifetime_ms(expiration: Short<'_>) -> Result<u64> {
+fn expiration_ms(expiration: Short<'_>) -> Result<u64> {
     let text = String::from_utf8_lossy(expiration.bytes());
     let why = match text.parse() {
         Ok(ms @ 0..=LIFETIME_MS_MAX) => return Ok(ms.unsigned_abs()),
@@ -77,7 +78,7 @@ impl Incoming {
                 "user_id property set to '{claimed}' but authenticated user was '{user}'"
             ));
         }
-        self.lifetime_ms = properties.expiration.map(lifetime_ms).transpose()?;
+        self.lifetime_ms = properties.expiration.map(expiration_ms).transpose()?;
         self.add_text(names::CONTENT_TYPE, properties.content_type);
         self.add_text(names::CONTENT_ENCODING, properties.content_encoding);
         self.add_text(names::MESSAGE_ID, properties.message_id);
@@ -159,7 +160,12 @@ impl Incoming {
             if let Value::Text(key) = key {
                 self.copies.extend(Short::new(key).map(text).transpose()?.map(str::to_owned));
             }
+            if self.copies.len() > COPIES_MAX {
+                return refuse(format!("CC and BCC may have {COPIES_MAX} keys"));
+            }
         }
+        self.copies.sort();
+        self.copies.dedup();
         Ok(())
     }
 
@@ -167,7 +173,7 @@ impl Incoming {
     pub(crate) fn complete(&mut self, body: Bytes, now_ms: u64, delay_ms: u64) {
         self.record.value = Some(body);
         self.record.timestamp_ms = now_ms as i64;
-        let lifetime_ms = self.lifetime_ms.map(|ms| if ms == 0 { LIFETIME_OF_ZERO_MS } else { ms });
+        let lifetime_ms = self.lifetime_ms.map(super::lifetime_ms);
         self.add(names::EXPIRES_MS, lifetime_ms.map(|ms| decimal(now_ms + delay_ms + ms)));
     }
 

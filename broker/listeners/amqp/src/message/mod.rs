@@ -21,6 +21,11 @@ const RESERVED_PREFIX: &str = "weir-";
 /// The type of a header that is a property, although its name lacks that beginning.
 const PROPERTY: u8 = b'p';
 
+/// A lifetime of 0 asks for a delivery at once or never. It is long enough for a commit.
+pub(crate) fn lifetime_ms(asked_ms: u64) -> u64 {
+    if asked_ms == 0 { 100 } else { asked_ms }
+}
+
 /// The type that a header has unless the record says otherwise.
 fn usual_type(name: &str, value: Option<&[u8]>) -> u8 {
     let is_property = [CONTENT_TYPE, CONTENT_ENCODING, MESSAGE_ID].contains(&name);

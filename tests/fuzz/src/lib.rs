@@ -2,6 +2,7 @@
 //! than its size justifies, and an accepted value must survive another encoding. `fuzz_targets`
 //! runs them with libFuzzer, `tests/corpus.rs` with the stored corpus.
 
+mod amqp;
 mod backup;
 mod credential;
 mod kafka_request;
@@ -11,6 +12,7 @@ mod rocketmq;
 mod selector;
 mod transaction;
 
+pub use amqp::amqp;
 pub use backup::backup;
 pub use credential::credential;
 pub use kafka_request::kafka_request;
@@ -52,7 +54,8 @@ use weir_store::keys::{log, offsets, state};
 pub type Target = fn(&[u8]);
 
 /// The targets by name.
-pub const TARGETS: [(&str, Target); 15] = [
+pub const TARGETS: [(&str, Target); 16] = [
+    ("amqp", amqp),
     ("backup", backup),
     ("batch", batch),
     ("record", record),

@@ -49,6 +49,7 @@ fn every_target_accepts_the_data_that_weir_encodes() {
 
 fn written(target: &str) -> Vec<Vec<u8>> {
     match target {
+        "amqp" => amqp_frames(),
         "backup" => {
             let file = include_bytes!("../../../cli/backup/tests/format-1.backup");
             vec![file.to_vec(), zstd::decode_all(&file[20..]).unwrap()]
@@ -65,6 +66,18 @@ fn written(target: &str) -> Vec<Vec<u8>> {
         "transaction" => transactions(),
         _ => vec![include_bytes!("../../../examples/orders.yaml").to_vec()],
     }
+}
+
+/// Returns the frames of the codec's tests, which have every method and property, in short sequences.
+fn amqp_frames() -> Vec<Vec<u8>> {
+    let lines = include_str!("../../../broker/listeners/amqp/tests/frames.txt").lines();
+    let frame = |line: &str| {
+        let hex = line.split_once(' ').unwrap().0;
+        let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
+        Vec::from_iter((0..hex.len()).step_by(2).map(byte))
+    };
+    let frames = Vec::from_iter(lines.filter(|line| !line.starts_with('#')).map(frame));
+    frames.chunks(10).map(<[_]>::concat).collect()
 }
 
 /// Returns the first and the last version of the requests with the deepest structures.
@@ -270,9 +283,8 @@ fn records_with_changed_bytes_reach_every_reader() {
         random ^= random << 17;
         (random % below.max(1) as u64) as usize
     };
-    let targets = weir_fuzz::TARGETS
-        .iter()
-        .filter(|(name, _)| ["record", "http", "kafka_request", "transaction"].contains(name));
+    let names = ["record", "http", "kafka_request", "transaction", "amqp"];
+    let targets = weir_fuzz::TARGETS.iter().filter(|(name, _)| names.contains(name));
     for (data, target) in
         targets.flat_map(|(name, t)| written(name).into_iter().map(move |d| (d, t)))
     {

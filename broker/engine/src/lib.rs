@@ -4,6 +4,7 @@
 
 #![warn(missing_docs)]
 
+pub mod alone;
 pub mod auth;
 mod declarations;
 mod engine;
@@ -30,6 +31,7 @@ pub use engine::{BATCH_BYTES_DEFAULT, Engine};
 pub use facade::broker::Broker;
 pub use facade::messages::{Identity, MESSAGE_ID_BYTES_MAX, Messages};
 pub use facade::routes::PartitionRoute;
+pub use facade::tasks::tasks;
 pub use inbox::{Inbox, Inboxes, closed as inbox_closed};
 pub use metrics::status::PartitionStatus;
 pub use publish::TopicRoute;

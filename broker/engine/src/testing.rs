@@ -3,31 +3,23 @@
 mod simulated;
 
 use crate::Engine;
+use crate::alone::{self, Alone, unreachable};
 use crate::engine::placements;
-use crate::error::{Error, ErrorKind};
 use crate::metrics::Metrics;
-use crate::quota::Demand;
 use crate::runtime::clock::Clock;
-use crate::runtime::driver::{self, Applied, Driver, PeerSender};
+use crate::runtime::driver::{self, Driver};
 use crate::runtime::readiness::why_not_ready;
-use crate::runtime::remote::{Forwarded, Remote};
 use crate::runtime::view::BrokerView;
 use crate::subscribe::SubscriptionPartition;
-use bytes::Bytes;
-use futures::future::{BoxFuture, ready};
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use weir_core::delivery::Mode;
-use weir_core::effects::Effects;
-use weir_core::ids::{BrokerId, RaftGroupId, ReplicaId, SubscriptionId};
+use weir_core::ids::RaftGroupId;
 use weir_core::limits::Limits;
-use weir_core::machine::metadata::command::{ApplySubscription, ApplyTopic, Command, CommandKind};
+use weir_core::machine::metadata::command::{ApplySubscription, ApplyTopic, CommandKind};
 use weir_core::machine::metadata::security::{Policy, Rule, RuleAction};
-use weir_core::machine::metadata::state::{
-    Broker, MetadataState, Start, SubscriptionSpec, TopicSpec,
-};
+use weir_core::machine::metadata::state::{Broker, Start, SubscriptionSpec, TopicSpec};
 use weir_core::node::Node;
 use weir_core::storage::Store;
 use weir_records::{self as records, Compression, Record};
@@ -35,69 +27,8 @@ use weir_security::settings::Settings;
 use weir_security::{Principal, Session};
 use weir_store::mem::MemStore;
 
+pub(crate) use crate::alone::Others;
 pub(crate) use simulated::{Dice, simulate};
-
-/// There are no other brokers.
-pub(crate) struct Alone;
-
-fn unreachable<T>() -> Result<T, Error> {
-    Err(Error::new(ErrorKind::LeaderUnreachable, "there are no other brokers"))
-}
-
-/// Other brokers that cannot be reached, except that a function takes the forwarded batches.
-pub(crate) struct Others<F>(pub(crate) F);
-
-impl<F: Fn(Forwarded) -> Result<u64, Error> + Send + Sync + 'static> Remote for Others<F> {
-    fn forward(&self, _: &Broker, batch: Forwarded) -> BoxFuture<'_, Result<u64, Error>> {
-        Box::pin(ready(self.0(batch)))
-    }
-
-    fn propose(&self, _: &Broker, _: Command) -> BoxFuture<'_, Result<Applied, Error>> {
-        Box::pin(ready(unreachable()))
-    }
-
-    fn pass_reply(&self, _: &Broker, _: String, _: Record) -> BoxFuture<'_, Result<(), Error>> {
-        Box::pin(ready(unreachable()))
-    }
-
-    fn transact(&self, _: &Broker, _: Bytes) -> BoxFuture<'_, Result<Bytes, Error>> {
-        Box::pin(ready(unreachable()))
-    }
-
-    fn await_version(&self, _: &Broker, _: u64) -> BoxFuture<'_, Result<u64, Error>> {
-        Box::pin(ready(unreachable()))
-    }
-
-    fn report_demand(&self, _: &Broker, _: &[Demand]) -> BoxFuture<'_, Result<(), Error>> {
-        Box::pin(ready(unreachable()))
-    }
-
-    fn committed(&self, _: &Broker) -> BoxFuture<'_, Result<Vec<(RaftGroupId, u64)>, Error>> {
-        Box::pin(ready(unreachable()))
-    }
-
-    fn group_positions(
-        &self,
-        _: &Broker,
-        _: Vec<String>,
-    ) -> BoxFuture<'_, Result<Vec<crate::runtime::remote::GroupPositions>, Error>> {
-        Box::pin(ready(unreachable()))
-    }
-
-    fn positioned(
-        &self,
-        _: &Broker,
-        _: SubscriptionId,
-    ) -> BoxFuture<'_, Result<Vec<RaftGroupId>, Error>> {
-        Box::pin(ready(unreachable()))
-    }
-}
-
-impl PeerSender for Alone {
-    fn send(&mut self, effects: &mut Effects) {
-        effects.messages.clear();
-    }
-}
 
 /// Starts an engine that permits everything; returns it once it is ready.
 pub(crate) async fn start() -> Engine {
@@ -136,18 +67,8 @@ fn open(
     seed: u64,
     clock: Clock,
 ) -> (Node, Arc<BrokerView>) {
-    let is_new = store.load().unwrap().is_empty();
-    let mut node = Node::open(BrokerId(1), store.clone(), limits, seed, clock.now()).unwrap();
-    if is_new {
-        let broker = Broker { id: 1, name: "a".to_owned(), ..Default::default() };
-        let mut state = MetadataState::form("cluster", &[broker]);
-        state.feature_level = weir_core::features::LEVEL_MAX.stored();
-        node.create_metadata_replica(ReplicaId(1), Some(&state));
-    }
-    let view =
-        BrokerView::new(BrokerId(1), store.clone(), Arc::new(|_, _| {}), clock, HashSet::new());
-    view.set_startup(Some(node.startup()), None);
-    (node, Arc::new(view))
+    let first = alone::first_metadata("cluster", Broker { name: "a".into(), ..Default::default() });
+    alone::open(store, limits, seed, clock, &first).unwrap()
 }
 
 async fn when_ready(engine: Engine) -> Engine {

@@ -44,7 +44,7 @@ use weir_engine::metrics::Metrics;
 use weir_engine::runtime::clock::Clock;
 use weir_engine::runtime::driver::{self, Driver};
 use weir_engine::runtime::view::BrokerView;
-use weir_engine::{Engine, auth::grants, runtime::catch_up, runtime::exit, why_not_ready};
+use weir_engine::{Engine, runtime::exit, why_not_ready};
 use weir_grpc::GrpcContext;
 use weir_peer::formation::Identity;
 use weir_peer::introductions::Introductions;
@@ -176,7 +176,7 @@ async fn open_and_serve(config: Config, budget: Budget) -> anyhow::Result<Runnin
     spawn_monitors(&config.data, &engine, &weak_store, reserve, can_replace);
     let keys = issuer_keys::keep_current(engine.clone(), api.clone(), config.key_fetch_interval);
     exit::spawn("the fetcher of keys", keys);
-    spawn_tasks(&engine, api, shares);
+    spawn_tasks(api, shares);
     let me = Broker { id: broker.0, ..me };
     exit::spawn("the address updater", keep_addresses(engine, me, ports.in_use.clone()));
     let [client, peer, admin, metrics_at] = ports.addresses;
@@ -300,17 +300,11 @@ fn start_core(
 }
 
 /// Starts the tasks that act without a request.
-fn spawn_tasks(engine: &Engine, api: weir_engine::Broker, shares: files::Shares) {
-    exit::spawn("the monitor of sessions", api.authenticator.clone().supervise());
-    exit::spawn("the scheduler", api.schedules.clone().supervise());
-    exit::spawn("the limits of subscriptions", api.subscriptions.clone().supervise());
-    exit::spawn("the supervisor of queues", api.queues.clone().supervise());
+fn spawn_tasks(api: weir_engine::Broker, shares: files::Shares) {
+    for (name, task) in weir_engine::tasks(&api) {
+        exit::spawn(name, task);
+    }
     exit::spawn("push", weir_webhook::supervise(api, shares.push));
-    exit::spawn("compaction", engine.clone().compact_topics());
-    exit::spawn("the adoption of groups", engine.clone().follow_adopted_groups());
-    exit::spawn("the policy compiler", grants::follow(engine.clone()));
-    exit::spawn("the division of quotas", engine.clone().report_demand());
-    exit::spawn("the readiness monitor", catch_up::watch(engine.clone()));
 }
 
 /// Monitors the disk and the store.

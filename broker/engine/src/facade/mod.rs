@@ -34,5 +34,6 @@ pub(crate) mod lookup;
 pub(crate) mod messages;
 mod publish;
 pub(crate) mod routes;
+pub(crate) mod tasks;
 
 pub use admin::backup::{SavedPart, SavedPosition};

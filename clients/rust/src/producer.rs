@@ -38,6 +38,7 @@ struct Inner {
     /// Number of the topic's partitions, which may grow.
     count: AtomicU32,
     ids: Arc<ProducerIds>,
+    is_patient: bool,
 }
 
 impl Drop for Inner {
@@ -58,6 +59,26 @@ pub struct Producer(Arc<Inner>);
 impl Producer {
     /// Opens a producer for an existing topic.
     pub async fn open(client: &Client, topic: &str, options: Options) -> Result<Self, Error> {
+        Self::open_as(client, topic, options, false).await
+    }
+
+    /// Opens a producer whose records wait, in order, while a backlog or the broker's memory is
+    /// full; their deadline begins afterwards. If the topic is re-created, the records without an
+    /// outcome go to the new one, although the earlier one may have delivered them.
+    pub async fn open_patient(
+        client: &Client,
+        topic: &str,
+        options: Options,
+    ) -> Result<Self, Error> {
+        Self::open_as(client, topic, options, true).await
+    }
+
+    async fn open_as(
+        client: &Client,
+        topic: &str,
+        options: Options,
+        is_patient: bool,
+    ) -> Result<Self, Error> {
         client.connect(options.deadline).await?;
         let count = match client.topic(topic, weir_proto::v1::Action::Publish).await {
             Ok(found) => found.partitions.len() as u32,
@@ -78,6 +99,7 @@ impl Producer {
             round_robin: 0.into(),
             count: count.into(),
             ids: Arc::new(ProducerIds::for_partitions(count)),
+            is_patient,
         };
         let inner = Arc::new(inner);
         tokio::spawn(follow_growth(Arc::downgrade(&inner)));
@@ -139,7 +161,7 @@ impl Producer {
             partition,
             ids.clone(),
         );
-        tokio::spawn(sender.run());
+        tokio::spawn(sender.patient(self.0.is_patient).run());
         buffer
     }
 }

@@ -5,6 +5,7 @@ use crate::{Output, args, counted, usage};
 use clap::{Args, Subcommand};
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -71,8 +72,11 @@ pub(crate) struct Restore {
     /// Replicas of the topics that the restore creates. Default: as in the backup.
     #[arg(long, value_parser = replicas)]
     replicas: Option<u32>,
+    /// Restore only memory topics, exchanges and bindings, after a restore has failed at them.
+    #[arg(long)]
+    finish: bool,
     /// Restore nothing, but delete what a restore that was killed has left.
-    #[arg(long, conflicts_with_all = ["backups", "topics", "until", "replicas"])]
+    #[arg(long, conflicts_with_all = ["backups", "topics", "until", "replicas", "finish"])]
     abort: bool,
 }
 
@@ -122,12 +126,14 @@ impl Observer for Progress {
     }
 }
 
-fn summary(
-    verb: &str,
-    Summary { topics, subscriptions, groups, records, bytes }: Summary,
-) -> (String, Value) {
+fn summary(verb: &str, summary: Summary) -> (String, Value) {
+    let Summary { topics, subscriptions, groups, exchanges, bindings, records, bytes } = summary;
+    let routes = match exchanges + bindings {
+        0 => String::new(),
+        _ => format!(", {}, {}", counted(exchanges, "exchange"), counted(bindings, "binding")),
+    };
     let text = format!(
-        "{verb} {} with {} ({}), {} and {}",
+        "{verb} {} with {} ({}){routes}, {} and {}",
         counted(topics, "topic"),
         counted(records, "record"),
         HumanBytes(bytes),
@@ -135,7 +141,7 @@ fn summary(
         counted(groups, "group"),
     );
     let json = json!({"topics": topics, "subscriptions": subscriptions, "groups": groups,
-        "records": records, "bytes": bytes});
+        "exchanges": exchanges, "bindings": bindings, "records": records, "bytes": bytes});
     (text, json)
 }
 
@@ -198,7 +204,7 @@ pub(crate) async fn restore(
     command: Restore,
     output: Output,
 ) -> anyhow::Result<()> {
-    let Restore { backups, topics, until, replicas, abort } = command;
+    let Restore { backups, topics, until, replicas, finish, abort } = command;
     if abort {
         let aborted = weir_backup::abort(client).await?;
         let text =
@@ -208,7 +214,7 @@ pub(crate) async fn restore(
     check_input(&backups)?;
     let mut stop = Stop::new()?;
     let progress = Progress::new(output);
-    let options = RestoreOptions { topics, until_ms: until, replicas };
+    let options = RestoreOptions { topics, until_ms: until, replicas, only_finishes: finish };
     let restored =
         weir_backup::restore(client, &backups, &options, progress.clone(), stop.requested()).await;
     progress.bar.finish_and_clear();
@@ -228,12 +234,15 @@ fn topic(contents: &Contents, topic: &Topic) -> (String, Value) {
     let mut text = format!(
         "topic {}\t{}\t{}\t{}",
         topic.name,
-        counted(logs.len() as u64, "partition"),
+        counted(topic.spec.partitions.into(), "partition"),
         counted(records, "record"),
         HumanBytes(bytes)
     );
     if let Some((first, last)) = times {
         text += &format!("\t{} to {}", shown(first), shown(last));
+    }
+    if topic.spec.memory {
+        text += "\tmemory";
     }
     if scheduled > 0 {
         text += &format!("\t{scheduled} scheduled");
@@ -241,7 +250,7 @@ fn topic(contents: &Contents, topic: &Topic) -> (String, Value) {
     let partition = |(log, partition): (&Extent, u32)| json!({"partition": partition, "start": log.start, "end": log.end, "records": log.records});
     let (first_ms, last_ms) = times.unzip();
     let json = json!({"name": topic.name, "records": records, "bytes": bytes, "scheduled": scheduled,
-        "firstMs": first_ms, "lastMs": last_ms,
+        "firstMs": first_ms, "lastMs": last_ms, "memory": topic.spec.memory,
         "partitions": logs.iter().zip(0..).map(partition).collect::<Vec<_>>()});
     (text, json)
 }
@@ -272,8 +281,18 @@ fn contents(contents: &Contents) -> (String, Value) {
     }
     lines.extend(catalog.groups.iter().map(|group| format!("group {}", group.name)));
     let groups: Vec<_> = catalog.groups.iter().map(|group| json!({"name": group.name})).collect();
+    let mut bindings = BTreeMap::<&str, u64>::new();
+    bindings.extend(catalog.exchanges.iter().map(|exchange| (&*exchange.name, 0)));
+    for saved in &catalog.bindings {
+        *bindings.entry(&saved.binding.source).or_default() += 1;
+    }
+    let mut exchanges = Vec::new();
+    for (name, count) in bindings {
+        lines.push(format!("exchange {name}\t{}", counted(count, "binding")));
+        exchanges.push(json!({"name": name, "bindings": count}));
+    }
     let json = json!({"id": id, "previous": previous, "startedMs": header.started_ms,
         "cluster": header.cluster_id, "version": header.program, "bytes": contents.bytes,
-        "topics": topics, "subscriptions": subscriptions, "groups": groups});
+        "topics": topics, "subscriptions": subscriptions, "groups": groups, "exchanges": exchanges});
     (lines.join("\n"), json)
 }

@@ -1,6 +1,7 @@
 //! `weir backup` and `weir restore`. `make backup` runs the long tests.
 
 mod long;
+mod queues;
 mod transactions;
 
 use crate::cluster::*;

@@ -52,6 +52,21 @@ where
     client.anywhere(|at| attempt(client, at, &call)).await
 }
 
+/// As [`anywhere`], after a first attempt at a broker that was chosen before.
+pub(crate) async fn first_at<T, R>(
+    client: &Client,
+    channel: Transport,
+    call: impl Fn(Transport) -> R,
+) -> Result<T, Error>
+where
+    R: Future<Output = Result<Response<T>, Status>>,
+{
+    if let Ok(Ok(answer)) = tokio::time::timeout(ANSWER_WITHIN, call(channel)).await {
+        return Ok(answer.into_inner());
+    }
+    anywhere(client, call).await
+}
+
 /// Runs a task for each item, several at once, until one fails. The results have any order.
 pub(crate) async fn for_each<I, T, R>(
     items: Vec<I>,

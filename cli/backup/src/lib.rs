@@ -32,6 +32,8 @@ pub struct Summary {
     pub topics: u64,
     pub subscriptions: u64,
     pub groups: u64,
+    pub exchanges: u64,
+    pub bindings: u64,
     /// Records, including scheduled messages.
     pub records: u64,
     /// Size of their batches.

@@ -110,6 +110,50 @@ fn the_first_format_is_read() {
 }
 
 #[test]
+fn only_a_backup_with_something_that_the_first_format_lacks_has_the_second() {
+    let (first, items) = read(FORMAT_1).unwrap();
+    assert_eq!(write(&first, &items)[..12], FORMAT_1[..12]);
+    let additions: [fn(&mut Catalog); 5] = [
+        |catalog| catalog.exchanges.push(Default::default()),
+        |catalog| catalog.bindings.push(Default::default()),
+        |catalog| catalog.subscriptions[0].queue = Some(Default::default()),
+        |catalog| catalog.topics[0].spec.until_acknowledged = true,
+        |catalog| (catalog.topics[0].spec.memory, catalog.topics[0].spec.replicas) = (true, 1),
+    ];
+    for add in additions {
+        let mut catalog = first.clone();
+        add(&mut catalog);
+        let file = write(&catalog, &items);
+        assert_eq!(file[8..12], [0, 0, 0, 2]);
+        let (found, _) = read(&file).unwrap();
+        assert_eq!(Catalog { header: first.header.clone(), ..found }, catalog);
+    }
+}
+
+#[test]
+fn a_selection_keeps_the_exchanges_from_which_a_message_can_reach_its_topics() {
+    let (mut catalog, _) = read(FORMAT_1).unwrap();
+    for (name, alternate) in [("a", ""), ("b", ""), ("c", "b"), ("d", ""), ("e", "d")] {
+        let spec = v1::ExchangeSpec { alternate: alternate.into(), ..Default::default() };
+        catalog.exchanges.push(Exchange { name: name.into(), spec, is_applied: false });
+    }
+    let routes = [("a", "default/orders"), ("b", "a"), ("a", "b"), ("a", "d"), ("d", "default/x")];
+    for (source, destination) in routes {
+        let binding = v1::Binding {
+            source: source.into(),
+            destination: destination.into(),
+            to_exchange: !destination.contains('/'),
+            ..Default::default()
+        };
+        catalog.bindings.push(Binding { binding, is_listed: false });
+    }
+    catalog.select(&["default/orders".into()]).unwrap();
+    assert_eq!(Vec::from_iter(catalog.exchanges.iter().map(|e| &*e.name)), ["a", "b", "c"]);
+    let kept = catalog.bindings.iter().map(|b| (&*b.binding.source, &*b.binding.destination));
+    assert_eq!(Vec::from_iter(kept), routes[..3]);
+}
+
+#[test]
 fn a_backup_that_is_cut_anywhere_or_has_any_flipped_bit_is_refused_with_a_position() {
     for length in 0..FORMAT_1.len() {
         assert!(

@@ -1,6 +1,7 @@
 //! Takes a backup of a running cluster. It reads all positions before any record, so a message that
 //! is acknowledged meanwhile is repeated after a restore, and none is skipped.
 
+mod exchanges;
 mod log;
 mod positions;
 
@@ -62,6 +63,9 @@ async fn write(
     let is_supported = positions::is_supported(client).await?;
     let cluster = client.connect(calls::WITHIN).await?;
     let mut catalog = catalog(&cluster.metadata, previous.as_ref())?;
+    if cluster.metadata.feature_level >= weir_proto::levels::QUEUES {
+        exchanges::add(client, &mut catalog).await.context("cannot read the exchanges")?;
+    }
     let wanted: Vec<String> = options.topics.iter().map(|name| client.full_name(name)).collect();
     catalog
         .select(&wanted)
@@ -106,6 +110,8 @@ async fn write(
         topics: catalog.topics.len() as u64,
         subscriptions: catalog.subscriptions.len() as u64,
         groups: catalog.groups.len() as u64,
+        exchanges: catalog.exchanges.len() as u64,
+        bindings: catalog.bindings.len() as u64,
         records: counts.records,
         bytes: counts.bytes,
     })
@@ -155,18 +161,18 @@ fn catalog(
         let mut spec = subscription.spec.clone().unwrap_or_default();
         let headers = spec.push.iter_mut().flat_map(|push| &mut push.headers);
         headers.for_each(|header| header.value.clear());
-        Subscription { name: subscription.name.clone(), spec }
+        Subscription { name: subscription.name.clone(), spec, queue: subscription.queue.clone() }
     };
     Ok(Catalog {
         header,
-        topics: metadata.topics.iter().filter(|t| !t.internal).map(topic).collect(),
+        topics: metadata.topics.iter().filter(|t| !t.internal && !t.temporary).map(topic).collect(),
         subscriptions: metadata
             .subscriptions
             .iter()
             .filter(|s| !s.internal)
             .map(subscription)
             .collect(),
-        groups: Vec::new(),
+        ..Default::default()
     })
 }
 

@@ -1,5 +1,6 @@
 //! The items of a backup. They are protobuf messages, so tags are stable.
 
+use std::collections::{HashMap, HashSet};
 use weir_proto::v1;
 
 /// One item.
@@ -30,11 +31,15 @@ pub enum Item {
     Deleted(u64),
     #[prost(message, tag = "10")]
     Counts(Counts),
+    #[prost(message, tag = "11")]
+    Exchange(Exchange),
+    #[prost(message, tag = "12")]
+    Binding(Binding),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Envelope {
-    #[prost(oneof = "Item", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "Item", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
     pub(super) item: Option<Item>,
 }
 
@@ -79,10 +84,13 @@ pub struct Topic {
 }
 
 impl Topic {
-    /// The logs of its scheduled messages, and then those of its records.
+    /// The logs of its scheduled messages, and then those of its records. A backup has none of a
+    /// memory topic.
     pub fn logs(&self) -> impl Iterator<Item = LogId> + use<> {
         let topic = self.id;
+        let is_saved = !self.spec.memory;
         let of = move |is_schedule, count| {
+            let count = if is_saved { count } else { 0 };
             (0..count).map(move |partition| LogId { topic, is_schedule, partition })
         };
         of(true, self.schedule_partitions).chain(of(false, self.spec.partitions))
@@ -97,6 +105,32 @@ pub struct Subscription {
     /// The values of push headers are empty.
     #[prost(message, required, tag = "2")]
     pub spec: v1::SubscriptionSpec,
+    /// Set if a client has declared it as a queue.
+    #[prost(message, optional, tag = "3")]
+    pub queue: Option<v1::Queue>,
+}
+
+/// An exchange that is not predefined.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Exchange {
+    /// Full name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    #[prost(message, required, tag = "2")]
+    pub spec: v1::ExchangeSpec,
+    /// True if a resource or an administrator has declared it, and not a client.
+    #[prost(bool, tag = "3")]
+    pub is_applied: bool,
+}
+
+/// A binding whose ends are in the backup, or are predefined.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Binding {
+    #[prost(message, required, tag = "1")]
+    pub binding: v1::Binding,
+    /// True if it was applied with its exchange.
+    #[prost(bool, tag = "2")]
+    pub is_listed: bool,
 }
 
 /// The records or the scheduled messages of one partition.
@@ -195,11 +229,20 @@ pub struct Catalog {
     pub topics: Vec<Topic>,
     pub subscriptions: Vec<Subscription>,
     pub groups: Vec<v1::Group>,
+    pub exchanges: Vec<Exchange>,
+    pub bindings: Vec<Binding>,
 }
 
 impl Catalog {
-    /// Keeps the topics that match one of these full names or patterns, with their subscriptions
-    /// and offsets. An empty list selects all.
+    /// Returns true if it has something that came with the feature level of queues.
+    pub fn needs_queues(&self) -> bool {
+        self.exchanges.len() + self.bindings.len() > 0
+            || self.topics.iter().any(|topic| topic.spec.memory || topic.spec.until_acknowledged)
+            || self.subscriptions.iter().any(|subscription| subscription.queue.is_some())
+    }
+
+    /// Keeps the topics that match one of these full names or patterns, with their subscriptions,
+    /// their offsets and the exchanges that lead to them. An empty list selects all.
     ///
     /// # Errors
     /// The first entry that matches no topic.
@@ -213,16 +256,41 @@ impl Catalog {
             self.retain(|topic| wanted.iter().any(|pattern| matches(pattern, topic)));
             let reads = |s: &Subscription| self.topics.iter().any(|t| matches(&s.spec.topic, t));
             self.subscriptions.retain(reads);
+            self.remove_unconnected_exchanges();
         }
         Ok(())
     }
 
-    /// Removes topics, and the subscriptions and offsets that belong to them alone.
+    /// Removes the exchanges from which no message reaches a topic.
+    fn remove_unconnected_exchanges(&mut self) {
+        let mut sources = HashMap::<&String, Vec<&String>>::new();
+        let mut open = Vec::new();
+        for Binding { binding, .. } in &self.bindings {
+            match binding.to_exchange {
+                true => sources.entry(&binding.destination).or_default().push(&binding.source),
+                false => open.push(&binding.source),
+            }
+        }
+        for exchange in &self.exchanges {
+            sources.entry(&exchange.spec.alternate).or_default().push(&exchange.name);
+        }
+        let mut connected = HashSet::new();
+        while let Some(name) = open.pop() {
+            connected.insert(name.clone());
+            open.extend(sources.remove(name).unwrap_or_default());
+        }
+        self.exchanges.retain(|exchange| connected.contains(&exchange.name));
+        self.bindings
+            .retain(|b| !b.binding.to_exchange || connected.contains(&b.binding.destination));
+    }
+
+    /// Removes topics, and the subscriptions, offsets and bindings that belong to them alone.
     pub fn retain(&mut self, keeps: impl Fn(&Topic) -> bool) {
         self.topics.retain(keeps);
-        let names: std::collections::HashSet<&str> = self.topics.iter().map(|t| &*t.name).collect();
+        let names: HashSet<&str> = self.topics.iter().map(|t| &*t.name).collect();
         self.subscriptions
             .retain(|s| weir_pattern::is_pattern(&s.spec.topic) || names.contains(&*s.spec.topic));
+        self.bindings.retain(|b| b.binding.to_exchange || names.contains(&*b.binding.destination));
         for group in &mut self.groups {
             group.topics.retain(|topic| names.contains(&*topic.name));
         }

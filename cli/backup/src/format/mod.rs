@@ -1,4 +1,4 @@
-//! Format 1 of a backup. Numbers are big-endian.
+//! Formats 1 and 2 of a backup. Numbers are big-endian.
 //!
 //! | bytes | field |
 //! |---|---|
@@ -19,6 +19,8 @@
 //! order is: one [`Header`]; the [`Catalog`]; for each log, interleaved with others, its start, its
 //! batches and its end; positions; one [`Counts`]. Nothing follows that. A new kind of item needs a
 //! new version, and so does a new field that readers must not ignore.
+//!
+//! Format 2 adds exchanges, bindings, queues and memory topics. A backup without any has format 1.
 
 mod items;
 mod reader;
@@ -29,7 +31,7 @@ pub use reader::{ReadError, Reader};
 pub use writer::{Sink, Writer};
 
 const MAGIC: &[u8; 8] = b"WEIRBKUP";
-const VERSION: u32 = 1;
+const VERSION_MAX: u32 = 2;
 /// Limit of the contents of a block.
 const BLOCK_BYTES: usize = 1 << 20;
 /// Limit of a frame. Contents that cannot be compressed grow slightly.
@@ -37,8 +39,8 @@ const FRAME_BYTES_MAX: usize = BLOCK_BYTES + (16 << 10);
 /// Limit of an item without the bytes of its batch.
 const ITEM_BYTES_MAX: usize = 8 << 20;
 
-fn first_checksum() -> u32 {
-    crc32c::crc32c(&VERSION.to_be_bytes())
+fn first_checksum(version: u32) -> u32 {
+    crc32c::crc32c(&version.to_be_bytes())
 }
 
 fn next_checksum(previous: u32, frame: &[u8]) -> u32 {

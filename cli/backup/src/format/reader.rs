@@ -1,7 +1,7 @@
 //! Reads and verifies a backup, which may come from anybody.
 
 use super::items::{Catalog, Counts, Envelope, Item};
-use super::{BLOCK_BYTES, FRAME_BYTES_MAX, ITEM_BYTES_MAX, MAGIC, VERSION};
+use super::{BLOCK_BYTES, FRAME_BYTES_MAX, ITEM_BYTES_MAX, MAGIC, VERSION_MAX};
 use bytes::Bytes;
 use prost::Message as _;
 use std::io::{self, Read};
@@ -16,7 +16,7 @@ pub enum ReadError {
     #[error("the bytes 0 to 7 are not those of a backup; use a file that `weir backup` wrote")]
     NotABackup,
     #[error(
-        "the format at byte 8 is {0}, and this program reads format {VERSION}; \
+        "the format at byte 8 is {0}, and this program reads formats up to {VERSION_MAX}; \
          use a newer `weir`, or another copy if the backup is damaged"
     )]
     Version(u32),
@@ -52,7 +52,7 @@ impl<R: Read> Reader<R> {
             input,
             position: 0,
             block_position: 0,
-            checksum: super::first_checksum(),
+            checksum: 0,
             frame: Vec::new(),
             block: Vec::with_capacity(BLOCK_BYTES),
             used: 0,
@@ -65,10 +65,12 @@ impl<R: Read> Reader<R> {
             return Err(ReadError::NotABackup);
         }
         magic?;
-        match reader.read_number()? {
-            VERSION => Ok((reader.catalog()?, reader)),
-            other => Err(ReadError::Version(other)),
+        let version = reader.read_number()?;
+        if !(1..=VERSION_MAX).contains(&version) {
+            return Err(ReadError::Version(version));
         }
+        reader.checksum = super::first_checksum(version);
+        Ok((reader.catalog()?, reader))
     }
 
     fn catalog(&mut self) -> Result<Catalog, ReadError> {
@@ -79,7 +81,11 @@ impl<R: Read> Reader<R> {
         let mut bytes = 0;
         for _ in 0..catalog.header.objects {
             let item = self.item()?;
-            bytes += item.encoded_len() + size_of::<Item>();
+            let fixed = match &item {
+                Item::Binding(binding) => size_of_val(binding),
+                other => size_of_val(other),
+            };
+            bytes += item.encoded_len() + fixed;
             match item {
                 _ if bytes > CATALOG_BYTES_MAX => {
                     return Err(self.damaged("its catalog is too large"));
@@ -93,6 +99,8 @@ impl<R: Read> Reader<R> {
                 }
                 Item::Subscription(subscription) => catalog.subscriptions.push(subscription),
                 Item::Group(group) => catalog.groups.push(group),
+                Item::Exchange(exchange) => catalog.exchanges.push(exchange),
+                Item::Binding(binding) => catalog.bindings.push(binding),
                 _ => return Err(self.damaged("its catalog is incomplete")),
             }
         }
@@ -108,9 +116,12 @@ impl<R: Read> Reader<R> {
         match self.item()? {
             Item::Counts(counts) if counts != before => Err(self.damaged("its counts are wrong")),
             Item::Counts(_) => self.end().map(|()| None),
-            Item::Header(_) | Item::Topic(_) | Item::Subscription(_) | Item::Group(_) => {
-                Err(self.damaged("it has a second catalog"))
-            }
+            Item::Header(_)
+            | Item::Topic(_)
+            | Item::Subscription(_)
+            | Item::Group(_)
+            | Item::Exchange(_)
+            | Item::Binding(_) => Err(self.damaged("it has a second catalog")),
             item => Ok(Some(item)),
         }
     }

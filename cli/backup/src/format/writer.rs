@@ -1,7 +1,7 @@
 //! Writes a backup. Several blocks are compressed at once.
 
 use super::items::{Catalog, Counts, Header, Item};
-use super::{BLOCK_BYTES, ITEM_BYTES_MAX, MAGIC, VERSION};
+use super::{BLOCK_BYTES, ITEM_BYTES_MAX, MAGIC};
 use std::collections::VecDeque;
 use std::io;
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -36,16 +36,18 @@ pub struct Writer<'a, S> {
 impl<'a, S: Sink> Writer<'a, S> {
     /// Writes the beginning of a backup.
     pub async fn open(sink: &'a mut S, catalog: &Catalog) -> io::Result<Self> {
-        sink.append([&MAGIC[..], &VERSION.to_be_bytes()].concat()).await?;
+        let version: u32 = if catalog.needs_queues() { 2 } else { 1 };
+        sink.append([&MAGIC[..], &version.to_be_bytes()].concat()).await?;
         let mut writer = Self {
             sink,
             block: Vec::with_capacity(BLOCK_BYTES),
             compressing: VecDeque::new(),
-            checksum: super::first_checksum(),
+            checksum: super::first_checksum(version),
             counts: Counts::default(),
         };
-        let Catalog { header, topics, subscriptions, groups } = catalog;
-        let objects = (topics.len() + subscriptions.len() + groups.len()) as u64;
+        let Catalog { header, topics, subscriptions, groups, exchanges, bindings } = catalog;
+        let routes = exchanges.len() + bindings.len();
+        let objects = (topics.len() + subscriptions.len() + groups.len() + routes) as u64;
         writer.item(Item::Header(Header { objects, ..header.clone() }), &[]).await?;
         for topic in topics {
             writer.item(Item::Topic(topic.clone()), &[]).await?;
@@ -55,6 +57,12 @@ impl<'a, S: Sink> Writer<'a, S> {
         }
         for group in groups {
             writer.item(Item::Group(group.clone()), &[]).await?;
+        }
+        for exchange in exchanges {
+            writer.item(Item::Exchange(exchange.clone()), &[]).await?;
+        }
+        for binding in bindings {
+            writer.item(Item::Binding(binding.clone()), &[]).await?;
         }
         Ok(writer)
     }

@@ -2,6 +2,7 @@
 //! are committed only after the last checksum, and deleted after any error.
 
 mod parts;
+mod rest;
 mod seal;
 
 use crate::calls::{self, has_reason, service};
@@ -15,7 +16,7 @@ use std::sync::Arc;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use weir_client::{Client, Error};
-use weir_proto::v1;
+use weir_proto::{levels, v1};
 
 /// Limit of the parts of one log in flight. A leader holds each until the earlier ones are written.
 const PIPELINED_MAX: usize = 3;
@@ -31,6 +32,8 @@ pub struct RestoreOptions {
     pub until_ms: Option<u64>,
     /// Replaces the number of replicas of the topics that the restore creates.
     pub replicas: Option<u32>,
+    /// Restores only what follows the commit: memory topics, exchanges and bindings.
+    pub only_finishes: bool,
 }
 
 /// Restores a full backup and its increments, in their order, unless `stop` ends first.
@@ -51,8 +54,27 @@ pub async fn restore(
     let wanted: Vec<String> = options.topics.iter().map(|name| client.full_name(name)).collect();
     let unmatched = |idle| anyhow!("the backup has no topic {idle}; see `weir backup inspect`");
     catalog.select(&wanted).map_err(unmatched)?;
+    ensure!(
+        !catalog.needs_queues() || client.cluster().metadata.feature_level >= levels::QUEUES,
+        "the backup has queues, exchanges or memory topics, which need feature level {}; \
+         upgrade all brokers, and finalize the upgrade",
+        levels::QUEUES
+    );
+    let rest = rest::split_off(&mut catalog);
+    if options.only_finishes {
+        return finish(client, rest, Summary::default(), &observer, stop).await;
+    }
     if backups.len() == 1 {
         parts::check_chain(0, &catalog.header)?;
+    }
+    rest::existing(client, &rest).await?;
+    for topic in &catalog.topics {
+        let stored = client.cluster().topic(&topic.name).and_then(|found| found.spec);
+        ensure!(
+            stored.is_none_or(|spec| !spec.memory),
+            "topic {} is a memory topic, and in the backup it is not; delete it first",
+            topic.name
+        );
     }
     let begin =
         |channel| async move { service(channel).begin_restore(v1::BeginRestoreRequest {}).await };
@@ -81,7 +103,21 @@ pub async fn restore(
     if committed.is_err() && abort_restore(client, id).await.is_err() {
         observer.note("the staged topics were not deleted; run `weir restore --abort`".to_owned());
     }
-    committed
+    finish(client, rest, committed?, &observer, stop).await
+}
+
+async fn finish(
+    client: &Client,
+    rest: Catalog,
+    committed: Summary,
+    observer: &SharedObserver,
+    stop: impl Future<Output = ()>,
+) -> anyhow::Result<Summary> {
+    tokio::select! {
+        biased;
+        created = rest::create(client, rest, committed, observer) => created,
+        () = stop => bail!("interrupted after the records; repeat the command with --finish"),
+    }
 }
 
 /// Deletes what a restore that was killed has staged. Returns false if there is none.
@@ -145,7 +181,7 @@ impl Restore<'_> {
     /// Refuses subscriptions and groups at once that would otherwise fail the restore at its end.
     async fn check_readers(&self) -> anyhow::Result<()> {
         let cluster = self.client.cluster();
-        for Subscription { name, spec } in &self.catalog.subscriptions {
+        for Subscription { name, spec, .. } in &self.catalog.subscriptions {
             let existing = cluster.subscription(name).and_then(|s| s.spec.as_ref());
             let topic = existing.map_or("", |spec| &spec.topic);
             ensure!(
@@ -298,10 +334,15 @@ impl Restore<'_> {
                 .catalog
                 .subscriptions
                 .iter()
-                .map(|s| self.declared(s, observer))
+                .map(|s| declared(self.client, s, observer))
                 .collect(),
             sealed: Vec::new(),
-            queues: HashMap::new(),
+            queues: self
+                .catalog
+                .subscriptions
+                .iter()
+                .filter_map(|s| Some((s.name.clone(), s.queue.clone()?)))
+                .collect(),
         };
         let mut attempts = 0;
         let version = loop {
@@ -334,6 +375,7 @@ impl Restore<'_> {
             groups: self.catalog.groups.len() as u64,
             records: outcome.records,
             bytes: outcome.bytes,
+            ..Default::default()
         })
     }
 
@@ -343,25 +385,23 @@ impl Restore<'_> {
         let ids: BTreeSet<u64> = self.staged_ids.values().copied().collect();
         Ok(cluster.metadata.topics.iter().any(|t| !t.internal && ids.contains(&t.id)))
     }
+}
 
-    /// Pauses a new subscription whose push requests would lack their secret headers. Otherwise its
-    /// messages could all become dead letters.
-    fn declared(
-        &self,
-        Subscription { name, spec }: &Subscription,
-        observer: &SharedObserver,
-    ) -> v1::ApplySubscriptionRequest {
-        let mut spec = spec.clone();
-        let headers = spec.push.as_mut().map(|push| std::mem::take(&mut push.headers));
-        if headers.is_some_and(|all| !all.is_empty())
-            && self.client.cluster().subscription(name).is_none()
-        {
-            spec.paused = true;
-            observer.note(format!(
-                "subscription {name} is paused, because a backup has no secret headers; \
-                 apply it with them to continue"
-            ));
-        }
-        v1::ApplySubscriptionRequest { name: name.clone(), spec: Some(spec), ..Default::default() }
+/// Pauses a new subscription whose push requests would lack their secret headers. Otherwise its
+/// messages could all become dead letters.
+fn declared(
+    client: &Client,
+    Subscription { name, spec, .. }: &Subscription,
+    observer: &SharedObserver,
+) -> v1::ApplySubscriptionRequest {
+    let mut spec = spec.clone();
+    let headers = spec.push.as_mut().map(|push| std::mem::take(&mut push.headers));
+    if headers.is_some_and(|all| !all.is_empty()) && client.cluster().subscription(name).is_none() {
+        spec.paused = true;
+        observer.note(format!(
+            "subscription {name} is paused, because a backup has no secret headers; \
+             apply it with them to continue"
+        ));
     }
+    v1::ApplySubscriptionRequest { name: name.clone(), spec: Some(spec), ..Default::default() }
 }

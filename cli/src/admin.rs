@@ -1,9 +1,10 @@
-//! `weir topic`, `weir subscription`, `weir apply` and `weir lint`.
+//! `weir topic`, `weir subscription`, `weir exchange`, `weir apply` and `weir lint`.
 
 mod apply;
 mod common;
 mod declare;
 mod differences;
+mod exchange;
 mod lint;
 mod pause;
 mod peek;
@@ -21,6 +22,7 @@ pub(crate) use self::apply::{
     Apply, apply_files, read, replicas_on, subscription_request, topic_request,
 };
 pub(crate) use self::common::{deletion, result};
+pub(crate) use self::exchange::{Exchange, exchange};
 pub(crate) use self::lint::{Lint, lint};
 pub(crate) use self::subscription::{Subscription, subscription};
 pub(crate) use self::topic::{Topic, topic};

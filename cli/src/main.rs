@@ -97,7 +97,10 @@ enum Command {
     /// Manages subscriptions.
     #[command(subcommand)]
     Subscription(admin::Subscription),
-    /// Creates or changes the topics and subscriptions of manifest files.
+    /// Manages the exchanges that route the messages of AMQP clients, and their bindings.
+    #[command(subcommand)]
+    Exchange(admin::Exchange),
+    /// Creates or changes the topics, subscriptions and exchanges of manifest files.
     Apply(admin::Apply),
     /// Checks manifest files. It calls no broker.
     Lint(admin::Lint),
@@ -150,9 +153,9 @@ The exit code is 1 if a check fails or the cluster is unhealthy.")]
     Request(request::Request),
     /// Answers the requests of a topic.
     Reply(request::Reply),
-    /// Writes topics with their records, subscriptions and groups to a file or to S3.
+    /// Writes topics with their records, subscriptions, groups and exchanges to a file or to S3.
     Backup(backup::Backup),
-    /// Restores a backup into topics that do not exist or are empty, completely or not at all.
+    /// Restores a backup into topics that do not exist or are empty.
     Restore(backup::Restore),
     /// Measures throughput and latency, and checks for lost messages.
     #[command(subcommand)]
@@ -277,10 +280,11 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
     let has_resource = match &cli.command {
         Command::Topic(command) => command.has_resource(),
         Command::Subscription(command) => command.has_resource(),
+        Command::Exchange(command) => command.has_resource(),
         _ => false,
     };
     if cli.output == Output::Yaml && !has_resource {
-        return Err(usage("-o yaml prints a topic or a subscription; use -o json here"));
+        return Err(usage("-o yaml prints a topic, a subscription or an exchange; use -o json here"));
     }
     if let Command::Serve(serve) = &cli.command {
         serve::start_log(serve);
@@ -296,6 +300,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         Command::Console(console) => console::run(connection, console, cli.output).await,
         Command::Topic(command) => admin::topic(client, command, cli.output).await,
         Command::Subscription(command) => admin::subscription(client, command, cli.output).await,
+        Command::Exchange(command) => admin::exchange(&client.await?, command, cli.output).await,
         Command::Apply(apply) => admin::apply_files(&client.await?, apply, cli.output).await,
         Command::Lint(lint) => admin::lint(&lint, cli.output),
         Command::Group(command) => group::group(&client.await?, command, cli.output).await,

@@ -15,7 +15,7 @@ pub(crate) enum Output {
     Json,
     /// Values only.
     Raw,
-    /// The resource, for list, describe, create and alter of topics and subscriptions.
+    /// The resource, for list, describe, create and alter of topics and subscriptions, and for list and describe of exchanges.
     Yaml,
 }
 

@@ -222,3 +222,111 @@ fn apply_names_the_settings_that_it_changes() {
         assert!(notes.contains(words), "{notes}");
     }
 }
+
+#[test]
+fn an_exchange_is_created_once_and_shows_its_bindings_until_they_are_removed() {
+    let c = &Cluster::start(1);
+    weir(c, "topic create shop/t");
+    weir(c, "exchange create shop/x --type headers --alternate rest --internal");
+    fails(c, "exchange create shop/x", 1, "already exists");
+    fails(c, "exchange create amq.mine", 1, "reserved prefix");
+    fails(c, "exchange bind shop/x none", 1, "shop/none does not exist");
+    fails(c, "exchange bind shop/x t --header x-match=most", 1, "x-match must be one of");
+    weir(c, "exchange bind shop/x t --header urgent --header region=eu");
+    weir(c, "exchange bind shop/amq.topic x --to-exchange --key a.#");
+    let binding = json!({"exchange": "shop/x", "destination": "shop/t", "key": "", "listed": false,
+        "toExchange": false, "headers": {"region": "eu", "urgent": null}});
+    assert_eq!(
+        json_of(c, "exchange describe shop/x"),
+        json!({"name": "shop/x", "type": "headers", "declaredBy": "administrator", "delays": false,
+            "alternate": "shop/rest", "internal": true, "autoDelete": false, "bindings": [binding]})
+    );
+    assert!(weir(c, "exchange describe shop/x").ends_with(" region=eu, urgent\n"));
+    let listed = weir(c, "exchange list");
+    let rows = Vec::from_iter(listed.lines().skip(1).flat_map(str::split_whitespace));
+    assert_eq!(rows.join(" "), "shop/amq.topic topic predefined shop/x headers administrator");
+
+    fails(c, "exchange unbind shop/x t --header urgent", 1, "no such binding");
+    weir(c, "exchange unbind shop/x t --header region=eu --header urgent");
+    assert_eq!(json_of(c, "exchange describe shop/x")["bindings"], json!([]));
+    weir(c, "exchange delete shop/x");
+    fails(c, "exchange describe shop/x", 1, "exchange shop/x does not exist");
+    assert_eq!(json_of(c, "exchange list"), json!([]), "the binding to it is deleted, too");
+}
+
+#[test]
+fn printed_exchanges_are_applied_in_any_order_and_a_manifest_replaces_only_its_own_bindings() {
+    let c = &Cluster::start(1);
+    weir(c, "topic create t");
+    weir(c, "exchange create A_1 --type headers --alternate b --delays");
+    weir(c, "exchange create b --type topic --internal");
+    weir(c, "exchange bind A_1 b --to-exchange --header on=1 --header x-match=any");
+    weir(c, "exchange bind b t --key old.#");
+    let yaml = weir(c, "exchange list -o yaml");
+    weir(c, "exchange delete A_1");
+    weir(c, "exchange delete b");
+    let apply = |yaml: &str| good(c, &["exchange", "apply", "-f", "-"], yaml);
+    assert_eq!(good(c, &["apply", "-f", "-", "--dry-run"], &yaml).matches("created").count(), 2);
+    assert_eq!(apply(&yaml), "exchange default/A_1 created\nexchange default/b created\n");
+    assert_eq!(weir(c, "exchange list -o yaml"), yaml);
+    assert_eq!(apply(&yaml).matches("unchanged").count(), 2);
+
+    fails(c, "exchange unbind b t --key old.#", 1, "lists this binding");
+    weir(c, "exchange bind b t --key own");
+    assert!(apply(&yaml.replace("old.#", "new.#")).ends_with("default/b changed\n"));
+    let bindings = json_of(c, "exchange describe b")["bindings"].take();
+    let found = bindings.as_array().unwrap().iter().map(|b| json!([b["key"], b["listed"]]));
+    assert_eq!(Value::from_iter(found), json!([["new.#", true], ["own", false]]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn exchanges_and_bindings_beyond_one_page_are_each_listed_once() {
+    const COUNT: usize = 520;
+    let (_cluster, client) = crate::cluster::start(1).await;
+    let admin = client.exchange_admin().await.unwrap();
+    let numbers = Vec::from_iter((0..COUNT).map(|at| format!("{at:03}")));
+    let binding = |key: &String| v1::Binding {
+        key: key.clone(),
+        destination: "t".into(),
+        ..Default::default()
+    };
+    let applied = numbers.iter().map(async |name| {
+        let request = v1::ApplyExchangeRequest {
+            name: name.clone(),
+            spec: Some(Default::default()),
+            bindings: numbers.iter().filter(|_| name == "000").map(binding).collect(),
+            ..Default::default()
+        };
+        admin.clone().apply_exchange(request).await.unwrap();
+    });
+    futures::StreamExt::count(futures::StreamExt::buffered(futures::stream::iter(applied), 32))
+        .await;
+    let names =
+        client.exchanges().await.unwrap().into_iter().map(|found| found.name[8..].to_owned());
+    assert_eq!(Vec::from_iter(names), numbers);
+    let bindings = client.bindings(&numbers[..2]).await.unwrap();
+    assert!(bindings.iter().all(|found| found.listed));
+    assert_eq!(Vec::from_iter(bindings.into_iter().map(|b| b.binding.unwrap().key)), numbers);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_of_a_topic_keeps_its_memory_and_the_retention_of_a_queue() {
+    let c = &Cluster::builder().brokers(1).arg("--amqp=0").start();
+    weir(c, "topic create m --durability memory --until-acknowledged");
+    weir(c, "topic alter m --retention 1h");
+    assert_eq!(json_of(c, "topic describe m")["durability"], "memory");
+    fails(c, "topic alter m --unset durability", 1, "cannot change to or from the durability");
+
+    let mut amqp = weir_amqp_client::Client::connect(&c.addresses("amqp")[0]).await.unwrap();
+    amqp.declare("q", &[]).await.unwrap();
+    amqp.declare_temporary("private").await.unwrap();
+    weir(c, "topic alter q --retention 1h");
+    assert_eq!(json_of(c, "topic describe private")["temporary"], true);
+    let yaml = weir(c, "topic list -o yaml") + "---\n" + &weir(c, "subscription list -o yaml");
+    assert!(yaml.contains("durability: memory\n") && !yaml.contains("private"), "{yaml}");
+    assert_eq!(yaml.matches("  untilAcknowledged: true\n").count(), 2, "{yaml}");
+    assert_eq!(good(c, &["apply", "-f", "-"], &yaml).matches("unchanged").count(), 3, "{yaml}");
+    good(c, &["apply", "-f", "-"], yaml.replace("  untilAcknowledged: true\n", ""));
+    assert_eq!(json_of(c, "topic describe m")["untilAcknowledged"], false);
+    assert_eq!(json_of(c, "topic describe q")["untilAcknowledged"], true);
+}

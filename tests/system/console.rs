@@ -4,6 +4,7 @@ use crate::cluster::{self, run};
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 use weir_harness::{Cluster, Spawned, console_page, eventually_blocking, program};
+use weir_proto::v1;
 
 /// Starts a command, and returns the address that it prints first.
 fn started(command: &mut Command) -> (Spawned, String) {
@@ -32,6 +33,22 @@ async fn a_console_shows_what_its_credentials_may_see() {
     assert!(console_page(&url, "/messages?topic=bank/secret").starts_with("HTTP/1.0 403"));
     let transactions = console_page(&url, "/transactions");
     assert!(transactions.contains("No transactions."), "{transactions}");
+    for (name, topic) in [("events", "own"), ("bank/secret", "secret")] {
+        let binding =
+            v1::Binding { key: "<a>".into(), destination: topic.into(), ..Default::default() };
+        let request = v1::ApplyExchangeRequest {
+            name: name.into(),
+            spec: Some(Default::default()),
+            bindings: vec![binding],
+            ..Default::default()
+        };
+        admin.exchange_admin().await.unwrap().apply_exchange(request).await.unwrap();
+    }
+    let exchanges = console_page(&url, "/exchanges");
+    assert!(exchanges.contains("default%2Fevents") && !exchanges.contains("secret"), "{exchanges}");
+    let events = console_page(&url, "/exchange?exchange=events");
+    assert!(events.contains("topic=default%2Fown") && events.contains("&lt;a&gt;"), "{events}");
+    assert!(console_page(&url, "/exchange?exchange=bank/secret").starts_with("HTTP/1.0 403"));
     assert!(console.terminate().status.success());
 }
 

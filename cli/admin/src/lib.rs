@@ -1,6 +1,7 @@
 //! What the command line and the console share.
 
 pub mod change;
+pub mod exchanges;
 pub mod findings;
 pub mod groups;
 pub mod messages;

@@ -1,4 +1,4 @@
-//! The modes of subscriptions.
+//! The modes of subscriptions, and the durability of topics.
 
 use weir_proto::v1;
 
@@ -10,6 +10,15 @@ pub fn mode_of(spec: &v1::SubscriptionSpec) -> &'static str {
         v1::SubscriptionMode::Shared => "shared",
         v1::SubscriptionMode::KeyShared => "keyShared",
         v1::SubscriptionMode::Group => "group",
+    }
+}
+
+/// Returns a durability as it is written in manifests.
+pub fn durability_of(spec: &v1::TopicSpec) -> &'static str {
+    match spec {
+        v1::TopicSpec { memory: true, .. } => "memory",
+        v1::TopicSpec { quorum_memory: true, .. } => "quorumMemory",
+        v1::TopicSpec { .. } => "quorumSync",
     }
 }
 

@@ -23,7 +23,7 @@ impl Address {
         Self { path: path.to_owned(), parameters }
     }
 
-    /// Returns the page of a `topic`, a `subscription` or a `group`.
+    /// Returns the page of a `topic`, a `subscription`, an `exchange` or a `group`.
     pub(crate) fn of(kind: &str, name: &str) -> Self {
         Self::new(&format!("/{kind}")).with(kind, name)
     }

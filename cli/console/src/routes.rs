@@ -4,8 +4,8 @@ use crate::address::Address;
 use crate::failure::Failure;
 use crate::html::layout::{self, Page};
 use crate::pages::{
-    dead_letters, groups, message, messages, overview, publish, seek, subscription, subscriptions,
-    topics, transactions,
+    dead_letters, exchanges, groups, message, messages, overview, publish, seek, subscription,
+    subscriptions, topics, transactions,
 };
 use crate::visit::{Console, Visit};
 use axum::extract::{Request, State};
@@ -130,6 +130,8 @@ async fn show(visit: &Visit) -> Result<Response, Failure> {
         "/publish" => publish::form(visit, None)?,
         "/subscriptions" => subscriptions::list(visit)?,
         "/subscription" => subscription::show(visit).await?,
+        "/exchanges" => exchanges::list(visit).await?,
+        "/exchange" => exchanges::exchange(visit).await?,
         "/groups" => groups::list(visit)?,
         "/group" => groups::group(visit).await?,
         "/transactions" => transactions::list(visit).await?,

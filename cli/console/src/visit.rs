@@ -71,7 +71,7 @@ impl Visit {
         self.console.access.allows_changes
     }
 
-    /// Returns the full name in the parameter `topic`, `subscription` or `group`.
+    /// Returns the full name in the parameter `topic`, `subscription`, `exchange` or `group`.
     pub(crate) fn name(&self, kind: &str) -> Result<String, Failure> {
         Ok(self.client().full_name(self.address.required(kind)?))
     }

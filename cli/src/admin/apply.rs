@@ -6,6 +6,7 @@ use super::resource::Resource;
 use crate::Output;
 use futures::StreamExt as _;
 use serde_json::json;
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use weir_admin::change;
 use weir_admin::versions::or_too_old;
@@ -25,13 +26,14 @@ const AT_ONCE: usize = 32;
   weir apply -f examples/orders.yaml
   weir topic apply -f examples --dry-run
   cat examples/orders.yaml | weir subscription apply -f -
-The three commands are the same. A setting that a manifest omits returns to its default.
+  weir exchange apply -f examples
+The four commands are the same. A setting that a manifest omits returns to its default.
 If a file or resource is invalid, the others are still applied, and the exit code is 1.")]
 pub(crate) struct Apply {
     /// Manifest files, folders with manifest files, or - for standard input.
     #[arg(short, long, required = true, num_args = 1..)]
     file: Vec<PathBuf>,
-    /// Let the brokers check everything, and change nothing.
+    /// Let the brokers check the topics and subscriptions, and change nothing.
     #[arg(long)]
     dry_run: bool,
 }
@@ -225,6 +227,51 @@ fn note_subscription_changes(
     }
 }
 
+/// Returns the result for each exchange. The brokers do not check a dry run of them.
+async fn apply_exchanges(
+    client: &Client,
+    wanted: Vec<v1::ApplyExchangeRequest>,
+    is_dry_run: bool,
+    output: Output,
+) -> Result<Vec<(String, Result<&'static str, Error>)>, Error> {
+    if wanted.is_empty() {
+        return Ok(Vec::new());
+    }
+    let stored = client.exchanges().await.map_err(or_too_old)?;
+    let find = |name: &str| stored.iter().find(|found| found.name == name);
+    let names = Vec::from_iter(wanted.iter().map(|one| one.name.clone()));
+    let visible = Vec::from_iter(names.into_iter().filter(|name| find(name).is_some()));
+    let mut lists = HashMap::<String, Vec<v1::Binding>>::new();
+    for found in client.bindings(&visible).await?.into_iter().filter(|found| found.listed) {
+        let binding = found.binding.unwrap_or_default();
+        lists.entry(binding.source.clone()).or_default().push(binding);
+    }
+    let mut admin = client.exchange_admin().await?;
+    // A destination must exist before the binding to it. The second call reports a refusal.
+    for one in &wanted {
+        let is_to_it = |b: &v1::Binding| b.to_exchange && b.destination == one.name;
+        let is_destination = wanted.iter().any(|other| other.bindings.iter().any(is_to_it));
+        if is_destination && !is_dry_run && find(&one.name).is_none() {
+            let unbound = v1::ApplyExchangeRequest { bindings: Vec::new(), ..one.clone() };
+            let _ = admin.apply_exchange(unbound).await;
+        }
+    }
+    let mut results = Vec::new();
+    for one in wanted {
+        let name = one.name.clone();
+        let found = find(&name);
+        let list = lists.remove(&name).unwrap_or_default();
+        let before = found.map(|found| (found.applied, &found.spec, &list));
+        let result = result(before.as_ref(), &(true, &one.spec, &one.bindings));
+        let sent = if is_dry_run { Ok(()) } else { admin.apply_exchange(one).await.map(drop) };
+        if sent.is_ok() {
+            note_owner("exchange", &name, found.map(|found| &found.owner_uid), result, output);
+        }
+        results.push((name, sent.map(|()| result).map_err(Error::from)));
+    }
+    Ok(results)
+}
+
 pub(crate) async fn apply_files(
     client: &Client,
     args: Apply,
@@ -232,13 +279,14 @@ pub(crate) async fn apply_files(
 ) -> anyhow::Result<()> {
     let Apply { file, dry_run } = args;
     let (declared, mut wrong) = read(&file);
-    let manifest::Declared { topics, subscriptions, policies, users, origins, notes } = declared;
+    let manifest::Declared { topics, subscriptions, exchanges, policies, users, origins, notes } =
+        declared;
     notes.iter().for_each(|note| output.note(note));
     if !policies.is_empty() || !users.is_empty() {
         output.note("policies and users are skipped; use `weir policy` and `weir user`");
     }
-    if wrong.is_empty() && topics.is_empty() && subscriptions.is_empty() {
-        anyhow::bail!("the files of -f contain no Topic and no Subscription");
+    if wrong.is_empty() && topics.is_empty() && subscriptions.is_empty() && exchanges.is_empty() {
+        anyhow::bail!("the files of -f contain no Topic and no Subscription, and no Exchange");
     }
     let mut applied = Vec::new();
     let mut version = 0;
@@ -263,8 +311,13 @@ pub(crate) async fn apply_files(
     let mut planned = Vec::new();
     for mut topic in topics {
         fit_replicas(&before, &mut topic, output);
-        let done = applier.topic(&topic).await;
         let stored = before.topic(&topic.name);
+        if before.subscription(&topic.name).is_some_and(|found| found.queue.is_some()) {
+            // otherwise the queue would keep all its messages
+            let spec = stored.and_then(|stored| stored.spec).unwrap_or_default();
+            topic.spec.until_acknowledged |= spec.until_acknowledged;
+        }
+        let done = applier.topic(&topic).await;
         let result = result(stored.and_then(|stored| stored.spec.as_ref()), &topic.spec);
         if let Ok(applied) = done {
             version = version.max(applied);
@@ -301,6 +354,9 @@ pub(crate) async fn apply_files(
             }
         }
         took("subscription", name, done.map(|_| result))?;
+    }
+    for (name, done) in apply_exchanges(client, exchanges, dry_run, output).await? {
+        took("exchange", &name, done)?;
     }
     if output == Output::Json {
         outln!("{}", json!({"applied": applied, "wrong": wrong, "dryRun": dry_run}))?;

@@ -8,7 +8,7 @@ use weir_client::{Client, Error};
 use weir_proto::v1;
 
 /// Remark about an object that a resource declares.
-const DECLARED: &str = "\nA resource declares it, so the operator will create it anew.";
+pub(super) const DECLARED: &str = "\nA resource declares it, so the operator will create it anew.";
 
 /// Returns "at least" for a sum that lacks the reports of some partitions.
 fn bound(reported: usize, partitions: usize) -> &'static str {

@@ -1,12 +1,13 @@
-//! Topics and subscriptions as resources: the spec of a stored object, the manifest that is printed,
-//! and its validation by the reader of manifests.
+//! Topics, subscriptions and exchanges as resources: the spec of a stored object, the manifest that
+//! is printed, and its validation by the reader of manifests.
 
 use crate::usage;
 use serde_json::{Value, json};
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
+use weir_admin::exchanges::{destination_kind, type_of};
 use weir_admin::messages::Filter;
-use weir_admin::modes::mode_of;
+use weir_admin::modes::{durability_of, mode_of};
 use weir_crds::manifest::{self, Declared};
 use weir_proto::limits::{self, Number, Unit};
 use weir_proto::{names, v1};
@@ -46,7 +47,9 @@ impl Resource {
         Self::new("Topic", name).with_numbers(limits::of_topic(spec)).edited(|resource| {
             let own = &mut resource["spec"];
             own["cleanup"]["policy"] = spec.cleanup.map(policy_of).into();
-            own["durability"] = spec.quorum_memory.then_some("quorumMemory").into();
+            own["durability"] =
+                (spec.memory || spec.quorum_memory).then(|| durability_of(spec)).into();
+            own["untilAcknowledged"] = spec.until_acknowledged.into();
             own["timestampType"] = spec.log_append_time.then_some("logAppendTime").into();
         })
     }
@@ -76,6 +79,29 @@ impl Resource {
             own["push"]["endpoint"] = spec.push.as_ref().map(|push| &*push.endpoint).into();
             let refuses = spec.backlog_quota.is_some_and(|quota| quota.refuse_publish);
             own["backlogQuota"]["whenFull"] = refuses.then_some("refusePublish").into();
+        })
+    }
+
+    /// Each argument of the bindings must have a text as its value.
+    pub(super) fn of_exchange(exchange: &v1::Exchange, bindings: &[v1::Binding]) -> Self {
+        let short = |name: &str| name.split_once('/').map(|(_, short)| short.to_owned());
+        let listed = |binding: &v1::Binding| {
+            let mut item = json!({"key": Some(&binding.key).filter(|key| !key.is_empty())});
+            item[destination_kind(binding)] = short(&binding.destination).into();
+            for v1::Header { name, value } in &binding.arguments {
+                item["arguments"][name] = value.as_deref().map(String::from_utf8_lossy).into();
+            }
+            prune(&mut item);
+            item
+        };
+        let spec = exchange.spec.clone().unwrap_or_default();
+        Self::new("Exchange", &exchange.name).edited(|resource| {
+            let own = &mut resource["spec"];
+            own["type"] = type_of(exchange).into();
+            own["alternate"] = short(&spec.alternate).into();
+            own["internal"] = spec.internal.into();
+            own["delays"] = spec.delays.into();
+            own["bindings"] = bindings.iter().map(listed).collect();
         })
     }
 

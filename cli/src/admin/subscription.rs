@@ -69,7 +69,7 @@ pub(crate) enum Subscription {
         #[command(flatten)]
         confirm: Confirm,
     },
-    /// Creates or changes the topics and subscriptions of manifest files.
+    /// Creates or changes the topics, subscriptions and exchanges of manifest files.
     Apply(Apply),
     /// Deletes a subscription with its position and its snapshots.
     #[command(after_help = "Example: weir subscription delete mail")]
@@ -161,7 +161,10 @@ pub(crate) async fn subscription(
         }
         Subscription::List(_) if output == Output::Yaml => {
             let cluster = client.cluster();
-            print_resources(cluster.metadata.subscriptions.iter().filter(|s| !s.internal), output)?;
+            let is_temporary =
+                |name: &str| cluster.topic(name).is_some_and(|topic| topic.temporary);
+            let all = cluster.metadata.subscriptions.iter();
+            print_resources(all.filter(|s| !s.internal && !is_temporary(&s.name)), output)?;
         }
         Subscription::Describe(of) if output == Output::Yaml => {
             let found = client.subscription(&of.name, v1::Action::Describe).await?;

@@ -16,6 +16,7 @@ use std::ffi::OsString;
 use std::io::IsTerminal as _;
 use std::os::unix::ffi::OsStringExt as _;
 use weir_admin::change::await_version;
+use weir_admin::modes::durability_of;
 use weir_client::consumer::{self, From};
 use weir_client::{Client, Error};
 use weir_crds::fields::FieldKind;
@@ -79,7 +80,7 @@ pub(crate) enum Topic {
     Trim(Trim),
     /// Prints the latest value of a key in a compacted topic.
     Get(Get),
-    /// Creates or changes the topics and subscriptions of manifest files.
+    /// Creates or changes the topics, subscriptions and exchanges of manifest files.
     Apply(Apply),
     /// Deletes a topic with its records, its subscriptions and their snapshots.
     #[command(after_help = "Example: weir topic delete orders")]
@@ -123,6 +124,7 @@ fn print_settings(topic: &v1::Topic) -> anyhow::Result<()> {
         let text = match (resource.get(&flag.field.path), &flag.field.kind, flag.limit()) {
             (serde_json::Value::String(text), ..) => text.clone(),
             (serde_json::Value::Number(number), ..) => number.to_string(),
+            (value, FieldKind::Switch, _) => value.as_bool().unwrap_or(false).to_string(),
             (_, FieldKind::Choice(words), _) => words[0].clone(),
             _ if flag.name.starts_with("cleanup-") && !is_compacted => continue,
             (_, _, Some(limit)) if limit.default > 0 => limit.text(limit.default),
@@ -173,6 +175,7 @@ fn topic_json(topic: &v1::Topic, statuses: &[v1::PartitionStatus]) -> serde_json
     let mut json = spec_json(&spec);
     json["name"] = topic.name.clone().into();
     json["declared"] = (!topic.owner_uid.is_empty()).into();
+    json["temporary"] = topic.temporary.into();
     json["assignment"] = topic.partitions.iter().map(partition).collect();
     json
 }
@@ -184,7 +187,8 @@ pub(super) fn spec_json(spec: &v1::TopicSpec) -> serde_json::Value {
     let others = json!({
         "cleanup": policy.map(|policy| with_numbers(json!({"policy": policy}), &of_cleanup)),
         "maxMessageBytes": spec.message_bytes_max,
-        "durability": if spec.quorum_memory { "quorumMemory" } else { "quorumSync" },
+        "durability": durability_of(spec),
+        "untilAcknowledged": spec.until_acknowledged,
         "timestampType": if spec.log_append_time { "logAppendTime" } else { "createTime" },
     });
     with_numbers(others, &numbers)
@@ -195,6 +199,9 @@ fn heading(topic: &v1::Topic) -> String {
     let mut heading = topic.name.clone();
     if spec.cleanup.is_some_and(|cleanup| cleanup.policy() != v1::CleanupPolicy::Delete) {
         heading += ", compacted";
+    }
+    if topic.temporary {
+        heading += ", a temporary queue";
     }
     if let Some(limit) = spec.publish_bytes_per_second {
         heading += &format!(", limited to {limit} published bytes per second");
@@ -241,7 +248,7 @@ pub(crate) async fn topic(
         Topic::Offsets { topic, at } => print_offsets(client, &topic.name, at, output).await?,
         Topic::Trim(extent) => trim(client, extent, output).await?,
         Topic::List(_) if output == Output::Yaml => {
-            let own = cluster.metadata.topics.iter().filter(|topic| !topic.internal);
+            let own = cluster.metadata.topics.iter().filter(|t| !t.internal && !t.temporary);
             resource::print(&Vec::from_iter(own.map(resource_of)))?;
         }
         Topic::Describe(TopicName { name }) if output == Output::Yaml => {

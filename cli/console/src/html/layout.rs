@@ -23,6 +23,7 @@ pub(crate) const OVERVIEW: Section = Section { title: "Overview", path: "/" };
 pub(crate) const TOPICS: Section = Section { title: "Topics", path: "/topics" };
 pub(crate) const SUBSCRIPTIONS: Section =
     Section { title: "Subscriptions", path: "/subscriptions" };
+pub(crate) const EXCHANGES: Section = Section { title: "Exchanges", path: "/exchanges" };
 pub(crate) const GROUPS: Section = Section { title: "Groups", path: "/groups" };
 pub(crate) const TRANSACTIONS: Section = Section { title: "Transactions", path: "/transactions" };
 pub(crate) const DEAD_LETTERS: Section = Section { title: "Dead letters", path: "/dead-letters" };
@@ -73,7 +74,7 @@ impl Page {
             header.bar {
                 a.brand href="/" { img src="/assets/icon.svg" alt="" width="24" height="24"; "Weir" }
                 nav aria-label="Sections" {
-                    @for section in [OVERVIEW, TOPICS, SUBSCRIPTIONS, GROUPS, TRANSACTIONS, DEAD_LETTERS] {
+                    @for section in [OVERVIEW, TOPICS, SUBSCRIPTIONS, EXCHANGES, GROUPS, TRANSACTIONS, DEAD_LETTERS] {
                         a href=(section.path)
                             aria-current=[(self.section == Some(section)).then_some("page")] {
                             (section.title)

@@ -24,7 +24,7 @@ pub(crate) fn name(full: &str) -> Markup {
     html! { span.name { span.namespace { (namespace) } (own) } }
 }
 
-/// Links to the page of a `topic`, a `subscription` or a `group`.
+/// Links to the page of a `topic`, a `subscription`, an `exchange` or a `group`.
 pub(crate) fn link(kind: &str, full: &str) -> Markup {
     html! { a href=(Address::of(kind, full)) { (name(full)) } }
 }

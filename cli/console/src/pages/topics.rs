@@ -13,6 +13,7 @@ use crate::visit::Visit;
 use maud::{Markup, html};
 use std::cmp::Reverse;
 use std::collections::HashMap;
+use weir_admin::modes::durability_of;
 use weir_admin::survey::{Survey, TopicSummary};
 use weir_proto::{limits, v1};
 
@@ -149,11 +150,16 @@ fn settings(spec: &v1::TopicSpec) -> Markup {
         v1::CleanupPolicy::CompactAndDelete => "compactAndDelete",
     };
     let is_unlimited = spec.retention_ms.is_none() && spec.retention_bytes.is_none();
+    let retention = match spec {
+        v1::TopicSpec { until_acknowledged: true, .. } => "until acknowledged",
+        v1::TopicSpec { memory: false, .. } if is_unlimited => "no limit",
+        v1::TopicSpec { .. } => "",
+    };
     let texts = [
-        ("durability", if spec.quorum_memory { "quorumMemory" } else { "quorumSync" }),
+        ("durability", durability_of(spec)),
         ("cleanup.policy", policy),
         ("timestampType", if spec.log_append_time { "logAppendTime" } else { "createTime" }),
-        ("retention", if is_unlimited { "no limit" } else { "" }),
+        ("retention", retention),
     ];
     parts::settings(&texts, &limits::of_topic(spec))
 }

@@ -1,0 +1,83 @@
+//! The list of exchanges, and the bindings of one.
+
+use crate::failure::Failure;
+use crate::html::format;
+use crate::html::layout::{EXCHANGES, Page};
+use crate::html::parts::{self, card, link};
+use crate::html::table::Table;
+use crate::visit::Visit;
+use maud::html;
+use weir_admin::exchanges::{arguments_of, declarer_of, destination_kind, type_of};
+use weir_admin::versions::or_too_old;
+use weir_proto::v1;
+
+/// A binding with the text in which a search looks: its destination and its key.
+struct Row {
+    binding: v1::Binding,
+    is_listed: bool,
+    searched: String,
+}
+
+pub(crate) async fn list(visit: &Visit) -> Result<Page, Failure> {
+    let exchanges = visit.client().exchanges().await.map_err(or_too_old)?;
+    let count = exchanges.len();
+    let table = Table::new("exchanges", exchanges)
+        .name("Exchange", |row| row.name.as_str(), |row| link("exchange", &row.name))
+        .text("Type", |row| html! { (type_of(row)) })
+        .text("Declared by", |row| html! { (declarer_of(row)) })
+        .minor()
+        .paged(&visit.address, "Exchange")?;
+    let body = html! {
+        header.title { h1 { "Exchanges" } span.hint { (format::count(count as f64)) } }
+        section.card { (table) }
+        @if count == 0 {
+            p.hint { "AMQP clients declare them, and so does " code { "weir exchange create NAME" } "." }
+        }
+    };
+    Ok(Page::new(EXCHANGES, "Exchanges", body))
+}
+
+pub(crate) async fn exchange(visit: &Visit) -> Result<Page, Failure> {
+    let name = visit.name("exchange")?;
+    let exchange = visit.client().exchange(&name).await.map_err(or_too_old)?;
+    let bindings = visit.client().bindings(std::slice::from_ref(&name)).await?;
+    let row = |v1::BindingStatus { binding, listed }| {
+        let binding: v1::Binding = binding.unwrap_or_default();
+        let searched = format!("{} {}", binding.destination, binding.key);
+        Row { binding, is_listed: listed, searched }
+    };
+    let table = Table::new("bindings", Vec::from_iter(bindings.into_iter().map(row)))
+        .name(
+            "Destination",
+            |row| row.searched.as_str(),
+            |row| link(destination_kind(&row.binding), &row.binding.destination),
+        )
+        .text("Kind", |row| html! { (destination_kind(&row.binding)) })
+        .minor()
+        .text("Key", |row| html! { span.name { (format::visible(&row.binding.key)) } })
+        .text(
+            "Headers",
+            |row| html! { span.name { (format::visible(&arguments_of(&row.binding))) } },
+        )
+        .text("Bound by", |row| html! { (if row.is_listed { "manifest" } else { "client" }) })
+        .minor()
+        .paged(&visit.address, "Destination")?;
+    let spec = exchange.spec.clone().unwrap_or_default();
+    let flag = |is_set: bool| if is_set { "true" } else { "" };
+    let settings = [
+        ("type", type_of(&exchange)),
+        ("declared by", declarer_of(&exchange)),
+        ("alternate", spec.alternate.as_str()),
+        ("internal", flag(spec.internal)),
+        ("delays", flag(spec.delays)),
+        ("autoDelete", flag(spec.auto_delete)),
+    ];
+    let body = html! {
+        (parts::heading("exchange", &name, &[("Overview", "/exchange")], "Overview"))
+        div.pair.wide {
+            (card("Bindings", html! {}, table))
+            (card("Settings", html! {}, parts::settings(&settings, &[])))
+        }
+    };
+    Ok(Page::new(EXCHANGES, &name, body))
+}

@@ -1,0 +1,325 @@
+//! `weir exchange`.
+
+use super::apply::{Apply, apply_files};
+use super::common::deletion;
+use super::resource::{self, Resource};
+use crate::confirm::Confirm;
+use crate::{Output, args, counted};
+use clap::Subcommand;
+use clap::builder::{OsStringValueParser, PossibleValuesParser, TypedValueParser as _};
+use serde_json::{Value, json};
+use std::collections::HashMap;
+use std::ffi::OsString;
+use tonic::Code;
+use weir_admin::change::await_version;
+use weir_admin::exchanges::{TYPES, arguments_of, declarer_of, destination_kind, type_of};
+use weir_admin::versions::or_too_old;
+use weir_client::{Client, Error};
+use weir_proto::v1;
+
+/// Argument for an exchange.
+#[derive(clap::Args)]
+pub(crate) struct ExchangeName {
+    /// Name of the exchange.
+    #[arg(value_parser = args::name)]
+    name: String,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Create {
+    #[command(flatten)]
+    exchange: ExchangeName,
+    /// How it selects among its bindings. The type cannot change.
+    #[arg(long = "type", value_name = "TYPE", default_value = "direct",
+        value_parser = PossibleValuesParser::new(TYPES.map(|(word, _)| word)))]
+    kind: String,
+    /// Exchange for the messages that match no binding.
+    #[arg(long, value_name = "EXCHANGE", value_parser = args::name)]
+    alternate: Option<String>,
+    /// Accept messages only from other exchanges.
+    #[arg(long)]
+    internal: bool,
+    /// Delay each message by the milliseconds in its header x-delay.
+    #[arg(long)]
+    delays: bool,
+}
+
+/// A binding, which all these arguments identify.
+#[derive(clap::Args)]
+pub(crate) struct Binding {
+    #[command(flatten)]
+    exchange: ExchangeName,
+    /// Topic or queue in the namespace of the exchange.
+    #[arg(value_parser = args::name)]
+    destination: String,
+    /// The destination is another exchange.
+    #[arg(long)]
+    to_exchange: bool,
+    /// Routing key, or a pattern for the type topic.
+    #[arg(long, allow_hyphen_values = true)]
+    key: Option<String>,
+    /// For the type headers: a header to match; without a value, any value matches. With
+    /// x-match=any, one matching header is enough. Can be repeated.
+    #[arg(long = "header", value_name = "NAME[=VALUE]", allow_hyphen_values = true,
+        value_parser = OsStringValueParser::new().try_map(header))]
+    headers: Vec<args::Header>,
+}
+
+#[derive(Subcommand)]
+pub(crate) enum Exchange {
+    /// Lists all exchanges. A predefined one is listed while it has bindings.
+    #[command(after_help = "Example: weir exchange list")]
+    List,
+    /// Prints the settings and the bindings of an exchange.
+    #[command(after_help = "Example: weir exchange describe events")]
+    Describe(ExchangeName),
+    /// Creates an exchange that clients cannot delete. Fails if it exists.
+    #[command(after_help = "Example: weir exchange create events --type topic")]
+    Create(Create),
+    /// Creates or changes the topics, subscriptions and exchanges of manifest files.
+    Apply(Apply),
+    /// Routes messages of an exchange to a topic, a queue or another exchange.
+    #[command(after_help = "Examples:
+  weir exchange bind events orders --key 'order.*'
+  weir exchange bind amq.headers audit --to-exchange --header region=eu")]
+    Bind(Binding),
+    /// Removes a binding.
+    #[command(after_help = "Example: weir exchange unbind events orders --key 'order.*'")]
+    Unbind(Binding),
+    /// Deletes an exchange with the bindings from it and to it.
+    #[command(after_help = "Example: weir exchange delete events")]
+    Delete {
+        #[command(flatten)]
+        exchange: ExchangeName,
+        #[command(flatten)]
+        confirm: Confirm,
+    },
+}
+
+impl Exchange {
+    /// Returns true if the command can print a resource.
+    pub(crate) fn has_resource(&self) -> bool {
+        matches!(self, Self::List | Self::Describe(_))
+    }
+}
+
+fn header(text: OsString) -> Result<args::Header, String> {
+    match text.to_str() {
+        Some(name) if !name.is_empty() && !name.contains('=') => Ok((name.to_owned(), None)),
+        _ => args::header(text),
+    }
+}
+
+fn refused(code: Code, reason: &str, message: String) -> anyhow::Error {
+    Error::Refused { code, reason: reason.to_owned(), message }.into()
+}
+
+impl Binding {
+    /// Returns the binding as brokers list it.
+    fn into_wire(mut self, client: &Client) -> v1::Binding {
+        let source = client.full_name(&self.exchange.name);
+        let destination = match source.split_once('/') {
+            Some((namespace, _)) if !self.destination.contains('/') => {
+                format!("{namespace}/{}", self.destination)
+            }
+            _ => self.destination,
+        };
+        self.headers.sort();
+        let arguments = self.headers.into_iter().map(|(name, value)| v1::Header { name, value });
+        v1::Binding {
+            source,
+            key: self.key.unwrap_or_default(),
+            destination,
+            to_exchange: self.to_exchange,
+            arguments: arguments.collect(),
+        }
+    }
+}
+
+fn exchange_json(exchange: &v1::Exchange) -> Value {
+    let spec = exchange.spec.clone().unwrap_or_default();
+    json!({"name": exchange.name, "type": type_of(exchange), "declaredBy": declarer_of(exchange),
+        "alternate": Some(spec.alternate).filter(|name| !name.is_empty()),
+        "internal": spec.internal, "delays": spec.delays, "autoDelete": spec.auto_delete})
+}
+
+fn binding_json(binding: &v1::Binding) -> Value {
+    let header = |v1::Header { name, value }: &v1::Header| {
+        (name.clone(), Value::from(value.as_deref().map(String::from_utf8_lossy)))
+    };
+    json!({"exchange": binding.source, "destination": binding.destination, "key": binding.key,
+        "toExchange": binding.to_exchange,
+        "headers": serde_json::Map::from_iter(binding.arguments.iter().map(header))})
+}
+
+/// Prints exchanges with all bindings that a manifest can have, also those of clients.
+async fn print_resources(
+    client: &Client,
+    mut exchanges: Vec<v1::Exchange>,
+    output: Output,
+) -> anyhow::Result<()> {
+    for v1::Exchange { name, .. } in exchanges.extract_if(.., |exchange| exchange.predefined) {
+        output.note(format_args!("exchange {name} is predefined, and has no resource"));
+    }
+    let names = Vec::from_iter(exchanges.iter().map(|exchange| exchange.name.clone()));
+    let all = client.bindings(&names).await?;
+    let cluster = client.cluster();
+    let mut lists = HashMap::<String, Vec<v1::Binding>>::new();
+    for binding in all.into_iter().filter_map(|found| found.binding) {
+        let v1::Binding { source, destination, to_exchange, .. } = &binding;
+        let is_text =
+            |h: &v1::Header| h.value.as_deref().is_some_and(|v| str::from_utf8(v).is_ok());
+        if !binding.arguments.iter().all(is_text) {
+            output.note(format_args!(
+                "a binding of {source} to {destination} is left out: a header has no text as its value"
+            ));
+        } else if *to_exchange || cluster.topic(destination).is_none_or(|topic| !topic.temporary) {
+            lists.entry(source.clone()).or_default().push(binding);
+        }
+    }
+    let resource = |exchange: &v1::Exchange| {
+        Resource::of_exchange(exchange, &lists.remove(&exchange.name).unwrap_or_default())
+    };
+    Ok(resource::print(&Vec::from_iter(exchanges.iter().map(resource)))?)
+}
+
+async fn list(client: &Client, output: Output) -> anyhow::Result<()> {
+    let all = client.exchanges().await.map_err(or_too_old)?;
+    if output == Output::Yaml {
+        return print_resources(client, all, output).await;
+    }
+    let mut text = format!("{:<40} {:<8} DECLARED BY", "NAME", "TYPE");
+    for one in &all {
+        text += &format!("\n{:<40} {:<8} {}", one.name, type_of(one), declarer_of(one));
+    }
+    Ok(output.done(text, all.iter().map(exchange_json).collect())?)
+}
+
+async fn describe(client: &Client, name: String, output: Output) -> anyhow::Result<()> {
+    let exchange = client.exchange(&name).await.map_err(or_too_old)?;
+    if output == Output::Yaml {
+        return print_resources(client, vec![exchange], output).await;
+    }
+    let spec = exchange.spec.clone().unwrap_or_default();
+    let mut text = format!("{}, {}, {}", exchange.name, type_of(&exchange), declarer_of(&exchange));
+    let remarks = [
+        (spec.internal, "internal"),
+        (spec.delays, "delays messages"),
+        (spec.auto_delete, "deleted with its last binding"),
+        (!spec.alternate.is_empty(), &*format!("alternate {}", spec.alternate)),
+    ];
+    for (_, remark) in remarks.iter().filter(|(applies, _)| *applies) {
+        text += &format!(", {remark}");
+    }
+    text += &format!("\n{:<24} {:<8} {:<40} {:<6} HEADERS", "KEY", "TO", "DESTINATION", "LISTED");
+    let mut bindings = Vec::new();
+    for v1::BindingStatus { binding, listed } in client.bindings(&[name]).await? {
+        let binding = binding.unwrap_or_default();
+        let row = format!(
+            "\n{:<24} {:<8} {:<40} {:<6} {}",
+            binding.key,
+            destination_kind(&binding),
+            binding.destination,
+            if listed { "yes" } else { "no" },
+            arguments_of(&binding)
+        );
+        text += row.trim_end();
+        let mut json = binding_json(&binding);
+        json["listed"] = listed.into();
+        bindings.push(json);
+    }
+    let mut json = exchange_json(&exchange);
+    json["bindings"] = bindings.into();
+    Ok(output.done(text, json)?)
+}
+
+async fn create(client: &Client, args: Create, output: Output) -> anyhow::Result<()> {
+    let Create { exchange, kind, alternate, internal, delays } = args;
+    let name = client.full_name(&exchange.name);
+    match client.exchange(&name).await {
+        Ok(_) => {
+            let message = format!("exchange {name} already exists; change it with `weir apply`");
+            return Err(refused(Code::FailedPrecondition, "CONFLICT", message));
+        }
+        Err(Error::Refused { code: Code::NotFound, .. }) => {}
+        Err(error) => return Err(or_too_old(error).into()),
+    }
+    let (_, kind) = TYPES.into_iter().find(|(word, _)| *word == kind).expect("clap has checked it");
+    let spec = v1::ExchangeSpec {
+        r#type: kind.into(),
+        alternate: alternate.unwrap_or_default(),
+        internal,
+        delays,
+        ..Default::default()
+    };
+    let request =
+        v1::ApplyExchangeRequest { name: name.clone(), spec: Some(spec), ..Default::default() };
+    await_version(client, client.exchange_admin().await?.apply_exchange(request).await).await?;
+    let json = json!({"name": name, "result": "created"});
+    Ok(output.done(format_args!("exchange {name} created"), json)?)
+}
+
+async fn set_binding(
+    client: &Client,
+    binding: v1::Binding,
+    is_wanted: bool,
+    output: Output,
+) -> anyhow::Result<()> {
+    let v1::Binding { source, destination, .. } = &binding;
+    let kind = destination_kind(&binding);
+    let mut admin = client.exchange_admin().await?;
+    let text = if is_wanted {
+        await_version(client, admin.bind(binding.clone()).await).await?;
+        format!("{kind} {destination} bound to exchange {source}")
+    } else {
+        // brokers accept a binding that does not exist, which would hide a mistyped key
+        let all = client.bindings(std::slice::from_ref(source)).await.map_err(or_too_old)?;
+        if all.iter().all(|found| found.binding.as_ref() != Some(&binding)) {
+            let message = format!("{source} has no such binding; see `weir exchange describe`");
+            return Err(refused(Code::NotFound, "NOT_FOUND", message));
+        }
+        await_version(client, admin.unbind(binding.clone()).await).await?;
+        format!("{kind} {destination} unbound from exchange {source}")
+    };
+    let mut json = binding_json(&binding);
+    json["bound"] = is_wanted.into();
+    Ok(output.done(text, json)?)
+}
+
+async fn delete(
+    client: &Client,
+    name: &str,
+    confirm: Confirm,
+    output: Output,
+) -> anyhow::Result<()> {
+    let name = client.full_name(name);
+    if confirm.asks() {
+        let found = client.exchange(&name).await.map_err(or_too_old)?;
+        let bindings = client.bindings(std::slice::from_ref(&name)).await?.len() as u64;
+        let declared = if found.owner_uid.is_empty() { "" } else { super::removal::DECLARED };
+        let what = format!("This deletes exchange {name} with {}.", counted(bindings, "binding"));
+        confirm.require(what + declared, output)?;
+    }
+    let sent = client.exchange_admin().await?.delete_exchange(deletion(&name)).await;
+    await_version(client, sent).await?;
+    let json = json!({"name": name, "deleted": true});
+    Ok(output.done(format_args!("exchange {name} deleted"), json)?)
+}
+
+pub(crate) async fn exchange(
+    client: &Client,
+    command: Exchange,
+    output: Output,
+) -> anyhow::Result<()> {
+    match command {
+        Exchange::List => list(client, output).await,
+        Exchange::Describe(ExchangeName { name }) => describe(client, name, output).await,
+        Exchange::Create(args) => create(client, args, output).await,
+        Exchange::Apply(apply) => apply_files(client, apply, output).await,
+        Exchange::Bind(args) => set_binding(client, args.into_wire(client), true, output).await,
+        Exchange::Unbind(args) => set_binding(client, args.into_wire(client), false, output).await,
+        Exchange::Delete { exchange, confirm } => {
+            delete(client, &exchange.name, confirm, output).await
+        }
+    }
+}

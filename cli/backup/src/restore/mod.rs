@@ -4,6 +4,7 @@
 mod parts;
 mod rest;
 mod seal;
+mod subscriptions;
 
 use crate::calls::{self, has_reason, service};
 use crate::format::{Catalog, LogId, Subscription};
@@ -334,7 +335,7 @@ impl Restore<'_> {
                 .catalog
                 .subscriptions
                 .iter()
-                .map(|s| declared(self.client, s, observer))
+                .map(|s| subscriptions::declared(self.client, s, observer))
                 .collect(),
             sealed: Vec::new(),
             queues: self
@@ -385,23 +386,4 @@ impl Restore<'_> {
         let ids: BTreeSet<u64> = self.staged_ids.values().copied().collect();
         Ok(cluster.metadata.topics.iter().any(|t| !t.internal && ids.contains(&t.id)))
     }
-}
-
-/// Pauses a new subscription whose push requests would lack their secret headers. Otherwise its
-/// messages could all become dead letters.
-fn declared(
-    client: &Client,
-    Subscription { name, spec, .. }: &Subscription,
-    observer: &SharedObserver,
-) -> v1::ApplySubscriptionRequest {
-    let mut spec = spec.clone();
-    let headers = spec.push.as_mut().map(|push| std::mem::take(&mut push.headers));
-    if headers.is_some_and(|all| !all.is_empty()) && client.cluster().subscription(name).is_none() {
-        spec.paused = true;
-        observer.note(format!(
-            "subscription {name} is paused, because a backup has no secret headers; \
-             apply it with them to continue"
-        ));
-    }
-    v1::ApplySubscriptionRequest { name: name.clone(), spec: Some(spec), ..Default::default() }
 }

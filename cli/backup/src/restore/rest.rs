@@ -1,6 +1,7 @@
 //! What a restore creates after its commit: memory topics with their subscriptions, exchanges and
 //! bindings. None of them has records, and what exists is kept, so this step can be repeated.
 
+use super::subscriptions::declared;
 use crate::calls::{self, service};
 use crate::format::{Binding, Catalog, Exchange};
 use crate::{SharedObserver, Summary};
@@ -142,7 +143,7 @@ impl Step<'_> {
         }
         let mut subscriptions = Vec::new();
         for new in rest.subscriptions.iter().filter(|s| cluster.subscription(&s.name).is_none()) {
-            let request = super::declared(self.client, new, self.observer);
+            let request = declared(self.client, new, self.observer);
             subscriptions.push((format!("subscription {}", new.name), request));
         }
         let topics = self.send(topics, |at, request| async move {

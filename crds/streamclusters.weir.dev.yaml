@@ -275,7 +275,7 @@ spec:
                           type: array
                       type: object
                     exposure:
-                      description: A Service for each broker, for clients outside of Kubernetes.
+                      description: Services for clients outside of Kubernetes.
                       nullable: true
                       properties:
                         annotations:
@@ -297,7 +297,8 @@ spec:
                         hosts:
                           description: |-
                             DNS names in the certificate, such as `b{ordinal}.weir.example.org`. Each broker advertises
-                            the first one, with its ordinal.
+                            the first one, with its ordinal, and has a Service. A listener of the protocol `amqp` may
+                            have only `bootstrapHost`, because any broker serves its clients.
                           items:
                             maxLength: 253
                             pattern: ^([-.a-z0-9]|[{]ordinal[}])+$
@@ -331,12 +332,10 @@ spec:
                           - NodePort
                           - PortForward
                           type: string
-                      required:
-                      - hosts
                       type: object
                       x-kubernetes-validations:
                       - message: the first host must contain {ordinal}, because clients connect to each broker
-                        rule: self.type in ['NodePort', 'PortForward'] || size(self.hosts) > 0 && self.hosts[0].contains('{ordinal}')
+                        rule: self.type in ['NodePort', 'PortForward'] || !has(self.hosts) || size(self.hosts) > 0 && self.hosts[0].contains('{ordinal}')
                       - message: NodePort and PortForward need port, the port of the first broker, up to 65436
                         rule: '!(self.type in [''NodePort'', ''PortForward'']) || has(self.port) && self.port <= 65436'
                       - message: NodePort and PortForward have no bootstrapHost; clients start with the port of any broker
@@ -368,12 +367,13 @@ spec:
                     protocol:
                       default: grpc
                       description: |-
-                        Protocol of its clients: `grpc`, `kafka`, or `http` for JSON, server-sent events, WebSocket
-                        and gRPC-Web.
+                        Protocol of its clients: `grpc`, `kafka`, `amqp` (AMQP 0-9-1), or `http` for JSON,
+                        server-sent events, WebSocket and gRPC-Web.
                       enum:
                       - grpc
                       - http
                       - kafka
+                      - amqp
                       type: string
                     tls:
                       default:
@@ -436,6 +436,8 @@ spec:
                     rule: self.protocol == 'grpc' || !has(self.apis)
                   - message: cors needs the protocol http
                     rule: self.protocol == 'http' || !has(self.cors)
+                  - message: exposure needs hosts; only with the protocol amqp, bootstrapHost alone is enough
+                    rule: '!has(self.exposure) || has(self.exposure.hosts) || self.protocol == ''amqp'' && has(self.exposure.bootstrapHost)'
                 maxItems: 8
                 type: array
                 x-kubernetes-validations:

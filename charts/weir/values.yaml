@@ -36,6 +36,12 @@ cluster:
     enabled: false
     # Port of the Kafka listener.
     port: 9092
+  # A listener for RabbitMQ's clients (AMQP 0-9-1), with the security of the gRPC port. With TLS it also accepts the passwords of StreamUsers. Cannot be combined with security.listeners.
+  amqp:
+    # Add a listener for RabbitMQ's clients.
+    enabled: false
+    # Port of the AMQP listener.
+    port: 5672
   # Whether volumes are kept when the StreamCluster is deleted: Retain or Delete.
   deletionPolicy: Retain
   # How an upgrade is finalized, after which brokers cannot return to the previous version: auto (by the operator) or manual. Empty: auto.
@@ -59,7 +65,7 @@ cluster:
 # Security of the cluster `default`. Its brokers and the operator use mutual TLS in every mode.
 security:
   # Enforce: clients need TLS, a credential and a grant. Optional: all are served, and missing grants are logged. "Off": no TLS and no checks.
-  # Empty: Enforce, except that a cluster from a version without security stays open until you set a mode, cluster.apis, cluster.http or cluster.kafka.
+  # Empty: Enforce, except that a cluster from a version without security stays open until you set a mode, cluster.apis, cluster.http, cluster.kafka or cluster.amqp.
   mode: ""
   # What ServiceAccounts may do in their own namespace without an AccessPolicy.
   sameNamespace: [Publish, Read, Consume]

@@ -10,7 +10,7 @@ use weir_proto::limits::{self, Limit};
 use weir_proto::{log_filter, names};
 use weir_security::Action;
 use weir_security::certificate::Mappings;
-use weir_security::settings::{self, Api, Mechanism, Settings, TlsMode};
+use weir_security::settings::{self, Api, Mechanism, Protocol, Settings, TlsMode};
 
 /// Longest `spec.finalizeAfter`, 30 days.
 const FINALIZE_AFTER_MS_MAX: u64 = 30 * 86_400_000;
@@ -201,7 +201,9 @@ fn listener(listener: &Listener) -> Result<settings::Listener, String> {
     {
         let by_port = kind.has_port_for_each_broker();
         require(!by_port || port.is_some_and(|port| port <= 65_436), listeners::NO_FIRST_PORT)?;
-        let differs = hosts.first().is_some_and(|host| by_port || host.contains(ORDINAL));
+        let has_one_address = listener.protocol == Protocol::Amqp && bootstrap_host.is_some();
+        require(!hosts.is_empty() || has_one_address, listeners::NO_HOSTS)?;
+        let differs = hosts.first().is_none_or(|host| by_port || host.contains(ORDINAL));
         require(differs, listeners::NO_ORDINAL)?;
         require(!by_port || bootstrap_host.is_none(), listeners::NO_BOOTSTRAP)?;
         for host in hosts.iter().chain(bootstrap_host) {
@@ -295,6 +297,9 @@ mod tests {
         let kafka = yaml(&format!("{defaults}\n{kafka}")).unwrap();
         assert!(kafka.contains("protocol: kafka") && kafka.contains("Ms: 60000"));
         assert!(!kafka.contains("autoCreateTopics"));
+        let amqp = "listeners: [{name: grpc}, {name: amqp, port: 5672, protocol: amqp}]";
+        let amqp = yaml(&format!("{defaults}\n{amqp}")).unwrap();
+        assert!(amqp.contains("protocol: amqp") && amqp.contains("replicas: 1"));
     }
 
     #[test]
@@ -319,6 +324,9 @@ mod tests {
             ("listeners: [{name: a, tls: {mode: 'Off'}}]", listeners::PLAINTEXT),
             ("listeners: [{name: a, exposure: {hosts: [a.org]}}]", listeners::NO_ORDINAL),
             ("listeners: [{name: a, exposure: {hosts: ['{ordinal}..org']}}]", "not a DNS name"),
+            ("listeners: [{name: a, exposure: {bootstrapHost: a.org}}]", listeners::NO_HOSTS),
+            ("listeners: [{name: a, protocol: amqp, exposure: {}}]", listeners::NO_HOSTS),
+            ("listeners: [{name: a, protocol: amqp}]", listeners::FIRST_IS_NATIVE),
             ("listeners: [{name: a, protocol: http}]", listeners::FIRST_IS_NATIVE),
             ("listeners: [{name: a, apis: [pubsub]}]", listeners::FIRST_IS_NATIVE),
             ("listeners: [{name: a, cors: {origins: ['*']}}]", "use exact origins"),

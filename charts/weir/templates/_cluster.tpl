@@ -93,9 +93,10 @@ template:
 {{- define "weir.listeners" -}}
 {{- $http := .Values.cluster.http | default dict }}
 {{- $kafka := .Values.cluster.kafka | default dict }}
-{{- if or .Values.cluster.apis $http.enabled $kafka.enabled }}
+{{- $amqp := .Values.cluster.amqp | default dict }}
+{{- if or .Values.cluster.apis $http.enabled $kafka.enabled $amqp.enabled }}
 {{- $security := .Values.security | default dict }}
-{{- if $security.listeners }}{{ fail "cluster.apis, cluster.http and cluster.kafka cannot be used with security.listeners; set apis and protocol in that list" }}{{ end }}
+{{- if $security.listeners }}{{ fail "cluster.apis, cluster.http, cluster.kafka and cluster.amqp cannot be used with security.listeners; set apis and protocol in that list" }}{{ end }}
 {{- $grpc := include "weir.listenersOfSecurity" . | fromYamlArray | first | default (dict "name" "grpc") }}
 {{- $all := list (merge (dict "apis" (prepend (.Values.cluster.apis | default list) "weir" | uniq)) $grpc) }}
 {{- if $http.enabled }}
@@ -106,6 +107,13 @@ template:
 {{- $own := dict "name" "kafka" "protocol" "kafka" "port" ($kafka.port | default 9092) }}
 {{- if ne (toString $security.mode) "Off" }}
 {{- $_ := set $own "authentication" (append ($grpc.authentication | default (list "serviceAccount" "certificate")) "scram") }}
+{{- end }}
+{{- $all = append $all (merge $own $grpc) }}
+{{- end }}
+{{- if $amqp.enabled }}
+{{- $own := dict "name" "amqp" "protocol" "amqp" "port" ($amqp.port | default 5672) }}
+{{- if ne (toString $security.mode) "Off" }}
+{{- $_ := set $own "authentication" (append ($grpc.authentication | default (list "serviceAccount" "certificate")) "plain") }}
 {{- end }}
 {{- $all = append $all (merge $own $grpc) }}
 {{- end }}

@@ -5,6 +5,7 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use weir_security::settings::{
     Api, CertificateMapping, Cors, DEFAULT_LISTENER, Mechanism, Protocol, TlsMode, is_default,
 };
@@ -27,6 +28,8 @@ pub(crate) const FIRST_IS_NATIVE: &str = "the first listener must have the proto
 pub(crate) const TWO_SOURCES: &str = "set secretRef or issuerRef, not both";
 pub(crate) const NO_ORDINAL: &str =
     "the first host must contain {ordinal}, because clients connect to each broker";
+pub(crate) const NO_HOSTS: &str =
+    "exposure needs hosts; only with the protocol amqp, bootstrapHost alone is enough";
 pub(crate) const NO_FIRST_PORT: &str =
     "NodePort and PortForward need port, the port of the first broker, up to 65436";
 pub(crate) const NO_BOOTSTRAP: &str =
@@ -43,14 +46,16 @@ pub(crate) const NO_BOOTSTRAP: &str =
     .message("apis needs the protocol grpc"))]
 #[x_kube(validation = Rule::new("self.protocol == 'http' || !has(self.cors)")
     .message("cors needs the protocol http"))]
+#[x_kube(validation = Rule::new("!has(self.exposure) || has(self.exposure.hosts) || \
+    self.protocol == 'amqp' && has(self.exposure.bootstrapHost)").message(NO_HOSTS))]
 pub struct Listener {
     /// Name of the listener and of its port in Services.
     #[schemars(length(max = 15), regex(pattern = LABEL_PATTERN))]
     #[x_kube(validation = Rule::new("!(self in ['grpc-peer', 'grpc-admin', 'peer', 'admin', \
         'internal', 'metrics'])").message(RESERVED_NAME))]
     pub name: String,
-    /// Protocol of its clients: `grpc`, `kafka`, or `http` for JSON, server-sent events, WebSocket
-    /// and gRPC-Web.
+    /// Protocol of its clients: `grpc`, `kafka`, `amqp` (AMQP 0-9-1), or `http` for JSON,
+    /// server-sent events, WebSocket and gRPC-Web.
     #[serde(default)]
     pub protocol: Protocol,
     /// APIs of a gRPC listener: `weir`, `pubsub` (Google Pub/Sub) and `rocketmq` (RocketMQ 5).
@@ -82,7 +87,7 @@ pub struct Listener {
     /// Accept tokens and passwords without TLS, because a service mesh encrypts the connections.
     #[serde(default)]
     pub allow_plaintext_credentials: bool,
-    /// A Service for each broker, for clients outside of Kubernetes.
+    /// Services for clients outside of Kubernetes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exposure: Option<Exposure>,
 }
@@ -149,7 +154,7 @@ pub struct IssuerRef {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[x_kube(validation = Rule::new("self.type in ['NodePort', 'PortForward'] || \
-    size(self.hosts) > 0 && self.hosts[0].contains('{ordinal}')").message(NO_ORDINAL))]
+    !has(self.hosts) || size(self.hosts) > 0 && self.hosts[0].contains('{ordinal}')").message(NO_ORDINAL))]
 #[x_kube(validation = Rule::new("!(self.type in ['NodePort', 'PortForward']) || \
     has(self.port) && self.port <= 65436").message(NO_FIRST_PORT))]
 #[x_kube(validation = Rule::new("!(self.type in ['NodePort', 'PortForward']) || \
@@ -160,7 +165,9 @@ pub struct Exposure {
     #[serde(default, rename = "type")]
     pub kind: ExposureKind,
     /// DNS names in the certificate, such as `b{ordinal}.weir.example.org`. Each broker advertises
-    /// the first one, with its ordinal.
+    /// the first one, with its ordinal, and has a Service. A listener of the protocol `amqp` may
+    /// have only `bootstrapHost`, because any broker serves its clients.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(min = 1, max = 4))]
     #[schemars(inner(length(max = 253), regex(pattern = "^([-.a-z0-9]|[{]ordinal[}])+$")))]
     pub hosts: Vec<String>,
@@ -185,6 +192,11 @@ pub struct Exposure {
 }
 
 impl Exposure {
+    /// Returns the ordinals of the brokers that have an address of their own, of `pods` brokers.
+    pub fn ordinals(&self, pods: i32) -> Range<i32> {
+        0..if self.hosts.is_empty() { 0 } else { pods }
+    }
+
     /// Returns the port at which clients reach a listener of the broker with this ordinal.
     pub fn port_of(&self, listener: &Listener, ordinal: i32) -> i32 {
         let first = self.port.unwrap_or(listener.port);

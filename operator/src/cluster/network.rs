@@ -73,7 +73,8 @@ pub(super) fn services(
         if let Some(exposure) = with_services(listener)
             && (is_offered(&listener) || seen.services.iter().any(exists))
         {
-            services.extend((0..pods).map(|at| exposed(cluster, names, listener, exposure, at)));
+            let brokers = exposure.ordinals(pods);
+            services.extend(brokers.map(|at| exposed(cluster, names, listener, exposure, at)));
             services.extend(bootstrap(cluster, names, listener, exposure));
         }
     }
@@ -90,7 +91,8 @@ pub(super) fn external_addresses(
     let mut all = Vec::new();
     for listener in &cluster.spec.listeners {
         let Some(exposure) = &listener.exposure else { continue };
-        let brokers = (0..pods).map(|at| (Some(at), exposure.address_of(listener, at)));
+        let brokers =
+            exposure.ordinals(pods).map(|at| (Some(at), exposure.address_of(listener, at)));
         let bootstrap = exposure.bootstrap_host.iter();
         let bootstrap = bootstrap.map(|at| format!("{at}:{}", exposure.port_of(listener, 0)));
         for (ordinal, address) in bootstrap.map(|address| (None, address)).chain(brokers) {
@@ -194,7 +196,9 @@ fn bootstrap(
     let mut own = exposure.clone();
     // an annotation for the DNS name of a broker must not point that name here
     own.annotations.retain(|_, value| {
-        *value = value.replace(&exposure.hosts[0], host);
+        if let Some(first) = exposure.hosts.first() {
+            *value = value.replace(first, host);
+        }
         !value.contains(ORDINAL)
     });
     let mut service = exposed(cluster, names, listener, &own, 0);

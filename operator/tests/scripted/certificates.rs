@@ -485,6 +485,24 @@ async fn a_bootstrap_host_has_a_service_of_the_ready_brokers_and_is_in_the_certi
 }
 
 #[tokio::test]
+async fn an_amqp_listener_with_only_a_bootstrap_host_has_one_service_for_all_brokers() {
+    let world = World::secured().await;
+    let exposure =
+        json!({"type": "ClusterIP", "bootstrapHost": "example.org", "annotations": {"a": "b"}});
+    let out = json!({"name": "out", "protocol": "amqp", "port": 5672, "exposure": exposure});
+    world.server.change_spec(CLUSTER, "listeners", json!([{"name": "grpc"}, out]));
+    world.steps(4).await;
+    let exposed = world.server.objects().into_keys().filter(|path| path.ends_with("-out"));
+    assert_eq!(Vec::from_iter(exposed), [format!("{SERVICE}-bootstrap-out")]);
+    assert_eq!(
+        world.server.get(CLUSTER).unwrap()["status"]["externalAddresses"],
+        json!([{"listener": "out", "address": "example.org:5672"}])
+    );
+    assert!(world.first().settings.listeners[1].advertise.is_empty());
+    world.first().serving["out"].check(&["example.org".into()], days_ago_ms(0)).unwrap();
+}
+
+#[tokio::test]
 async fn an_external_address_is_in_the_status_once_its_load_balancer_has_one() {
     let world = World::secured().await;
     let exposure = json!({"hosts": ["b{ordinal}.example.org"], "bootstrapHost": "example.org"});

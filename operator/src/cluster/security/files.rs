@@ -102,7 +102,7 @@ impl Plan {
             let stem = stem.as_deref().unwrap_or(SERVING);
             setting.certificate = (listener.tls.mode != TlsMode::Off).then(|| paths(stem));
             let Some(exposure) = &listener.exposure else { continue };
-            for ordinal in 0..input.pods {
+            for ordinal in exposure.ordinals(input.pods) {
                 let address = exposure.address_of(listener, ordinal);
                 setting.advertise.insert(input.names.broker(ordinal), address);
             }

@@ -19,6 +19,11 @@ pub enum DeletionPolicy {
     Delete,
 }
 
+/// Default of the kinds that store no records.
+pub(crate) fn delete() -> DeletionPolicy {
+    DeletionPolicy::Delete
+}
+
 /// Reference to a StreamCluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]

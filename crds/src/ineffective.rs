@@ -2,7 +2,7 @@
 
 use crate::access::{AccessPolicy, StreamUser};
 use crate::cleanup::CleanupPolicy;
-use crate::{Mode, StartPosition, Subscription, Topic, duration};
+use crate::{Exchange, ExchangeType, Mode, StartPosition, Subscription, Topic, duration};
 
 /// The path of a field, and the words that follow "has no effect".
 type Field = (&'static str, &'static str);
@@ -21,6 +21,10 @@ impl Ineffective for StreamUser {}
 
 impl Ineffective for Topic {
     fn ineffective(&self) -> Vec<Field> {
+        if self.spec.until_acknowledged && !self.spec.has_retention() {
+            let why = "with the policy compact; set `policy: compactAndDelete`";
+            return vec![("spec.untilAcknowledged", why)];
+        }
         let cleanup = self.spec.cleanup.as_ref();
         let Some(cleanup) = cleanup.filter(|c| c.policy == CleanupPolicy::Delete) else {
             return Vec::new();
@@ -62,6 +66,25 @@ impl Ineffective for Subscription {
             (
                 spec.selector.as_deref().is_some_and(compares_with_word_in_double_quotes),
                 ("spec.selector", "on text in double quotes, which name a header; use 'text'"),
+            ),
+        ])
+    }
+}
+
+impl Ineffective for Exchange {
+    fn ineffective(&self) -> Vec<Field> {
+        let kind = self.spec.kind;
+        let mut bindings = self.spec.bindings.iter();
+        let has_key = bindings.clone().any(|binding| !binding.key.is_empty());
+        let has_arguments = bindings.any(|binding| !binding.arguments.is_empty());
+        those_that_hold([
+            (
+                has_key && matches!(kind, ExchangeType::Fanout | ExchangeType::Headers),
+                ("spec.bindings.key", "with this type; set `type: direct` or `topic`"),
+            ),
+            (
+                has_arguments && kind != ExchangeType::Headers,
+                ("spec.bindings.arguments", "with this type; set `type: headers`"),
             ),
         ])
     }

@@ -12,6 +12,7 @@ pub mod cleanup;
 pub mod cluster;
 mod common;
 pub mod duration;
+mod exchange;
 pub mod fields;
 mod grants;
 mod ineffective;
@@ -28,8 +29,9 @@ mod yaml;
 
 pub use cluster::{StreamCluster, StreamClusterSpec, StreamClusterStatus};
 pub use common::{ClusterRef, DeletionPolicy};
+pub use exchange::{Binding, Exchange, ExchangeSpec, ExchangeType, sort_bindings};
 pub use grants::ValidatedUser;
-pub use status::{SubscriptionStatus, TopicPartitionStatus, TopicStatus};
+pub use status::{ExchangeStatus, SubscriptionStatus, TopicPartitionStatus, TopicStatus};
 pub use subscription::{
     DeadLetter, Mode, Push, Rate, Redelivery, StartPosition, Subscription, SubscriptionSpec,
     ValidatedSubscription,

@@ -10,7 +10,9 @@ use self::lines::{line_from, line_of_field, line_with};
 use crate::access::{AccessPolicy, StreamUser};
 use crate::ineffective::Ineffective;
 use crate::wording::{self, InvalidValue};
-use crate::{Invalid, Subscription, Topic, ValidatedSubscription, ValidatedTopic, ValidatedUser};
+use crate::{
+    Exchange, Invalid, Subscription, Topic, ValidatedSubscription, ValidatedTopic, ValidatedUser,
+};
 use serde::de::DeserializeOwned;
 use serde_yaml_ng::Value;
 use std::collections::BTreeMap;
@@ -25,6 +27,8 @@ pub struct Declared {
     pub topics: Vec<ValidatedTopic>,
     /// Valid subscriptions.
     pub subscriptions: Vec<ValidatedSubscription>,
+    /// Valid exchanges, without owners.
+    pub exchanges: Vec<weir_proto::v1::ApplyExchangeRequest>,
     /// Valid policies, without owners.
     pub policies: Vec<weir_proto::v1::ApplyPolicyRequest>,
     /// Valid users.
@@ -311,7 +315,7 @@ fn read_object(
     if let Some(InvalidValue { at, message }) = pitfalls::misread(value, text) {
         return fail(line_of_field(text, &at), message);
     }
-    let Declared { topics, subscriptions, policies, users, origins, notes } = declared;
+    let Declared { topics, subscriptions, exchanges, policies, users, origins, notes } = declared;
     let object = Object { file, start, value, text, origins, notes, fail };
     match kind {
         "Topic" => topics.extend(object.read("topic", Topic::validate, |t| &t.name)),
@@ -322,6 +326,7 @@ fn read_object(
                 |s| &s.name,
             ));
         }
+        "Exchange" => exchanges.extend(object.read("exchange", Exchange::validate, |e| &e.name)),
         "AccessPolicy" => {
             policies.extend(object.read("policy", AccessPolicy::validate, |p| &p.name))
         }
@@ -385,7 +390,8 @@ impl Object<'_> {
 /// The `apiVersion` of all resources.
 const API_VERSION: &str = "weir.dev/v1alpha1";
 /// Kinds of resources.
-const KINDS: [&str; 5] = ["Topic", "Subscription", "AccessPolicy", "StreamUser", "StreamCluster"];
+const KINDS: [&str; 6] =
+    ["Topic", "Subscription", "Exchange", "AccessPolicy", "StreamUser", "StreamCluster"];
 
 /// Returns the kind of a resource, or the invalid field with a message that names valid values.
 fn kind_of(value: &Value) -> Result<&str, (&'static str, String)> {
@@ -395,7 +401,7 @@ fn kind_of(value: &Value) -> Result<&str, (&'static str, String)> {
         return Err(("", format!("{} {text}", wording::shown(value))));
     }
     let field = |name: &str| value.get(name).filter(|value| !value.is_null());
-    let kinds = "Topic, Subscription, AccessPolicy, StreamUser, StreamCluster or List";
+    let kinds = "Topic, Subscription, Exchange, AccessPolicy, StreamUser, StreamCluster or List";
     let api = field("apiVersion");
     let kind = field("kind");
     match api {
@@ -481,7 +487,7 @@ mod tests {
         let (_, errors) = read(&GOOD.replace("kind: Topic", "kind: Queue"));
         assert_eq!(
             errors,
-            ["a.yaml:2: kind: must be Topic, Subscription, AccessPolicy, StreamUser, \
+            ["a.yaml:2: kind: must be Topic, Subscription, Exchange, AccessPolicy, StreamUser, \
               StreamCluster or List, not 'Queue'"]
         );
         let (_, errors) = read("kind: [\n");
@@ -742,7 +748,8 @@ mod tests {
         };
         let no_api: String = without("apiVersion");
         let no_kind: String = without("kind");
-        let kinds = "Topic, Subscription, AccessPolicy, StreamUser, StreamCluster or List";
+        let kinds =
+            "Topic, Subscription, Exchange, AccessPolicy, StreamUser, StreamCluster or List";
         wrong(&no_api, "a.yaml:1: apiVersion is missing: write `apiVersion: weir.dev/v1alpha1`");
         wrong(&no_kind, &format!("a.yaml:1: kind is missing: write {kinds}"));
         wrong(

@@ -1,4 +1,4 @@
-//! Observed states of topics and subscriptions.
+//! Observed states of topics, subscriptions and exchanges.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use schemars::JsonSchema;
@@ -70,5 +70,21 @@ pub struct SubscriptionStatus {
     pub overflowed_messages: Option<i64>,
     /// Time at which the backlog was measured: at most every five minutes, or when another field of
     /// the status changes.
+    pub measured_at: Option<Time>,
+}
+
+/// Observed state of an exchange.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ExchangeStatus {
+    /// Latest generation of the spec that the operator has processed.
+    pub observed_generation: Option<i64>,
+    /// `Ready`: the exchange exists with all bindings of the spec.
+    #[serde(default)]
+    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
+    pub conditions: Vec<Condition>,
+    /// Distinct bindings of the spec that the brokers had at `measuredAt`, without those of clients.
+    pub bindings: Option<u32>,
+    /// Time at which the bindings were counted. That happens when the status changes.
     pub measured_at: Option<Time>,
 }

@@ -217,7 +217,7 @@ pub struct SubscriptionSpec {
     /// What happens to the position when the Subscription is deleted. `Delete` (the default)
     /// deletes it. `Retain` keeps it, and with it the topic's unacknowledged records, until a
     /// Subscription of the same name takes it over.
-    #[serde(default = "delete")]
+    #[serde(default = "crate::common::delete")]
     pub deletion_policy: DeletionPolicy,
 }
 
@@ -278,10 +278,6 @@ pub struct DeadLetter {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 507))]
     pub topic: Option<String>,
-}
-
-fn delete() -> DeletionPolicy {
-    DeletionPolicy::Delete
 }
 
 /// A subscription whose fields are valid.

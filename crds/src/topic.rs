@@ -11,6 +11,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use weir_proto::{limits, v1};
 
+// The API server and the operator refuse with the same texts.
+const ONE_REPLICA: &str = "a topic with the durability memory has one replica; omit replicas";
+const NO_COMPACTION: &str =
+    "a topic with the durability memory is not compacted; use the policy delete";
+
 /// When a publish is acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -21,6 +26,8 @@ pub enum Durability {
     /// After a majority of the replicas has it in memory. This is faster, but records are lost if a
     /// majority loses power at the same time.
     QuorumMemory,
+    /// After its only broker has it in memory. Nothing is written to disk.
+    Memory,
 }
 
 /// How long records are kept. Records that a subscription has not acknowledged are always kept.
@@ -91,6 +98,14 @@ pub struct TopicLimits {
      (!has(self.topicName) || self.topicName == oldSelf.topicName)"
 ).message("topicName cannot change: create a new topic"))]
 #[x_kube(validation = Rule::new(cleanup::RETENTION_RULE).message(RETENTION_MESSAGE))]
+#[x_kube(validation = Rule::new(
+    "self.durability != 'memory' || !has(self.replicas) || self.replicas == 1"
+).message(ONE_REPLICA))]
+#[x_kube(validation = Rule::new(
+    "self.durability != 'memory' || !has(self.cleanup) || self.cleanup.policy == 'delete'"
+).message(NO_COMPACTION))]
+#[x_kube(validation = Rule::new("(self.durability == 'memory') == (oldSelf.durability == 'memory')")
+    .message("durability cannot change to or from memory: create a new topic"))]
 pub struct TopicSpec {
     /// Name of the topic in the brokers, for clients, policies and metrics: any text of up to 255
     /// bytes, with `/ % * # @` written as `%XX`. Default: `metadata.name`. Cannot change.
@@ -105,6 +120,7 @@ pub struct TopicSpec {
     pub partitions: u32,
     /// Replicas of each partition, on different brokers: 1, 3, 5 or 7. With 3 replicas a partition
     /// stays available when one broker fails. Default: `topicDefaults` of the cluster, or else 3.
+    /// With the durability `memory` it is always 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = limits::REPLICAS.min, max = limits::REPLICAS.max))]
     #[x_kube(validation = Rule::new("self % 2 == 1").message("use 1, 3, 5 or 7 replicas: an even number survives no more failures than one less"))]
@@ -112,9 +128,15 @@ pub struct TopicSpec {
     /// How long records are kept. Default: `topicDefaults` of the cluster, or else without limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retention: Option<Retention>,
+    /// Remove records as soon as all subscriptions have acknowledged them, as a queue does. Without
+    /// a subscription, only `retention` removes records.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub until_acknowledged: bool,
     /// When a publish is acknowledged. `quorumSync` (the default): after a majority of the replicas
     /// has synced it to disk. `quorumMemory`: after a majority has it in memory, which is faster,
-    /// but loses records if a majority loses power at the same time.
+    /// but loses records if a majority loses power at the same time. `memory`: after one broker has
+    /// it in memory; the topic is emptied when that broker stops, and drops its oldest records when
+    /// it is full. It cannot change to or from `memory`.
     #[serde(default)]
     pub durability: Durability,
     /// Source of the timestamps of records. The default is `createTime`, their publisher.
@@ -149,6 +171,11 @@ fn partitions() -> u32 {
 }
 
 impl TopicSpec {
+    /// Returns true if the topic is in the memory of one broker.
+    pub fn is_in_memory(&self) -> bool {
+        self.durability == Durability::Memory
+    }
+
     /// Returns true if the cleanup policy allows a retention.
     pub fn has_retention(&self) -> bool {
         self.cleanup.as_ref().is_none_or(|cleanup| cleanup.policy != CleanupPolicy::Compact)
@@ -169,8 +196,16 @@ pub struct ValidatedTopic {
 impl Topic {
     /// Validates every field and converts the spec for the brokers.
     pub fn validate(&self) -> Result<ValidatedTopic, Invalid> {
-        let replicas = self.spec.replicas.unwrap_or(limits::REPLICAS.default as u32);
+        let memory = self.spec.is_in_memory();
+        let default = if memory { 1 } else { limits::REPLICAS.default as u32 };
+        let replicas = self.spec.replicas.unwrap_or(default);
         check_replicas(limits::REPLICAS.path, replicas)?;
+        if memory && replicas > 1 {
+            return Err(invalid(limits::REPLICAS.path, ONE_REPLICA));
+        }
+        if memory && self.spec.cleanup.as_ref().is_some_and(|c| c.policy != CleanupPolicy::Delete) {
+            return Err(invalid("spec.cleanup.policy", NO_COMPACTION));
+        }
         if self.spec.retention.is_some() && !self.spec.has_retention() {
             return Err(invalid("spec.retention", RETENTION_MESSAGE));
         }
@@ -187,8 +222,8 @@ impl Topic {
             log_append_time: self.spec.timestamp_type == Some(TimestampType::LogAppendTime),
             publish_bytes_per_second: bytes(limits::PUBLISH_RATE, &rate)?,
             cleanup: self.spec.cleanup.as_ref().map(Cleanup::to_wire).transpose()?,
-            memory: false,
-            until_acknowledged: false,
+            memory,
+            until_acknowledged: self.spec.until_acknowledged,
         };
         limits::check_topic(&spec)?;
         Ok(ValidatedTopic {

@@ -33,7 +33,7 @@ pub(crate) fn full_name(meta: &kube::core::ObjectMeta) -> Result<String, Invalid
     Ok(format!("{namespace}/{name}"))
 }
 
-/// Full name of a topic or a subscription: the name in `field`, or else that of its resource.
+/// Full name of an object in the brokers: the name in `field`, or else that of its resource.
 pub(crate) fn object_name(
     meta: &kube::core::ObjectMeta,
     field: &'static str,

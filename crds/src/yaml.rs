@@ -2,7 +2,7 @@
 
 use crate::access::{AccessPolicy, StreamUser};
 use crate::quantity::{KUBERNETES_PATTERN, explanation};
-use crate::{SIZE_PATTERN, StreamCluster, Subscription, Topic};
+use crate::{Exchange, SIZE_PATTERN, StreamCluster, Subscription, Topic};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt as _;
 use serde_json::{Value, json};
@@ -11,10 +11,11 @@ const FORMATS: [&str; 4] = ["uint", "uint8", "uint32", "uint64"];
 
 /// Returns every generated file: its path, relative to the root of the project, and its content.
 pub fn crd_files() -> Vec<(String, String)> {
-    let definitions: [CustomResourceDefinition; 5] = [
+    let definitions: [CustomResourceDefinition; 6] = [
         StreamCluster::crd(),
         Topic::crd(),
         Subscription::crd(),
+        Exchange::crd(),
         AccessPolicy::crd(),
         StreamUser::crd(),
     ];

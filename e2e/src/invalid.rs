@@ -21,7 +21,16 @@ pub fn subscription(name: &str, spec: &str) -> String {
     )
 }
 
-fn cluster(name: &str, spec: &str) -> String {
+/// Returns the manifest of an Exchange.
+pub fn exchange(name: &str, spec: &str) -> String {
+    format!(
+        "apiVersion: weir.dev/v1alpha1\nkind: Exchange\nmetadata: {{name: {name}}}\n\
+         spec: {{{spec}}}\n"
+    )
+}
+
+/// Returns the manifest of a StreamCluster.
+pub fn cluster(name: &str, spec: &str) -> String {
     format!(
         "apiVersion: weir.dev/v1alpha1\nkind: StreamCluster\nmetadata: {{name: {name}}}\n\
          spec: {{{spec}}}\n"
@@ -73,6 +82,9 @@ pub fn cases() -> Vec<(String, &'static str)> {
         (topic("bad", "retention: {bytes: 99999999999Ti}"), "retention.bytes must be 1 to 1024Ti"),
         (topic("bad", "cleanup: {policy: compact}, retention: {time: 1h}"), "has no retention"),
         (topic("bad", "durability: hope"), "Unsupported value"),
+        (topic("bad", "durability: memory, replicas: 3"), "has one replica"),
+        (topic("bad", "durability: memory, cleanup: {policy: compact}"), "is not compacted"),
+        (topic("load", "partitions: 6, durability: memory"), "cannot change to or from memory"),
         (topic("bad", "deletionPolicy: Maybe"), "Unsupported value"),
         (topic("bad", "partitons: 3"), "partitons"),
         (topic("load", "partitions: 3, replicas: 3"), "partitions can grow, never shrink"),
@@ -99,6 +111,7 @@ pub fn cases() -> Vec<(String, &'static str)> {
         (cluster("other", "listeners: [{name: a, authentication: []}]"), "[anonymous]"),
         (cluster("other", "listeners: [{name: a, tls: {mode: 'Off'}}]"), "credentials need TLS"),
         (cluster("other", "listeners: [{name: a, exposure: {hosts: [a]}}]"), "the first host"),
+        (cluster("other", "listeners: [{name: a, exposure: {bootstrapHost: a}}]"), "needs hosts"),
         (cluster("o", "listeners: [{name: a, exposure: {type: PortForward, hosts: [a]}}]"), "need"),
         (cluster("other", "tokenIssuers: [{name: a, issuer: a, jwks: {}}]"), "either uri or keys"),
         (cluster("other", "authorization: {sameNamespace: [Administer]}"), "use administrators"),
@@ -131,5 +144,9 @@ pub fn cases() -> Vec<(String, &'static str)> {
         (subscription("mail", "topic: load"), "topic cannot change"),
         (subscription("bad", "topic: load, holdRetention: true"), "require mode group"),
         (subscription("mail", "topic: orders, mode: group"), "adopted group cannot change"),
+        (exchange("bad", "type: random"), "Unsupported value"),
+        (exchange("bad", "bindings: [{key: a}]"), "either topic or exchange"),
+        (exchange("bad", "bindings: [{topic: a, exchange: b}]"), "either topic or exchange"),
+        (exchange("bad", "bindings: [{topic: bank/a}]"), "spec.bindings[0].topic"),
     ]
 }

@@ -118,6 +118,24 @@ fn each_security_mode_is_a_valid_cluster_with_a_test_pod_that_fits_it() {
 
 #[test]
 #[ignore = "needs Helm: make e2e"]
+fn the_amqp_listener_has_the_security_of_the_mode_and_accepts_passwords_with_tls() {
+    for (mode, wanted) in [
+        ("", "Required [ServiceAccount, Certificate, Plain]"),
+        ("Optional", "Optional [ServiceAccount, Certificate, Anonymous, Plain]"),
+        ("Off", "Off [Anonymous]"),
+    ] {
+        for text in rendered(&format!("security.mode={mode},cluster.amqp.enabled=true"), &[]) {
+            let spec: weir_crds::StreamClusterSpec =
+                serde_json::from_value(cluster(&text)).unwrap();
+            let amqp = spec.settings("weir").unwrap().listeners.remove(1);
+            assert_eq!((amqp.protocol.row().name, amqp.port), ("amqp", Some(5672)));
+            assert_eq!(format!("{:?} {:?}", amqp.tls, amqp.authentication), wanted);
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs Helm: make e2e"]
 fn secrets_and_workloads_are_granted_only_in_the_listed_namespaces() {
     for text in rendered("secretNamespaces={shop,weir}", &[]) {
         let bound = |kind: &str| -> Vec<_> {
@@ -143,6 +161,7 @@ fn secrets_and_workloads_are_granted_only_in_the_listed_namespaces() {
             assert_eq!(roles(verb, resource), ["weir-operator-secrets"]);
         }
         assert_eq!(roles("create", "accesspolicies"), ["weir-admin"]);
+        assert_eq!(roles("create", "exchanges"), ["weir-edit"]);
     }
 }
 
@@ -272,6 +291,8 @@ fn the_examples_of_the_notes_fit_the_values() {
         ("security.mode=Enforce", r#""audience":"weir.dev/weir/default""#),
         ("security.mode=Optional", "WARNING: security.mode is Optional"),
         ("monitoring.readers[0].namespace=a", "monitoring.readers has no effect"),
+        ("cluster.amqp.enabled=true", "amqps://default.weir.svc:5672/weir."),
+        ("cluster.amqp.enabled=true,security.mode=Off", "amqp://default.weir.svc:5672/weir."),
         ("cluster.http.origins[0]=https://a.org", "cluster.http.origins has no effect"),
         ("monitoring.rules.runbookUrl=https://a.org", "runbookUrl has no effect"),
         ("monitoring.podMonitor.scrapeClass=a", "scrapeClass has no effect"),
@@ -695,7 +716,7 @@ fn a_tool_that_knows_no_hooks_gets_none() {
     }
     // Argo CD applies the definitions itself
     for text in rendered("upgradeDefinitions=auto", &["--include-crds"]) {
-        assert_eq!(documents(&text, "CustomResourceDefinition").len(), 5);
+        assert_eq!(documents(&text, "CustomResourceDefinition").len(), 6);
         let jobs = documents(&text, "Job");
         assert_eq!(
             Vec::from_iter(jobs.iter().map(|job| &job["metadata"]["name"])),

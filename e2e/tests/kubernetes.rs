@@ -9,7 +9,7 @@ use kube::{Api, ResourceExt as _};
 use serde_json::json;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
-use weir_crds::{StreamCluster, Subscription, Topic};
+use weir_crds::{Exchange, StreamCluster, Subscription, Topic};
 use weir_e2e::load::under_load;
 use weir_e2e::security::{
     access, cert_manager, certificates, migration, network_policy, outage, quotas, strangers,
@@ -30,6 +30,7 @@ async fn a_cluster_from_installation_to_removal() -> anyhow::Result<()> {
         invalid_resources_are_refused(k),
         publish_and_consume(k),
         by_pattern_key_and_time(k),
+        exchange(k),
         kill_and_delete(k),
         drift(k),
         scale(k),
@@ -303,6 +304,18 @@ async fn by_pattern_key_and_time(k: &Kubernetes) -> anyhow::Result<()> {
     println!(
         "a subscription by pattern and routing key read two topics, and what was published later"
     );
+    Ok(())
+}
+
+/// An Exchange with a binding becomes ready, and the brokers confirm its deletion.
+async fn exchange(k: &Kubernetes) -> anyhow::Result<()> {
+    k.apply(&invalid::exchange("events", "bindings: [{topic: orders, key: paid}]")).await?;
+    k.ready::<Exchange>("events").await?;
+    let exchanges = k.api::<Exchange>();
+    assert_eq!(exchanges.get("events").await?.status.and_then(|status| status.bindings), Some(1));
+    exchanges.delete("events", &DeleteParams::default()).await?;
+    let is_gone = async || exchanges.get_opt("events").await.ok()?.is_none().then_some(());
+    k.until("the Exchange is gone", LONG, is_gone).await?;
     Ok(())
 }
 

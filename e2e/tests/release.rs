@@ -120,7 +120,9 @@ async fn resources(k: &Kubernetes) -> anyhow::Result<Vec<String>> {
     let own = "streamclusters,wt,wsub,accesspolicies,streamusers";
     for kinds in [own, "persistentvolumeclaims,customresourcedefinitions"] {
         let table = k.kubectl(&["get", kinds, "-n", NAMESPACE, "-o", columns]).await?;
-        let rows = table.lines().filter(|row| !row.starts_with("step-"));
+        // the upgrade adds the definition of Exchanges
+        let is_new = |row: &str| row.starts_with("step-") || row.starts_with("exchanges.weir.dev");
+        let rows = table.lines().filter(|row| !is_new(row));
         found.extend(rows.map(|row| row.split_whitespace().collect::<Vec<_>>().join(" ")));
     }
     let status = k.cluster().await?.status.context("a status")?;

@@ -68,11 +68,32 @@ async fn definitions_refuse_invalid_resources_and_have_columns_and_descriptions(
         assert!(refused.contains(message), "{yaml}: {refused:?} does not say {message:?}");
     }
     println!("{} invalid resources refused", invalid::cases().len());
+    queues(&server).await?;
     security(&server).await?;
     scaled(&server).await?;
     columns(&server).await?;
     volume_is_injected(&server).await?;
     kubectl_explains(&server).await
+}
+
+/// The manual's queue and exchange are accepted, and what identifies an exchange cannot change.
+async fn queues(server: &ApiServer) -> anyhow::Result<()> {
+    let apply = async |yaml: &str| apply(&server.client, "default", yaml).await;
+    for block in include_str!("../../docs/reference/resources.md").split("```yaml\n").skip(1) {
+        apply(block.split("```").next().context("a block")?).await?;
+    }
+    for (spec, message) in [
+        ("type: fanout", "type cannot change"),
+        ("type: topic, exchangeName: Events", "exchangeName cannot change"),
+        ("type: topic, clusterRef: {name: other}", "clusterRef cannot change"),
+    ] {
+        let refused = apply(&invalid::exchange("events", spec)).await.expect_err(spec).to_string();
+        assert!(refused.contains(message), "{refused:?} does not say {message:?}");
+    }
+    apply(&invalid::topic("volatile", "durability: memory, cleanup: {}")).await?;
+    let amqp = "{name: amqp, port: 5672, protocol: amqp, exposure: {bootstrapHost: a.test}}";
+    apply(&invalid::cluster("amqp", &format!("listeners: [{{name: grpc}}, {amqp}]"))).await?;
+    Ok(())
 }
 
 /// The examples of policies and users are accepted, and invalid variants of them are refused.
@@ -156,6 +177,7 @@ async fn columns(server: &ApiServer) -> anyhow::Result<()> {
         ("streamclusters", ["Brokers", "Ready"]),
         ("topics", ["Partitions", "Ready"]),
         ("subscriptions", ["Topic", "Backlog"]),
+        ("exchanges", ["Type", "Bindings"]),
         ("accesspolicies", ["Brokers", "Ready"]),
         ("streamusers", ["Secret", "Ready"]),
     ] {

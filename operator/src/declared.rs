@@ -181,6 +181,7 @@ macro_rules! declared_status {
 
 declared_status!(weir_crds::access::AccessPolicyStatus);
 declared_status!(weir_crds::access::StreamUserStatus);
+declared_status!(weir_crds::ExchangeStatus: bindings);
 declared_status!(weir_crds::TopicStatus: size);
 declared_status!(weir_crds::SubscriptionStatus:
     backlog, expired_messages, overflowed_messages, backlog_size, oldest_unacked_seconds);
@@ -213,14 +214,32 @@ pub struct Lookup<'a> {
     address: &'a str,
 }
 
-impl Lookup<'_> {
+impl<'a> Lookup<'a> {
+    /// Prepares the search for an object in the cluster with this admin address.
+    pub(crate) fn new(
+        brokers: &'a Brokers,
+        address: &'a str,
+        snapshot: &'a ClusterSnapshot,
+        name: &'a str,
+    ) -> Self {
+        Self { name, snapshot, brokers, address }
+    }
+
     /// Reads the object with a call of the Security service.
     pub async fn get<T, R: Future<Output = Result<tonic::Response<T>, tonic::Status>>>(
         self,
         call: impl FnOnce(SecurityClient<Channel>, v1::GetRequest) -> R,
     ) -> Result<Option<T>, BrokerError> {
         let request = v1::GetRequest { name: self.name.to_owned() };
-        match self.brokers.security(self.address, |at| call(at, request)).await {
+        self.read(|to| call(SecurityClient::new(to), request)).await
+    }
+
+    /// Reads the object with any calls. Returns `None` if the brokers lack it, or its whole kind.
+    pub async fn read<T, R: Future<Output = Result<tonic::Response<T>, tonic::Status>>>(
+        self,
+        call: impl FnOnce(Channel) -> R,
+    ) -> Result<Option<T>, BrokerError> {
+        match self.brokers.call_at(self.address, self.address, call).await {
             Err(error) if error.is_absence() => Ok(None),
             found => found.map(Some),
         }
@@ -399,7 +418,7 @@ async fn apply_to_cluster<K: Declared>(
         let message = format!("the cluster needs feature level {level}; finalize its upgrade");
         return Err(Blocked { reason: Reason::FeatureLevelTooLow, message });
     }
-    let lookup = Lookup { brokers, address, snapshot: &snapshot, name: &wanted.name };
+    let lookup = Lookup::new(brokers, address, &snapshot, &wanted.name);
     let existing = K::find(lookup).await.map_err(blocked)?;
     let applied = existing.as_ref().filter(|e| e.owner_uid == uid).and_then(|e| e.spec.as_ref());
     object.dereference(context, &mut wanted.spec, applied).await?;
@@ -470,7 +489,7 @@ async fn withdraw<K: Declared>(object: &K, context: &Context) -> Result<(), Bloc
     let brokers = &context.brokers;
     let request = delete_request(object);
     let snapshot = brokers.snapshot(address).await.map_err(blocked)?;
-    let lookup = Lookup { brokers, address, snapshot: &snapshot, name: &request.name };
+    let lookup = Lookup::new(brokers, address, &snapshot, &request.name);
     if K::find(lookup).await.map_err(blocked)?.is_some_and(|e| e.owner_uid == request.owner_uid) {
         check_current(context, object).await?;
         delete::<K>(brokers, address, request).await.map_err(blocked)?;

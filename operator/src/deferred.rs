@@ -1,10 +1,11 @@
-//! Deletions of topics and subscriptions whose resources were deleted during a hibernation. A
-//! ConfigMap beside the StreamCluster keeps them, by the uid of the resource, until the brokers are
-//! back. Policies and users need no record, because `orphans` finds them.
+//! Deletions of topics, subscriptions and exchanges whose resources were deleted during a
+//! hibernation. A ConfigMap beside the StreamCluster keeps them, by the uid of the resource, until
+//! the brokers are back. Policies and users need no record, because `orphans` finds them.
 
 use crate::brokers::{BrokerError, ClusterSnapshot};
 use crate::cluster::names::{CLUSTER_LABEL, Names, metadata};
 use crate::context::Context;
+use crate::declared::{Declared, Lookup};
 use crate::reason::Reason;
 use anyhow::ensure;
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -12,7 +13,7 @@ use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, Resource as _, ResourceExt as _};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use weir_crds::{DeletionPolicy, StreamCluster, Topic};
+use weir_crds::{DeletionPolicy, Exchange, StreamCluster, Subscription, Topic};
 use weir_proto::v1;
 
 /// Deletions in one reconciliation, which has a time limit.
@@ -85,8 +86,14 @@ pub(crate) async fn carry_out(
     let found = read(&api, &names).await?.filter(|map| is_ours(map, &names));
     let mut done = Map::new();
     for (uid, text) in found.and_then(|map| map.data).into_iter().flatten().take(BATCH_MAX) {
-        if let Ok(deletion) = serde_json::from_str(&text) {
-            delete(context, cluster, snapshot, &uid, deletion).await?;
+        if let Ok(deletion) = serde_json::from_str::<Deletion>(&text) {
+            match &*deletion.kind {
+                "Topic" => delete::<Topic>(context, cluster, snapshot, &uid, deletion).await?,
+                "Exchange" => {
+                    delete::<Exchange>(context, cluster, snapshot, &uid, deletion).await?
+                }
+                _ => delete::<Subscription>(context, cluster, snapshot, &uid, deletion).await?,
+            }
         }
         done.insert(uid, Value::Null);
     }
@@ -100,34 +107,23 @@ pub(crate) async fn carry_out(
 
 /// Deletes an object only if the resource still owns it. The brokers would also delete one without
 /// an owner, which a client may have created since.
-async fn delete(
+async fn delete<K: Declared>(
     context: &Context,
     cluster: &StreamCluster,
     snapshot: &ClusterSnapshot,
     uid: &str,
     Deletion { kind, name, release }: Deletion,
 ) -> Result<(), BrokerError> {
-    let v1::GetMetadataResponse { topics, subscriptions, .. } = &snapshot.metadata;
-    let is_topic = kind == Topic::kind(&());
-    let is_owned = if is_topic {
-        topics.iter().any(|t| t.name == name && t.owner_uid == uid)
-    } else {
-        subscriptions.iter().any(|s| s.name == name && s.owner_uid == uid)
-    };
-    if !is_owned {
+    let brokers = &context.brokers;
+    let address = Names::of(cluster).admin_address(&context.settings.domain);
+    let found = K::find(Lookup::new(brokers, &address, snapshot, &name)).await?;
+    if found.is_none_or(|found| found.owner_uid != uid) {
         return Ok(());
     }
     let note = format!("{kind} {name} was deleted during a hibernation");
     let request = v1::DeleteRequest { name, owner_uid: uid.to_owned(), release };
-    let call = |mut admin: v1::admin_client::AdminClient<_>| async move {
-        if is_topic {
-            admin.delete_topic(request).await
-        } else {
-            admin.delete_subscription(request).await
-        }
-    };
-    let address = Names::of(cluster).admin_address(&context.settings.domain);
-    context.brokers.call(&address, call).await?;
+    brokers.call_at(&address, &address, |to| K::delete(to, request)).await?;
+    brokers.forget(&address);
     let action = format!("Delete-{uid}"); // otherwise the events become one series
     context.event(&cluster.object_ref(&()), Reason::Withdrawn, &action, note).await;
     Ok(())

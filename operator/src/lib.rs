@@ -13,6 +13,7 @@ pub mod context;
 pub mod declared;
 mod deferred;
 pub mod definitions;
+pub mod exchange;
 pub mod fence;
 pub mod health;
 pub mod in_sync;

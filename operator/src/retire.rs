@@ -11,7 +11,7 @@ use kube::{Api, Client, ResourceExt as _};
 use serde_json::json;
 use std::time::Duration;
 use weir_crds::access::{AccessPolicy, StreamUser};
-use weir_crds::{Subscription, Topic};
+use weir_crds::{Exchange, Subscription, Topic};
 
 /// How long to wait for the end of the operator's pods, in seconds.
 const WAIT_SECONDS: u32 = 90;
@@ -43,14 +43,22 @@ pub async fn retire(
     let subscriptions = remove_finalizer::<Subscription>(&client, watched).await?;
     let policies = remove_finalizer::<AccessPolicy>(&client, watched).await?;
     let users = remove_finalizer::<StreamUser>(&client, watched).await?;
-    tracing::info!(topics, subscriptions, policies, users, "finalizers removed");
+    // after an upgrade without the new definitions or roles, no Exchange has a finalizer
+    let exchanges = match remove_finalizer::<Exchange>(&client, watched).await {
+        Err(kube::Error::Api(status)) if [403, 404].contains(&status.code) => {
+            tracing::warn!(cause = status.message, "skipping Exchanges");
+            0
+        }
+        removed => removed?,
+    };
+    tracing::info!(topics, subscriptions, exchanges, policies, users, "finalizers removed");
     Ok(())
 }
 
 async fn remove_finalizer<K: Declared>(
     client: &Client,
     watched: &Namespaces,
-) -> anyhow::Result<usize> {
+) -> kube::Result<usize> {
     let mut count = 0;
     for object in watched.list::<K>(client).await? {
         if !object.finalizers().iter().any(|f| f == K::FINALIZER) {

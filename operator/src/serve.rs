@@ -36,7 +36,7 @@ use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tracing::Instrument as _;
 use weir_crds::access::{AccessPolicy, StreamUser};
-use weir_crds::{StreamCluster, Subscription, Topic};
+use weir_crds::{Exchange, StreamCluster, Subscription, Topic};
 
 /// Concurrent reconciliations of one kind. The limit bounds the memory if thousands of resources
 /// change at the same time.
@@ -193,6 +193,7 @@ pub async fn controllers(context: Arc<Context>, health: Arc<Health>) {
     let (measured_topics, topics) = run_declared::<Topic>("Topic", &context, &health);
     let (measured_subscriptions, subscriptions) =
         run_declared::<Subscription>("Subscription", &context, &health);
+    let (measured_exchanges, exchanges) = run_declared::<Exchange>("Exchange", &context, &health);
     let (measured_policies, policies) =
         run_declared::<AccessPolicy>("AccessPolicy", &context, &health);
     let (measured_users, users) = run_declared::<StreamUser>("StreamUser", &context, &health);
@@ -200,6 +201,7 @@ pub async fn controllers(context: Arc<Context>, health: Arc<Health>) {
         measured_clusters.counted(|x| x.status.as_ref().map_or(&[], |s| &s.conditions)),
         measured_topics.counted(conditions),
         measured_subscriptions.counted(conditions),
+        measured_exchanges.counted(conditions),
         measured_policies.counted(conditions),
         measured_users.counted(conditions),
     ]);
@@ -209,6 +211,8 @@ pub async fn controllers(context: Arc<Context>, health: Arc<Health>) {
     };
     health
         .report_hibernations(Box::new(move || all.state().into_iter().map(hibernation).collect()));
+    // Not the Exchanges: an upgrade may have left out their definition, or the right to read them.
+    // Their watch is repeated until it succeeds.
     let seen_all = async {
         let all = tokio::try_join!(
             cluster_store.wait_until_ready(),
@@ -224,7 +228,17 @@ pub async fn controllers(context: Arc<Context>, health: Arc<Health>) {
     let secrets = context.secrets.watch(&context.client);
     let upkeep =
         upkeep::run(&context, measured_policies.store.clone(), measured_users.store.clone());
-    tokio::join!(seen_all, clusters, topics, subscriptions, policies, users, secrets, upkeep);
+    tokio::join!(
+        seen_all,
+        clusters,
+        topics,
+        subscriptions,
+        exchanges,
+        policies,
+        users,
+        secrets,
+        upkeep
+    );
 }
 
 fn conditions<K: Declared>(object: &K) -> &[Condition] {

@@ -11,8 +11,8 @@ use weir_crds::cluster::TopicDefaults;
 use weir_crds::{
     ClusterRef, DeletionPolicy, StreamCluster, Topic, TopicPartitionStatus, TopicStatus,
 };
-use weir_proto::v1;
 use weir_proto::v1::admin_client::AdminClient;
+use weir_proto::{levels, v1};
 
 /// Partitions that a status lists.
 const LISTED_MAX: usize = 100;
@@ -21,6 +21,10 @@ impl Declared for Topic {
     type Spec = v1::TopicSpec;
 
     const FINALIZER: &'static str = "weir.dev/topic";
+
+    fn level_needed(&self) -> u32 {
+        if self.spec.is_in_memory() || self.spec.until_acknowledged { levels::QUEUES } else { 0 }
+    }
 
     fn object_name(&self) -> Option<String> {
         self.spec.topic_name.clone()
@@ -39,7 +43,8 @@ impl Declared for Topic {
         let invalid = |message: String| Blocked { reason: Reason::Invalid, message };
         let TopicDefaults { replicas, retention } = cluster.spec.topic_defaults.clone();
         let used = TopicDefaults {
-            replicas: replicas.filter(|_| self.spec.replicas.is_none()),
+            replicas: replicas
+                .filter(|_| self.spec.replicas.is_none() && !self.spec.is_in_memory()),
             retention: retention
                 .filter(|_| self.spec.retention.is_none() && self.spec.has_retention()),
         };
@@ -121,6 +126,14 @@ impl Declared for Topic {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_memory_topic_does_not_take_the_default_replicas() {
+        let defaults = serde_yaml_ng::from_str("topicDefaults: {replicas: 3}").unwrap();
+        let topic = Topic::new("a", serde_yaml_ng::from_str("durability: memory").unwrap());
+        let valid = topic.validate_in(&StreamCluster::new("default", defaults));
+        assert_eq!(valid.ok().map(|valid| valid.spec.replicas), Some(1));
+    }
 
     #[test]
     fn an_invalid_default_is_reported_with_its_field_in_the_cluster_and_only_if_it_is_used() {

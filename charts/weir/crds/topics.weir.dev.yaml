@@ -123,10 +123,13 @@ spec:
                 description: |-
                   When a publish is acknowledged. `quorumSync` (the default): after a majority of the replicas
                   has synced it to disk. `quorumMemory`: after a majority has it in memory, which is faster,
-                  but loses records if a majority loses power at the same time.
+                  but loses records if a majority loses power at the same time. `memory`: after one broker has
+                  it in memory; the topic is emptied when that broker stops, and drops its oldest records when
+                  it is full. It cannot change to or from `memory`.
                 enum:
                 - quorumSync
                 - quorumMemory
+                - memory
                 type: string
               limits:
                 description: Limits of the topic's throughput, in addition to the quotas of its clients.
@@ -174,6 +177,7 @@ spec:
                 description: |-
                   Replicas of each partition, on different brokers: 1, 3, 5 or 7. With 3 replicas a partition
                   stays available when one broker fails. Default: `topicDefaults` of the cluster, or else 3.
+                  With the durability `memory` it is always 1.
                 maximum: 7.0
                 minimum: 1.0
                 nullable: true
@@ -223,12 +227,23 @@ spec:
                 nullable: true
                 pattern: ^([^/%*#@]|%[0-9A-F]{2})+$
                 type: string
+              untilAcknowledged:
+                description: |-
+                  Remove records as soon as all subscriptions have acknowledged them, as a queue does. Without
+                  a subscription, only `retention` removes records.
+                type: boolean
             type: object
             x-kubernetes-validations:
             - message: 'topicName cannot change: create a new topic'
               rule: has(self.topicName) == has(oldSelf.topicName) && (!has(self.topicName) || self.topicName == oldSelf.topicName)
             - message: a topic with the policy compact has no retention; omit it, or use compactAndDelete
               rule: '!has(self.retention) || !has(self.cleanup) || !has(self.cleanup.policy) || self.cleanup.policy != ''compact'''
+            - message: a topic with the durability memory has one replica; omit replicas
+              rule: self.durability != 'memory' || !has(self.replicas) || self.replicas == 1
+            - message: a topic with the durability memory is not compacted; use the policy delete
+              rule: self.durability != 'memory' || !has(self.cleanup) || self.cleanup.policy == 'delete'
+            - message: 'durability cannot change to or from memory: create a new topic'
+              rule: (self.durability == 'memory') == (oldSelf.durability == 'memory')
           status:
             description: Observed state of a topic.
             nullable: true

@@ -24,7 +24,7 @@ pub(super) struct Objects {
     pub(super) operators: Vec<Value>,
     /// Leases of the operators; `None` if it is unknown whether one exists.
     pub(super) leases: Option<Vec<Value>>,
-    /// Topics, subscriptions, policies and users of the cluster.
+    /// Topics, subscriptions, exchanges, policies and users of the cluster.
     pub(super) declared: Vec<Value>,
     /// A text for each kind that could not be read.
     pub(super) unread: Vec<String>,
@@ -119,7 +119,7 @@ impl Objects {
         let pods = format!("pods {}", children(flags));
         let claims = format!("persistentvolumeclaims {}", children(flags));
         let events = format!("events -n {namespace}");
-        let (cluster, pods, claims, events, operators, leases, declared) = tokio::join!(
+        let (cluster, pods, claims, events, operators, leases, declared, exchanges) = tokio::join!(
             cluster(flags),
             get(flags, &pods),
             get(flags, &claims),
@@ -127,6 +127,7 @@ impl Objects {
             get_anywhere(flags, "pods -l app.kubernetes.io/name=weir-operator"),
             get_anywhere(flags, "leases --field-selector metadata.name=weir-operator"),
             get_anywhere(flags, DECLARED),
+            get_anywhere(flags, "exchanges.weir.dev"),
         );
         let mut this = Self { cluster: cluster?, ..Self::default() };
         this.pods = this.or_note("pods", pods);
@@ -135,6 +136,7 @@ impl Objects {
         this.operators = this.or_note("the operator's pods", operators).unwrap_or_default();
         this.leases = this.or_note("the operator's lease", leases);
         this.declared = this.or_note("topics and subscriptions", declared).unwrap_or_default();
+        this.declared.extend(exchanges.unwrap_or_default()); // older clusters lack this kind
         let nodes = this.pods.iter().flatten().filter_map(|pod| pod["spec"]["nodeName"].as_str());
         let nodes = Vec::from_iter(std::collections::BTreeSet::from_iter(nodes)).join(" ");
         if !nodes.is_empty() {

@@ -1,6 +1,6 @@
 //! Applies a folder of manifests to the cluster, and applies them again whenever they change.
-//! Policies and users are deleted with their manifests, and while these are invalid. Topics and
-//! subscriptions are kept.
+//! Policies and users are deleted with their manifests, and while these are invalid. Topics,
+//! subscriptions and exchanges are kept.
 
 use super::control::Control;
 use super::{Serve, folder};
@@ -14,6 +14,7 @@ use tonic::{Code, Response, Status};
 use weir_crds::manifest::{self, Declared, ManifestError};
 use weir_proto::v1;
 use weir_proto::v1::admin_client::AdminClient;
+use weir_proto::v1::exchanges_client::ExchangesClient;
 use weir_proto::v1::security_client::SecurityClient;
 use weir_security::scram;
 use weir_stderr::output::{note, warning};
@@ -60,6 +61,7 @@ type Fault = (PathBuf, usize, String);
 enum Change {
     Topic(v1::ApplyTopicRequest),
     Subscription(Box<v1::ApplySubscriptionRequest>),
+    Exchange(v1::ApplyExchangeRequest),
     Policy(v1::ApplyPolicyRequest),
     User {
         name: String,
@@ -77,6 +79,7 @@ impl Change {
         match self {
             Self::Topic(topic) => format!("topic {}", topic.name),
             Self::Subscription(subscription) => format!("subscription {}", subscription.name),
+            Self::Exchange(exchange) => format!("exchange {}", exchange.name),
             Self::Policy(policy) => format!("policy {}", policy.name),
             Self::User { name, .. } => format!("user {name}"),
             Self::Delete(subject) => subject.clone(),
@@ -85,11 +88,13 @@ impl Change {
 
     async fn send(self, broker: Channel) -> Result<Response<v1::ApplyResponse>, Status> {
         let mut admin = AdminClient::new(broker.clone());
+        let mut exchanges = ExchangesClient::new(broker.clone());
         let mut security = SecurityClient::new(broker);
         let owner_uid = OWNER.to_owned();
         match self {
             Self::Topic(topic) => admin.apply_topic(topic).await,
             Self::Subscription(subscription) => admin.apply_subscription(*subscription).await,
+            Self::Exchange(exchange) => exchanges.apply_exchange(exchange).await,
             Self::Policy(policy) => {
                 let request = v1::ApplyPolicyRequest { owner_uid, generation: 0, ..policy };
                 security.apply_policy(request).await
@@ -179,7 +184,7 @@ impl Manifests {
     }
 
     async fn apply(&mut self, declared: Declared, found: &mut BTreeSet<Fault>) {
-        let Declared { topics, subscriptions, policies, users, origins, .. } = declared;
+        let Declared { topics, subscriptions, exchanges, policies, users, origins, .. } = declared;
         // Also after a mistake in a file, because the same edit may have removed a grant.
         let gone = self.owned.iter().filter(|subject| !origins.contains_key(*subject));
         let deletions: Vec<_> = gone.cloned().map(Change::Delete).collect();
@@ -214,6 +219,7 @@ impl Manifests {
         changes.extend(
             subscriptions.iter().map(|s| Change::Subscription(subscription_request(s).into())),
         );
+        changes.extend(exchanges.into_iter().map(Change::Exchange));
         for change in changes {
             let subject = change.subject();
             let gives_access = matches!(change, Change::Policy(_) | Change::User { .. });

@@ -36,8 +36,8 @@ struct State {
     when_read: Option<(String, Change)>,
     /// changes of objects below this path are refused with this code
     refuses: Option<(String, u16)>,
-    /// all requests below this path are forbidden
-    forbids: Option<String>,
+    /// all requests below this path are refused with this code
+    refuses_all: Option<(String, u16)>,
     /// the next event of the watch of each collection
     announced: BTreeMap<String, Value>,
 }
@@ -109,8 +109,9 @@ impl State {
         {
             return refused(StatusCode::from_u16(*code).unwrap(), "denied by a webhook");
         }
-        if self.forbids.as_ref().is_some_and(|below| path.starts_with(below)) {
-            return refused(StatusCode::FORBIDDEN, "Forbidden");
+        if let Some((_, code)) = self.refuses_all.as_ref().filter(|(at, _)| path.starts_with(at)) {
+            let code = StatusCode::from_u16(*code).unwrap();
+            return refused(code, code.canonical_reason().unwrap());
         }
         let answered = match *method {
             Method::GET => self.read(path),
@@ -285,7 +286,12 @@ impl Server {
 
     /// Forbids all requests below a path.
     pub(crate) fn forbid(&self, below: &str) {
-        self.state().forbids = Some(below.to_owned());
+        self.refuse_all(below, 403);
+    }
+
+    /// Refuses all requests below a path with this code.
+    pub(crate) fn refuse_all(&self, below: &str, code: u16) {
+        self.state().refuses_all = Some((below.to_owned(), code));
     }
 
     /// Returns the current state of an object.

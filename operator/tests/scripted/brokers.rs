@@ -36,6 +36,7 @@ pub(crate) struct State {
     /// feature level of the cluster
     pub(crate) feature_level: u32,
     pub(crate) security: crate::security::Stored,
+    pub(crate) exchanges: crate::exchanges::Stored,
     pub(crate) ports: ports::Ports,
     ids: u64,
 }
@@ -152,6 +153,7 @@ impl Scripted {
             .layer(tower::util::MapRequestLayer::new(ports::note_called))
             .add_service(v1::metadata_server::MetadataServer::new(scripted.clone()))
             .add_service(v1::security_server::SecurityServer::new(scripted.clone()))
+            .add_service(v1::exchanges_server::ExchangesServer::new(scripted.clone()))
             .add_service(v1::admin_server::AdminServer::new(scripted.clone()));
         tokio::spawn(router.serve_with_incoming(incoming));
         (scripted, Brokers::at(&address.to_string()))

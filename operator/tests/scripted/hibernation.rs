@@ -1,5 +1,6 @@
 //! Tests of `spec.hibernated`, and of the resources of a hibernated cluster.
 
+use crate::exchanges::{EXCHANGE, exchange_object};
 use crate::repairs::{edit, ids, run, says, settled, uids};
 use crate::world::{CLAIM, CLUSTER, PODS, SET, World};
 use crate::{SUBSCRIPTION, TOPIC, delete, reconcile, subscription_object, topic_object};
@@ -86,17 +87,20 @@ async fn a_hibernated_cluster_has_its_gauge_and_does_not_count_as_unready() {
     assert!(health.metrics().contains(series));
 }
 
-/// A cluster with a Topic and a Subscription, whose reconciler reads the cluster from a cache.
+const RESOURCES: [&str; 3] = [TOPIC, SUBSCRIPTION, EXCHANGE];
+
+/// A cluster with [`RESOURCES`], whose reconciler reads the cluster from a cache.
 struct Declared {
     world: World,
     cache: Writer<StreamCluster>,
 }
 
 impl Declared {
-    /// Returns a hibernated cluster whose two resources were deleted. The operator ends after this
+    /// Returns a hibernated cluster whose three resources were deleted. The operator ends after this
     /// many further changes.
     async fn deleted(end_after: usize) -> Self {
         let world = stoppable().await;
+        world.brokers.state().feature_level = weir_proto::levels::QUEUES;
         let mut cache = Writer::default();
         let _ = world.context.clusters.set(cache.as_reader());
         cache.apply_watcher_event(&Event::Init);
@@ -104,18 +108,20 @@ impl Declared {
         let mut this = Self { world, cache };
         this.insert(TOPIC, topic_object("Delete"));
         this.insert(SUBSCRIPTION, subscription_object());
+        this.insert(EXCHANGE, exchange_object());
         this.run(3).await;
+        assert_eq!(this.world.brokers.state().exchanges.applied.len(), 1);
         this.world.server.change_spec(CLUSTER, "hibernated", json!(true));
         this.run(6).await;
         let server = this.world.server.clone();
-        for path in [TOPIC, SUBSCRIPTION] {
+        for path in RESOURCES {
             let ready = &server.get(path).unwrap()["status"]["conditions"][0];
             assert_eq!(ready["reason"], "ClusterHibernated");
             delete(&server, path);
         }
         server.end_at(server.changes() + end_after);
         this.run(3).await;
-        assert_eq!((server.get(TOPIC), server.get(SUBSCRIPTION)), (None, None));
+        assert_eq!(RESOURCES.map(|path| server.get(path)), [None, None, None]);
         this
     }
 
@@ -125,7 +131,7 @@ impl Declared {
 
     async fn reconcile_resources(&mut self) {
         self.cache.apply_watcher_event(&Event::Apply(cluster(&self.world)));
-        for object in [TOPIC, SUBSCRIPTION].map(|path| self.world.server.get(path)) {
+        for object in RESOURCES.map(|path| self.world.server.get(path)) {
             let Some(object) = object else { continue };
             let _ = reconcile(object, &self.world.context).await;
             self.world.server.begin_again();
@@ -153,6 +159,7 @@ async fn what_is_deleted_during_a_hibernation_is_deleted_in_the_brokers_afterwar
         declared.wake().await;
         let state = declared.world.brokers.state();
         assert_eq!((state.topics.len(), state.subscriptions.len()), (0, 0), "{end_after}");
+        assert!(state.exchanges.applied.is_empty(), "{end_after}");
     }
 }
 

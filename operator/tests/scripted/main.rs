@@ -7,6 +7,7 @@ mod brokers;
 mod certificates;
 mod claims;
 mod disruption;
+mod exchanges;
 mod hibernation;
 mod namespaces;
 mod ports;
@@ -29,7 +30,7 @@ use kube::runtime::reflector;
 use kube::runtime::watcher::Event;
 use serde_json::{Value, json};
 use std::sync::{Arc, OnceLock};
-use weir_crds::{StreamCluster, Subscription, Topic};
+use weir_crds::{Exchange, StreamCluster, Subscription, Topic};
 use weir_operator::brokers::Brokers;
 use weir_operator::cluster;
 use weir_operator::context::{Context, Settings};
@@ -295,6 +296,7 @@ pub(crate) async fn reconcile(object: Value, context: &Arc<Context>) -> Result<(
     }
     match object["kind"].as_str() {
         Some("Topic") => once::<Topic>(object, context).await,
+        Some("Exchange") => once::<Exchange>(object, context).await,
         _ => once::<Subscription>(object, context).await,
     }
 }

@@ -371,6 +371,25 @@ impl Tail {
         offset: u64,
         bytes_max: usize,
     ) -> Result<Vec<LogBatch>, StoreError> {
+        loop {
+            let from = offset.max(self.start_offset());
+            match self.read_kept(store, group, isolation, from, bytes_max) {
+                // A full memory topic drops records while they are read.
+                Err(StoreError::Damaged { .. }) if from < self.start_offset() => {}
+                read => return read,
+            }
+        }
+    }
+
+    /// As [`Self::read_stored`], for an `offset` that was in the log when the call began.
+    fn read_kept(
+        &self,
+        store: &dyn Store,
+        group: RaftGroupId,
+        isolation: Isolation,
+        offset: u64,
+        bytes_max: usize,
+    ) -> Result<Vec<LogBatch>, StoreError> {
         let high = self.first_index();
         let limit = self.visible_end(isolation);
         // Before the store, because a range is forgotten once compaction has emptied its batches.

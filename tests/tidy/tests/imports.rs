@@ -11,6 +11,7 @@ use weir_tidy::{files, production, read, root};
 const IMPORTS: &[(&str, &str)] = &[
     ("checker", ""),
     ("harness", "proto"),
+    ("amqp-client", "amqp harness"),
     ("interface-tests", ""),
     ("limits", ""),
     ("pattern", ""),
@@ -31,7 +32,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("gateway", "client engine proto records rpc security"),
     // listeners know neither the core, the store, the peers nor each other
     ("net", "engine security tls"),
-    ("amqp", "engine gateway net pattern proto records rpc security"),
+    ("amqp", "engine gateway net proto records rpc security"),
     ("grpc", "engine gateway net proto records rpc security"),
     ("http", "engine gateway net records rpc security"),
     ("pubsub", "engine gateway proto records rpc security"),
@@ -43,6 +44,7 @@ const IMPORTS: &[(&str, &str)] = &[
         "amqp core engine gateway grpc http kafka net peer proto pubsub rocketmq rpc security \
          stderr store tls webhook",
     ),
+    ("embed", "client engine gateway grpc net proto security"),
     // the operator and clients know brokers only by their wire protocol
     ("crds", "proto security"),
     ("operator", "crds proto security stderr tls"),
@@ -56,10 +58,13 @@ const IMPORTS: &[(&str, &str)] = &[
     ("sim", "checker core records store"),
     (
         "fuzz",
-        "backup core crds engine filter gateway http kafka proto pubsub records rocketmq rpc security \
-         sim store webhook",
+        "amqp backup core crds engine filter gateway http kafka proto pubsub records rocketmq rpc \
+         security sim store webhook",
     ),
-    ("bench", "broker client core engine harness kafka proto records security store tls"),
+    (
+        "bench",
+        "amqp-client broker client core engine harness kafka proto records security store tls",
+    ),
 ];
 
 /// Prefixes of libraries on which a crate does not depend, not even through others.
@@ -142,6 +147,14 @@ fn the_command_line_without_the_broker_needs_neither_cpp_nor_linux() {
     let banned = ["weir-broker", "librocksdb", "bindgen", "tikv-jemalloc", "procfs", "linux-raw"];
     let found = tree.lines().find(|line| banned.iter().any(|name| line.starts_with(name)));
     assert_eq!(found, None, "see `cargo tree --package weir-cli --no-default-features`");
+}
+
+#[test]
+fn an_embedded_broker_needs_neither_rocksdb_nor_jemalloc() {
+    let tree = cargo("tree --package weir-embed --edges normal,build --prefix none");
+    let banned = ["weir-broker", "rocksdb", "librocksdb", "bindgen", "tikv-jemalloc", "jemalloc"];
+    let found = tree.lines().find(|line| banned.iter().any(|name| line.starts_with(name)));
+    assert_eq!(found, None, "see `cargo tree --package weir-embed --edges normal,build`");
 }
 
 /// Source of a file without its unit tests and its lines of comments.

@@ -89,6 +89,7 @@ impl World {
         let Some((broker, asked)) = self.tickets.remove(&ticket) else { return };
         match asked {
             Asked::Publish(at) => self.published(broker, at, &reply),
+            Asked::InMemory(group) => self.published_in_memory(group, &reply),
             Asked::Ack(partition) => {
                 if reply == Reply::Done {
                     self.saw_position(broker, partition);

@@ -2,7 +2,9 @@
 
 use crate::World;
 use crate::host::{EPOCH_MS, GONE, Host};
+use std::sync::Arc;
 use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
+use weir_core::machine::metadata::index::Metadata;
 use weir_core::node::incarnation::Startup;
 use weir_core::replica::Replica;
 
@@ -100,6 +102,11 @@ impl World {
 
     pub(crate) fn controller(&self) -> Option<BrokerId> {
         self.leader_of(METADATA_GROUP)
+    }
+
+    /// The metadata at its leader.
+    pub fn metadata(&self) -> Option<Arc<Metadata>> {
+        Some(self.hosts[&self.controller()?].node.as_ref()?.metadata().clone())
     }
 
     /// Id of a broker's replica of the first partition, unless it is quarantined.

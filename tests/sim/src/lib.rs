@@ -11,6 +11,7 @@
 //! | `compaction/` | a compacted topic, its keys, and the passes of each broker |
 //! | `policies.rs` | changes of a policy and a user, and the generations that brokers enforce |
 //! | `queues.rs` | declarations of queues, exchanges and bindings |
+//! | `memory.rs` | a memory topic and temporary queues, with their publishers |
 //! | `oracle.rs`, `inspect.rs` | what must be true at the end, and the state of the cluster |
 //! | `state.rs` | what these parts remember |
 //! | `single.rs` | one core, whose disk and messages a test controls |
@@ -23,10 +24,11 @@ mod faults;
 mod groups;
 mod host;
 mod inspect;
+pub mod memory;
 mod network;
 mod oracle;
 mod policies;
-mod queues;
+pub mod queues;
 pub mod restores;
 pub mod single;
 pub mod specs;
@@ -106,6 +108,8 @@ pub struct World {
     /// `None` in a cluster without transactions.
     transactors: Option<transactions::state::Transactors>,
     policies: Policies,
+    /// Offsets that memory topics and temporary queues have acknowledged.
+    in_memory: BTreeMap<RaftGroupId, BTreeSet<u64>>,
     /// `None` unless the topic is compacted.
     compaction: Option<Cleaners>,
     joining: Vec<Joining>,
@@ -255,6 +259,7 @@ impl World {
             consumers: None,
             transactors: None,
             policies: Default::default(),
+            in_memory: BTreeMap::new(),
             compaction: meta.topics[TOPIC].spec.compaction().map(|_| Default::default()),
             joining: Vec::new(),
             draining: None,
@@ -421,6 +426,7 @@ impl World {
             host.disk.push_back((round.id, due, round.sync));
             self.note(&[id.0, round.id, round.ops.len() as u64, round.sync.into()]);
             self.check_checkpoints(id, &round.ops);
+            self.check_not_in_memory(id, &round.ops);
         }
         for fetch in effects.fetches {
             self.fetched += 1;

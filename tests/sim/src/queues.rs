@@ -2,13 +2,33 @@
 
 use crate::World;
 use crate::state::Asked;
-use weir_core::ids::{BrokerId, RaftGroupId};
+use weir_core::ids::BrokerId;
 use weir_core::machine::metadata::command::*;
 use weir_core::machine::metadata::placement;
 use weir_core::machine::metadata::state::*;
+use weir_core::replica::Replica;
+use weir_core::storage::Store as _;
+
+/// A queue with a replica at each of these brokers.
+pub fn declaration(name: &str, brokers: &[BrokerId]) -> DeclareQueue {
+    let replicas = brokers.len() as u32;
+    let start = Start::Earliest.into();
+    DeclareQueue {
+        name: name.into(),
+        topic: TopicSpec {
+            partitions: 1,
+            replicas,
+            until_acknowledged: true,
+            ..Default::default()
+        },
+        subscription: SubscriptionSpec { topic: name.into(), start, ..Default::default() },
+        brokers: brokers.iter().map(|broker| broker.0).collect(),
+        ..Default::default()
+    }
+}
 
 impl World {
-    fn any_name(&mut self, kind: &str) -> String {
+    pub(crate) fn any_name(&mut self, kind: &str) -> String {
         format!("default/{kind}-{}", self.dice.roll(3))
     }
 
@@ -26,21 +46,9 @@ impl World {
         let kind = match self.dice.roll(12) {
             0..=2 => {
                 let Ok(placed) = placement::place_topic(&meta, "default/new", 1, 3) else { return };
-                let topic = TopicSpec { partitions: 1, replicas: 3, ..Default::default() };
-                let start = Start::Earliest.into();
-                let binding = self.any_binding(name.clone(), false);
-                CommandKind::DeclareQueue(Box::new(DeclareQueue {
-                    topic: TopicSpec { until_acknowledged: true, ..topic },
-                    subscription: SubscriptionSpec {
-                        topic: name.clone(),
-                        start,
-                        ..Default::default()
-                    },
-                    queue: Queue::default(),
-                    brokers: placed[0].iter().map(|broker| broker.0).collect(),
-                    binding: Some(binding),
-                    name,
-                }))
+                let queue = declaration(&name, &placed[0]);
+                let binding = Some(self.any_binding(name, false));
+                CommandKind::DeclareQueue(Box::new(DeclareQueue { binding, ..queue }))
             }
             3 => {
                 let id = meta.subscriptions.get(&name).map_or(0, |queue| queue.id);
@@ -61,19 +69,21 @@ impl World {
 
     /// Checks that the brokers of a recovered cluster have the same routes, that these lead to
     /// queues with leaders, and that no replica of a deleted queue remains. Returns the numbers of
-    /// the bindings and of the deleted queues.
+    /// the bindings and of the ranges of deleted groups.
     pub fn check_queues(&self) -> (usize, usize) {
         let node = |at: BrokerId| self.hosts[&at].node.as_ref().expect("it has recovered");
         let meta = node(self.controller().expect("it has recovered")).metadata();
         for at in self.brokers().into_iter().filter(|at| self.metadata_replica(*at).is_some()) {
             assert_eq!(node(at).metadata().routes, meta.routes, "routes of broker {at}");
-            let mut deleted = meta.deleted_groups.keys().map(|group| RaftGroupId(*group));
-            assert_eq!(deleted.find(|group| node(at).group(*group).is_some()), None, "at {at}");
+            let stored = self.hosts[&at].store.load().expect("memory");
+            let stored = stored.iter().filter(|one| !one.destroyed).map(|one| one.group);
+            let mut held = stored.chain(node(at).groups().map(Replica::id));
+            assert_eq!(held.find(|group| meta.assignment(*group).is_none()), None, "at {at}");
         }
         for binding in meta.routes.bindings().keys().filter(|binding| !binding.to_exchange) {
             let queue = meta.group_of(&binding.destination, 0);
             assert!(queue.and_then(|group| self.leader_of(group)).is_some(), "{binding:?}");
         }
-        (meta.routes.bindings().len(), meta.deleted_groups.len())
+        (meta.routes.bindings().len(), meta.deleted_ranges.len())
     }
 }

@@ -29,6 +29,8 @@ impl Producer {
 pub(crate) enum Asked {
     /// Publish of the producer with this index.
     Publish(usize),
+    /// Publish to this partition of a memory topic.
+    InMemory(RaftGroupId),
     /// Acknowledgement in this partition.
     Ack(u32),
     /// Allocation of producer ids, with the number of the operation.

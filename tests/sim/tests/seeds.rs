@@ -184,3 +184,29 @@ fn a_transaction_takes_effect_wholly_or_not_at_all_whatever_breaks() {
     let has_both = sums.len() == 5 && sums.values().flatten().all(|count| *count > 0);
     assert!(has_both || seeds.count() < 20, "a producer lacks one of the outcomes");
 }
+
+/// Has a fifth as many schedules as the test of records, and the same variables.
+#[test]
+fn memory_topics_stay_off_the_disk_and_use_no_offset_twice_whatever_breaks() {
+    let all = 0..number("RUNS").unwrap_or(100).div_ceil(5);
+    let seeds = number("SEED").map_or(all, |seed| seed..seed + 1);
+    let mut gone = 0;
+    for seed in seeds.clone() {
+        let run = || {
+            let (brokers, faults) =
+                if seed % 2 == 1 { (3, Faults::Crashes) } else { (5, Faults::All) };
+            let mut world = World::with_memory_topic(seed, brokers);
+            for step in 0..200 {
+                world.use_memory();
+                world.change_queues();
+                world.run(100, if step % 2 == 1 { faults } else { Faults::None });
+            }
+            world.finish();
+            world.check_queues();
+            world.check_memory()
+        };
+        gone += catch_unwind(run).unwrap_or_else(|_| panic!("again: make sim SEED={seed}"));
+    }
+    println!("{gone} partitions in memory were replaced or deleted");
+    assert!(gone > 0 || seeds.count() < 20);
+}

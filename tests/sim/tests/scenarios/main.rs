@@ -6,6 +6,7 @@ mod checkpoints;
 mod damage;
 mod disks;
 mod elections;
+mod memory;
 mod metadata;
 mod origins;
 mod publishing;
@@ -30,7 +31,7 @@ use weir_core::machine::coordinator::records::Offset;
 use weir_core::machine::coordinator::requests::{Caller, GroupRequest};
 use weir_core::machine::metadata::command::*;
 use weir_core::machine::metadata::state::*;
-use weir_core::machine::partition::cursor::CursorUpdate;
+use weir_core::machine::partition::cursor::{CursorUpdate, OffsetRange};
 use weir_core::node::Node;
 use weir_core::replica::Replica;
 use weir_core::replica::log::to_snapshot;
@@ -68,6 +69,15 @@ fn start(broker: u64, meta: &MetadataState, limits: Limits) -> Single {
     let mut node = Single::new(broker, meta, limits, at(1));
     node.settle();
     node
+}
+
+/// Acknowledges all records of the partition for a subscription.
+fn acknowledge_all(node: &mut Single, subscription: &str) {
+    let subscription = node.metadata().subscriptions[subscription].id;
+    let acked = vec![OffsetRange { start: 0, end: node.replica().log().tail().high_watermark() }];
+    let cursors = vec![CursorUpdate { subscription, acked, ..Default::default() }];
+    let group = node.partition;
+    node.control(Ticket(1), group, &Control { cursors, ..Default::default() });
 }
 
 fn alone(quorum_memory: bool) -> Single {

@@ -363,7 +363,7 @@ fn queues_and_bindings_that_change_during_crashes_are_the_same_at_all_brokers() 
         let counts = world.check_queues();
         (bindings, deleted) = (bindings + counts.0, deleted + counts.1);
     }
-    assert!(bindings > 0 && deleted > 0, "{bindings} bindings, {deleted} deleted queues");
+    assert!(bindings > 0 && deleted > 0, "{bindings} bindings, {deleted} ranges of deletions");
 }
 
 #[test]
@@ -387,4 +387,30 @@ fn a_broker_that_joins_by_a_checkpoint_has_the_policies_before_it_decides() {
 fn add_unreplicated_topic(meta: &mut MetadataState, spec: TopicSpec) -> RaftGroupId {
     meta.apply(&topic("default/new", 1, spec)).unwrap();
     meta.group_of("default/new", 0).unwrap()
+}
+
+#[test]
+fn a_replica_is_removed_if_only_a_range_in_a_checkpoint_records_its_deletion() {
+    let meta = MetadataState { feature_level: LEVEL_MAX.stored(), ..formed(1, Default::default()) };
+    let mut node = start(1, &meta, Limits::default());
+    node.pass_time(50, 1_000);
+    let queue = weir_sim::queues::declaration("default/q", &[BrokerId(1)]);
+    node.command(Ticket(1), &CommandKind::DeclareQueue(Box::new(queue)).into());
+    node.settle();
+    let group = node.metadata().group_of("default/q", 0).unwrap();
+    let copy = node.store.copy().load().unwrap().into_iter().find(|s| s.group == group).unwrap();
+    let id = node.metadata().subscriptions["default/q"].id;
+    let deletion = DeleteQueue { name: "default/q".into(), id };
+    node.command(Ticket(2), &CommandKind::DeleteQueue(deletion).into());
+    node.settle();
+    node.checkpoint_all();
+    node.settle();
+
+    // The checkpoint of the metadata is on the disk, and the removal of the replica is not.
+    let checkpoint = copy.checkpoints.first().cloned();
+    node.store.write(&[WriteOp::Create { group, replica: copy.replica, checkpoint }]).unwrap();
+    node.restart(at(2_000));
+    node.settle();
+    assert!(node.group(group).is_none() && node.group(node.partition).is_some());
+    assert!(node.store.load().unwrap().iter().any(|s| s.group == group && s.destroyed));
 }

@@ -2,7 +2,6 @@
 
 use super::*;
 use weir_core::machine::channel::Source;
-use weir_core::machine::partition::cursor::OffsetRange;
 use weir_core::machine::partition::origins::Origin;
 
 fn is_taken(node: &mut Single, source: Source, offset: u64) -> bool {

@@ -253,3 +253,30 @@ fn an_idle_log_is_not_cut_repeatedly() {
     assert_eq!(replica.log().tail().start_offset(), 39, "everything is removed");
     assert!(replica.last_index() <= before + 3, "{} entries more", replica.last_index() - before);
 }
+
+#[test]
+fn a_queue_has_its_position_at_once_and_frees_its_few_messages_once_they_are_acknowledged() {
+    let meta = MetadataState { feature_level: LEVEL_MAX.stored(), ..formed(1, Default::default()) };
+    let mut node = start(1, &meta, Limits::default());
+    node.pass_time(50, 1_000);
+    let queue = weir_sim::queues::declaration("default/q", &[BrokerId(1)]);
+    node.command(Ticket(1), &CommandKind::DeclareQueue(Box::new(queue)).into());
+    node.settle();
+    node.partition = node.metadata().group_of("default/q", 0).unwrap();
+    assert_eq!(node.replica().machine().partition().unwrap().cursors.iter().count(), 1);
+
+    let mut now_ms = 1_050;
+    for first in [0, 3] {
+        node.produce(1, 3, b"value");
+        node.pass_time(now_ms, 70_000);
+        assert_eq!(node.start_offset(), first);
+        acknowledge_all(&mut node, "default/q");
+        node.pass_time(now_ms + 70_000, 6_000);
+        assert_eq!(node.start_offset(), first + 3);
+        now_ms += 76_000;
+    }
+    let newest = |node: &Single| node.replica().log().checkpoints().back().unwrap().index;
+    let before = newest(&node);
+    node.pass_time(now_ms, 130_000);
+    assert_eq!(newest(&node), before, "an idle queue writes no checkpoints");
+}

@@ -7,7 +7,6 @@ use weir_core::features::LEVEL_TRANSACTIONS;
 use weir_core::machine::channel::{ChannelMessage, Content, Step, Steps};
 use weir_core::machine::coordinator::transactions::records::{CheckPolicy, ProducerEpoch};
 use weir_core::machine::coordinator::transactions::requests::*;
-use weir_core::machine::partition::cursor::OffsetRange;
 use weir_core::replica::tail::Isolation;
 use weir_records::{Compression, Record, Stamp};
 

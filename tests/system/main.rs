@@ -1,6 +1,7 @@
 //! Tests with broker processes, in one program: linking one for each file would take minutes.
 
 mod administration;
+mod amqp;
 mod away;
 mod backlogs;
 mod backup;

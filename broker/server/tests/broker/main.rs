@@ -1,6 +1,7 @@
 //! Tests of one broker process and of what its listeners accept.
 
 mod administration;
+mod amqp;
 mod arguments;
 mod authentication;
 mod authorization;

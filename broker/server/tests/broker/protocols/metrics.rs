@@ -63,6 +63,7 @@ async fn every_way_in_and_out_is_counted_once() {
     }
     let page = metrics(&fixture.broker.running).await;
     for (protocol, method, code) in [
+        ("amqp", "BasicConsume", "OK"),
         ("grpc", "Publisher/Publish", "OK"),
         ("http", "messages", "200"),
         ("kafka", "Produce", "NONE"),

@@ -6,6 +6,7 @@ mod traces;
 mod ways_in;
 mod ways_out;
 
+use crate::amqp::with_amqp;
 use crate::kafka::with_kafka;
 use crate::secured::{Secured, now_ms};
 use crate::small_clients::Stubs;
@@ -123,7 +124,7 @@ struct Fixture {
 
 impl Fixture {
     async fn start() -> Self {
-        let mut settings = with_kafka(with_http(Settings::open()));
+        let mut settings = with_amqp(with_kafka(with_http(Settings::open())));
         settings.listeners[0].apis = Api::ALL.into();
         let broker = Secured::start(settings).await;
         let mut admin = AdminClient::new(broker.operator().await);

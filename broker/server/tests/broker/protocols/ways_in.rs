@@ -3,7 +3,7 @@
 use super::{Fixture, Header, PUBSUB_TRACE, header, texts};
 use crate::kafka::logs::producing;
 use crate::small_clients::Stubs;
-use crate::{kafka, pubsub, rocketmq};
+use crate::{amqp, kafka, pubsub, rocketmq};
 use base64::prelude::*;
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
@@ -35,7 +35,7 @@ pub(super) struct Sent {
     pub(super) due_ms: Option<u64>,
 }
 
-pub(super) static ALL: [WayIn; 10] = [
+pub(super) static ALL: [WayIn; 11] = [
     WayIn {
         name: "gRPC messages",
         schedules: true,
@@ -105,6 +105,13 @@ pub(super) static ALL: [WayIn; 10] = [
         stores: in_map,
         adds: &["weir-rocketmq", "message-id"],
         publish: |to, sent| Box::pin(rocketmq_message(to, sent)),
+    },
+    WayIn {
+        name: "AMQP",
+        schedules: false,
+        stores: in_properties,
+        adds: &["weir-types"],
+        publish: |to, sent| Box::pin(amqp_message(to, sent)),
     },
 ];
 
@@ -280,4 +287,35 @@ async fn rocketmq_message(to: &Fixture, Sent { topic, record, due_ms }: Sent) {
         body: record.value.unwrap_or_default(),
     };
     rocketmq::client::Client::new(to.channel.clone(), "producer").publish(message).await;
+}
+
+/// There is always a body. The routing key names the topic, and a lifetime is no instant.
+fn in_properties(mut record: Record) -> Option<Record> {
+    record.headers.retain(|(name, _)| name != "weir-routing-key" && name != "weir-expires-ms");
+    record.value.is_some().then_some(record)
+}
+
+async fn amqp_message(to: &Fixture, Sent { topic, record, .. }: Sent) {
+    use weir_amqp_client::{Properties, Short, Table, Value, table};
+    let record = in_properties(record).unwrap();
+    let mut properties = Properties::default();
+    let mut entries =
+        Vec::from_iter(record.key.as_deref().map(|key| ("weir-key", Value::Bytes(key))));
+    for (name, value) in &record.headers {
+        let short = value.as_deref().and_then(Short::new);
+        match (name.as_str(), value.as_deref()) {
+            ("content-type", _) => properties.content_type = short,
+            ("content-encoding", _) => properties.content_encoding = short,
+            ("message-id", _) => properties.message_id = short,
+            ("weir-correlation-id", _) => properties.correlation_id = short,
+            ("weir-reply-to", _) => properties.reply_to = short,
+            ("weir-priority", Some([digit])) => properties.priority = Some(digit - b'0'),
+            (name, Some(b"true")) => entries.push((name, Value::Bool(true))),
+            (name, value) => entries.push((name, value.map_or(Value::Void, Value::Text))),
+        }
+    }
+    let entries = table(&entries);
+    properties.headers = Some(Table::decode(&entries).unwrap());
+    let mut client = amqp::connect(&to.broker.running).await;
+    assert!(client.store(("", topic), properties, &record.value.clone().unwrap()).await.unwrap());
 }

@@ -5,7 +5,7 @@ use super::{Fixture, Header, PUBSUB_TRACE, header, texts};
 use crate::kafka::logs::{batches_of, fetching};
 use crate::node::available;
 use crate::web::soon;
-use crate::{kafka, pubsub, rocketmq};
+use crate::{amqp, kafka, pubsub, rocketmq};
 use base64::prelude::*;
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
@@ -34,7 +34,7 @@ pub(super) struct WayOut {
     pub(super) read: fn(&Fixture, usize) -> LocalBoxFuture<'_, Seen>,
 }
 
-pub(super) static ALL: [WayOut; 10] = [
+pub(super) static ALL: [WayOut; 11] = [
     WayOut {
         name: "gRPC messages",
         shows: |record| record,
@@ -88,6 +88,12 @@ pub(super) static ALL: [WayOut; 10] = [
         shows: as_texts,
         adds: &["message-id"],
         read: |from, count| Box::pin(rocketmq_receive(from, count)),
+    },
+    WayOut {
+        name: "AMQP",
+        shows: as_properties,
+        adds: &[],
+        read: |from, count| Box::pin(amqp_consumer(from, count)),
     },
     WayOut {
         name: "push",
@@ -330,4 +336,54 @@ async fn push(from: &Fixture, count: usize) -> Seen {
         all.extend(soon(pushed.recv()).await);
     }
     all
+}
+
+/// There is always a body. Of Weir's headers, those remain that are properties.
+fn as_properties(mut record: Record) -> Record {
+    let hidden = ["weir-deliver-at", "weir-dead-reason"];
+    record.headers.retain(|(name, _)| !hidden.contains(&name.as_str()));
+    if record.header("weir-expires-ms").is_some() {
+        record.set_header("weir-expires-ms", "later");
+    }
+    Record { value: Some(record.value.clone().unwrap_or_default()), ..record }
+}
+
+fn of_amqp(message: &weir_amqp_client::Received) -> Record {
+    use weir_amqp_client::{Method, Value, short};
+    let Method::BasicDeliver(delivery) = message.method() else { panic!("{:?}", message.method()) };
+    let properties = message.properties();
+    let priority = properties.priority.map(|number| number.to_string());
+    let named = [
+        ("content-type", properties.content_type),
+        ("content-encoding", properties.content_encoding),
+        ("message-id", properties.message_id),
+        ("weir-correlation-id", properties.correlation_id),
+        ("weir-reply-to", properties.reply_to),
+        ("weir-priority", priority.as_deref().map(short)),
+        ("weir-expires-ms", properties.expiration.map(|_| short("later"))),
+        ("weir-routing-key", Some(delivery.routing_key).filter(|key| key.bytes() != b"t")),
+    ];
+    let headers =
+        named.into_iter().filter_map(|(name, value)| Some(header(name, value?.bytes()))).collect();
+    let mut record =
+        Record { value: Some(message.body.clone().into()), headers, ..Default::default() };
+    for (name, value) in properties.headers.unwrap_or_default().entries() {
+        let value = match value {
+            Value::Text(bytes) | Value::Bytes(bytes) => Some(Bytes::copy_from_slice(bytes)),
+            Value::Bool(flag) => Some(flag.to_string().into()),
+            _ => None,
+        };
+        match str::from_utf8(name.bytes()).unwrap() {
+            "weir-key" => record.key = value,
+            name => record.headers.push((name.into(), value)),
+        }
+    }
+    record
+}
+
+/// A delivery has no offset, so this counts them.
+async fn amqp_consumer(from: &Fixture, count: usize) -> Seen {
+    let mut client = amqp::connect(&from.broker.running).await;
+    client.consume(from.subscribe("amqp", None).await, 0).await.unwrap();
+    gather(count, async |so_far| [(so_far, of_amqp(&client.next().await.unwrap()))].into()).await
 }

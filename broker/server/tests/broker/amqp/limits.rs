@@ -1,0 +1,84 @@
+//! Clients that do not read, that claim too much, or that fill a temporary queue.
+
+use super::{code, connect, single, store};
+use weir_amqp_client::methods::*;
+use weir_amqp_client::{ContentHeader, Frame, Method, Payload, Properties, Value, short};
+use weir_harness::eventually_is;
+
+const MIB: &[u8] = &[0; 1 << 20];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_neither_reads_nor_completes_its_message_delays_nobody() {
+    let broker = single().await;
+    let mut client = connect(&broker.running).await;
+    client.declare("q", &[]).await.unwrap();
+    let mut deaf = connect(&broker.running).await;
+    deaf.call(BasicConsume { queue: short("q"), no_ack: true, ..Default::default() })
+        .await
+        .unwrap();
+    let mut silent = connect(&broker.running).await;
+    silent.send(BasicPublish::default()).await;
+    let claim = ContentHeader { body_bytes: 16 << 20, properties: Properties::default() };
+    let mut bytes = Vec::new();
+    Frame { channel: 1, payload: Payload::Header(claim) }.encode(&mut bytes);
+    silent.write(&bytes).await;
+
+    for _ in 0..64 {
+        assert!(client.store(("", "q"), Properties::default(), MIB).await.unwrap());
+    }
+    store(&mut client, "q", "last").await;
+    client.consume("q", 0).await.unwrap();
+    while client.next().await.unwrap().body != b"last" {}
+    drop((deaf, silent));
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_temporary_queue_ends_its_owner_and_not_its_publisher() {
+    let broker = single().await;
+    let mut owner = connect(&broker.running).await;
+    let queue = owner.declare_temporary("").await.unwrap();
+    let mut publisher = connect(&broker.running).await;
+    // what is acknowledged takes no memory
+    owner.consume(&queue, 1).await.unwrap();
+    for _ in 0..100 {
+        assert!(publisher.store(("", &queue), Properties::default(), MIB).await.unwrap());
+        let (tag, _) = owner.next().await.unwrap().delivery();
+        owner.ack(tag).await;
+    }
+    assert!(!crate::node::metrics(&broker.running).await.contains(&queue));
+    for _ in 0..80 {
+        publisher.store(("", &queue), Properties::default(), MIB).await.unwrap();
+    }
+    owner.next().await.unwrap();
+    let mut end = owner.next().await;
+    if end.is_ok() {
+        end = owner.next().await; // the cancellation of its consumer may come first
+    }
+    assert_eq!(code(end), 506);
+    eventually_is("the queue is deleted", 0, async || broker.running.view.metadata().topics.len())
+        .await;
+    store(&mut publisher, &queue, "dropped").await;
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_burst_to_a_full_queue_is_refused_message_by_message() {
+    let broker = single().await;
+    let mut client = connect(&broker.running).await;
+    let limits = [("x-max-length", Value::I32(1)), ("x-overflow", Value::Text(b"reject-publish"))];
+    client.declare("q", &limits).await.unwrap();
+    for _ in 0..5_000 {
+        client.publish(("", "q"), Properties::default(), b"m").await;
+    }
+    assert_eq!(client.declare("q", &limits).await.unwrap(), 1);
+    client.send(ConfirmSelect { nowait: true }).await;
+    for _ in 0..1_000 {
+        client.publish(("", "q"), Properties::default(), b"m").await;
+    }
+    for delivery_tag in 1..=1_000 {
+        let refusal = Method::from(BasicNack { delivery_tag, ..Default::default() });
+        assert_eq!(client.next().await.unwrap().method(), refusal);
+    }
+    broker.running.stop().await;
+}

@@ -61,6 +61,7 @@ system: examples nextest ## run the tests with clusters of broker processes, the
 	$(NEXTEST) --test system
 	$(NEXTEST) --features weir-client/opentelemetry --test opentelemetry
 	./tests/clients/packages/run.sh
+	./tests/clients/amqp/run.sh
 	$(call install,skopeo)
 	./packaging/test.sh
 	ADAPTERS=kcat,franz $(NEXTEST) --test system --run-ignored only $(QUICK_KAFKA)
@@ -105,6 +106,9 @@ rabbitmq-clients: PACKAGES += default-jdk-headless maven
 rabbitmq-clients: build ## test RabbitMQ's clients and applications with Weir and with RabbitMQ; ONLY=name selects tests
 	AGAINST=weir ./tests/clients/amqp/run.sh -m '' -k '$(ONLY)'
 	AGAINST=rabbitmq ./tests/clients/amqp/run.sh -m '' -k '$(ONLY)'
+
+rabbitmq-kills: build nextest ## publish and consume over AMQP at three brokers, while KILLS (20) leaders are killed
+	KILLS=$(or $(KILLS),20) $(NEXTEST) --test system --no-capture amqp::killed_leaders
 
 rabbitmq-suites: build ## run the integration tests of amqp091-go and kombu against Weir, or AGAINST=rabbitmq; SUITE=name and ONLY=PATTERN select
 	@status=0; for suite in $(or $(SUITE),amqp091 kombu); do ./tests/compat/$$suite/run.sh '$(ONLY)' || status=1; done; exit $$status
@@ -228,8 +232,7 @@ transactions: build ## transfer amounts in transactions for MINUTES (10), while 
 	$(LONG_TEST) transactions::transfers transactions::a_half_message_stays_open
 
 # NATS needs Go, too, in a newer version than Debian has.
-bench: PACKAGES += $(if $(filter all systems share kafka-tools rocketmq-client,$(WHAT)),default-jdk-headless maven)
-bench: PACKAGES += $(if $(filter systems share,$(WHAT)),rabbitmq-server)
+bench: PACKAGES += $(if $(filter all systems share kafka-tools rabbitmq-client rocketmq-client,$(WHAT)),default-jdk-headless maven)
 bench: build ## run the measurement WHAT, with ROUNDS (5) and SCALE (1); WHAT=all writes the published figures; without WHAT, list them all
 	$(if $(filter all nats,$(WHAT)),@command -v go > /dev/null || { echo "please install Go 1.26 or newer first (https://go.dev)"; exit 1; })
 	cargo build --release --locked --workspace --bin weir-measure

@@ -162,9 +162,13 @@ pub(crate) fn of_busy_partitions(load: &Load) -> anyhow::Result<Table> {
 
 pub(crate) fn of_idle_partitions() -> anyhow::Result<Table> {
     let topics = String::from_iter((0..20).map(|n| topic(&format!("idle-{n}"), 500, 3, "")));
-    let weir = Weir::start(brokers(3), &topics)?;
+    at_rest(&Weir::start(brokers(3), &topics)?)
+}
+
+/// The memory and the processor time of the busiest broker, once all are idle.
+pub(crate) fn at_rest(weir: &Weir) -> anyhow::Result<Table> {
     let busiest = || {
-        let percents = percents_of_a_core(&weir, || {
+        let percents = percents_of_a_core(weir, || {
             std::thread::sleep(Duration::from_secs(10));
             Ok(())
         });

@@ -10,6 +10,7 @@ mod listener;
 mod load;
 mod native;
 mod peers;
+mod queues;
 mod reach;
 mod record;
 mod scale;
@@ -51,6 +52,10 @@ enum Measurement {
     KafkaTools,
     /// Weir and RocketMQ, with RocketMQ's gRPC client
     RocketmqClient,
+    /// Weir and RabbitMQ, with RabbitMQ's PerfTest
+    RabbitmqClient,
+    /// 10,000 idle queues with consumers of AMQP
+    Queues,
     /// Weir, and NATS without and with syncs, each with its own client
     Nats,
     /// Weir, Kafka, NATS, RabbitMQ, RocketMQ and ActiveMQ, each with its own client; ONLY selects
@@ -117,6 +122,8 @@ fn measure(what: Measurement, load: &Load) -> anyhow::Result<()> {
         Measurement::Kills => of_test("brokers_are_killed_one_after_the_other", "result"),
         Measurement::KafkaTools => kafka_tools::compare(load),
         Measurement::RocketmqClient => peers::rocket::compare_singles(load),
+        Measurement::RabbitmqClient => queues::compare(load),
+        Measurement::Queues => queues::idle(load),
         Measurement::Nats => peers::nats::compare(load),
         Measurement::Systems => peers::compare(load),
         Measurement::Share => peers::rabbit::compare_consumers(load),

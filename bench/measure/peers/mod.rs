@@ -4,7 +4,7 @@
 mod active;
 pub(crate) mod kafka;
 pub(crate) mod nats;
-mod output;
+pub(crate) mod output;
 pub(crate) mod rabbit;
 pub(crate) mod rocket;
 

@@ -1,4 +1,4 @@
-//! RabbitMQ: one node of Debian's package, driven by its PerfTest. Eight publishers fill a quorum
+//! RabbitMQ: one node, driven by its PerfTest. Eight publishers fill a quorum
 //! queue with 500 outstanding confirms each. The delivered record passes a transient queue.
 
 use super::output::{number_after, number_before};
@@ -7,62 +7,71 @@ use crate::native::{DELIVERED, PEAK_MEMORY};
 use crate::table::{Figures, Table, in_turns};
 use crate::weir::{Weir, brokers, largest, rate, subscription, topic};
 use anyhow::Context as _;
-use std::net::SocketAddr;
 use std::process::Command;
+use std::time::Duration;
 use weir_harness::foreign::{Servers, jars, java, run};
-use weir_harness::{PATIENCE, Process, free_address, try_eventually_blocking};
+use weir_harness::{PATIENCE, Process, try_eventually_blocking};
 
-struct Rabbit {
-    servers: Servers,
-    address: SocketAddr,
+/// The script that installs and starts it for the tests of its clients.
+const SERVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/clients/amqp/server.sh");
+const START_MAX: Duration = Duration::from_secs(600);
+
+pub(crate) struct Rabbit {
+    pub(crate) servers: Servers,
+    pub(crate) address: String,
+}
+
+pub(crate) fn perf_test(address: &str, arguments: &str) -> Command {
+    let mut command = java(&jars("com.rabbitmq", &["perf-test"], "2.22.1"), "-Xmx512m");
+    let url = format!("amqp://guest:guest@{address}");
+    command.args(["com.rabbitmq.perf.PerfTest", "-h", &url]).args(arguments.split(' '));
+    command
+}
+
+/// Returns p50 and p99 of the last report of PerfTest, µs.
+pub(crate) fn latencies(text: &str) -> Option<[f64; 2]> {
+    // min/median/75th/95th/99th, first as names and then as values
+    let line = text.lines().rfind(|line| line.contains("consumer latency"))?;
+    let values = line
+        .split_whitespace()
+        .rfind(|word| word.contains('/') && word.starts_with(char::is_numeric))?;
+    let value = |at| values.split('/').nth(at)?.parse().ok();
+    Some([value(1)?, value(4)?])
 }
 
 impl Rabbit {
-    fn start() -> Self {
+    pub(crate) fn start() -> anyhow::Result<Self> {
         let servers = Servers::default();
-        let address = free_address();
-        let mut server = Command::new("/usr/lib/rabbitmq/bin/rabbitmq-server");
+        let script = r#". "$0" && start_server && echo "port $AMQP_PORT." && wait"#;
+        let mut server = Command::new("bash");
         server
-            .env("RABBITMQ_NODENAME", format!("bench{}@localhost", address.port()))
-            .env("RABBITMQ_MNESIA_BASE", servers.path("db"))
-            .env("RABBITMQ_LOG_BASE", servers.path("log"))
-            .env("RABBITMQ_NODE_PORT", address.port().to_string())
-            .env("RABBITMQ_DIST_PORT", free_address().port().to_string())
-            .env("ERL_EPMD_PORT", free_address().port().to_string())
-            .env("RABBITMQ_PID_FILE", servers.path("pid"))
-            .env("RABBITMQ_ENABLED_PLUGINS_FILE", servers.file("plugins", "[]."))
-            .env("HOME", servers.path(""));
-        servers.start("rabbitmq", &mut server);
-        servers.until_open("rabbitmq", address);
-        Self { servers, address }
-    }
-
-    fn perf_test(&self, arguments: &str) -> Command {
-        let mut command = java(&jars("com.rabbitmq", &["perf-test"], "2.22.1"), "-Xmx512m");
-        let url = format!("amqp://guest:guest@{}", self.address);
-        command.args(["com.rabbitmq.perf.PerfTest", "-h", &url]).args(arguments.split(' '));
-        command
+            .args(["-c", script, SERVER])
+            .env("work", servers.path(""))
+            .env("AGAINST", "rabbitmq");
+        servers.start("server", &mut server);
+        let port =
+            try_eventually_blocking(START_MAX, || number_after(&servers.log("server"), "port "))?;
+        Ok(Self { servers, address: format!("127.0.0.1:{port}") })
     }
 
     /// Returns the confirmed records per second.
     fn fill(&self, queue: &str, bytes: usize, records: u64) -> anyhow::Result<f64> {
         let each = records / 8;
         let arguments = format!("--quorum-queue -x 8 -y 0 -c 500 -s {bytes} -u {queue} -C {each}");
-        number_after(&run(&mut self.perf_test(&arguments)), "sending rate avg:")
+        number_after(&run(&mut perf_test(&self.address, &arguments)), "sending rate avg:")
     }
 }
 
 pub(crate) fn figures(load: &Load) -> anyhow::Result<Figures> {
-    let rabbit = Rabbit::start();
+    let rabbit = Rabbit::start()?;
     let mut out = Figures::default();
     for (size, bytes, records) in load.sizes() {
         let rate = rabbit.fill(&format!("load-{bytes}"), bytes, records / 5)?;
         out.put(format!("publish {size} to one broker, records/s"), rate);
     }
-    let text = run(rabbit.perf_test("-x 1 -y 1 -a -r 1000 -s 100 -z 8 -u transient -f").arg(""));
-    // min/median/75th/95th/99th, first as names and then as values
-    let line = text.lines().rfind(|line| line.contains("consumer latency")).unwrap_or_default();
-    if let Some(Ok(median)) = line.split('/').nth(5).map(|value| value.trim().parse()) {
+    let text =
+        run(perf_test(&rabbit.address, "-x 1 -y 1 -a -r 1000 -s 100 -z 8 -u transient -f").arg(""));
+    if let Some([median, _]) = latencies(&text) {
         out.put(DELIVERED, median);
     }
     out.put(PEAK_MEMORY, largest(rabbit.servers.processes(), Process::peak_mib));
@@ -90,10 +99,10 @@ fn drain_weir(records: u64) -> anyhow::Result<f64> {
 
 /// No consumer knows when the queue is empty, so the first nine tenths of the backlog count.
 fn drain_rabbit(records: u64) -> anyhow::Result<f64> {
-    let rabbit = Rabbit::start();
+    let rabbit = Rabbit::start()?;
     rabbit.fill("work", 100, records)?;
     let arguments = "--quorum-queue -u work -x 0 -y 100 -q 200 -A 1 -i 1";
-    rabbit.servers.start("consumers", &mut rabbit.perf_test(arguments));
+    rabbit.servers.start("consumers", &mut perf_test(&rabbit.address, arguments));
     try_eventually_blocking(PATIENCE, || {
         let log = rabbit.servers.log("consumers");
         rate_until(&log, 0.9 * records as f64).with_context(|| format!("a backlog remains: {log}"))
@@ -117,4 +126,12 @@ fn the_reports_of_perf_test_are_added_until_enough_is_received() {
     let report = |seconds, rate| format!("id: test-1, time {seconds} s, received: {rate} msg/s\n");
     let log = "id: test-1, starting\n".to_owned() + &report(1.0, 100) + &report(3.0, 250);
     assert_eq!([rate_until(&log, 500.0), rate_until(&log, 601.0)], [Some(200.0), None]);
+}
+
+#[test]
+fn the_latencies_of_the_last_report_are_read() {
+    let report = |values| {
+        format!("received: 9 msg/s, min/median/75th/95th/99th consumer latency: {values} µs\n")
+    };
+    assert_eq!(latencies(&(report("1/2/3/4/5") + &report("6/7/8/9/10"))), Some([7.0, 10.0]));
 }

@@ -34,7 +34,7 @@ class Brokers:
         self.data = data
         command = ["weir", "serve", "-o", "json", "--brokers", "3", "--no-restart"]
         command += ["--data", str(data), "--settings", str(HERE / "settings.yaml")]
-        command += ["--listen", f"{HOST}:0", "--kafka", "0"]
+        command += ["--listen", f"{HOST}:0", "--kafka", "0", "--amqp", "0"]
         quiet = {**os.environ, "WEIR_LOG": "error"}
         self.serve = subprocess.Popen(command, stdout=subprocess.PIPE, env=quiet)
         assert self.serve.stdout
@@ -42,10 +42,12 @@ class Brokers:
         self.pids = [broker["pid"] for broker in brokers]
         self.servers = ",".join(broker["client"] for broker in brokers)
         self.kafka = brokers[0]["kafka"]
+        self.amqp = brokers[0]["amqp"]
         channel = grpc.insecure_channel(brokers[0]["client"], [("grpc.enable_http_proxy", 0)])
         self.admin = weir_pb2_grpc.AdminStub(channel)
         self.publisher = weir_pb2_grpc.PublisherStub(channel)
         self.subscriber = weir_pb2_grpc.SubscriberStub(channel)
+        self.exchanges = weir_pb2_grpc.ExchangesStub(channel)
         self.security = security_pb2_grpc.SecurityStub(channel)
         self.transactions = transactions_pb2_grpc.TransactionsStub(channel)
         self.pubsub_topics = pubsub_pb2_grpc.PublisherStub(channel)

@@ -7,6 +7,7 @@ import json
 import time
 from typing import Any
 
+import pika
 import pubsub_pb2 as pubsub
 from brokers import HOST, PATIENCE_SECONDS, Brokers, until
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -73,11 +74,20 @@ def verifier(bits: int) -> Any:
     )
 
 
+class Anonymous(pika.credentials.ExternalCredentials):
+    """The login of the administrator in `settings.yaml`."""
+
+    def response_for(self, _start: Any) -> tuple[str, bytes]:
+        return "ANONYMOUS", b""
+
+
 class Contents:
     """Stores objects whose names end in a suffix, so that each kind can be stored twice."""
 
     brokers: Brokers
     suffix: str
+    # The connection of a temporary queue.
+    owner: Any
 
     def __init__(self) -> None:
         # Commands that change nothing.
@@ -86,6 +96,7 @@ class Contents:
             "weir subscription list --all -o json | jq -c '.[]'",
             "weir group list -o json | jq -c '.[] | {name, type, lag}'",
             "weir cluster status -o json | jq -c '.clusterId, (.brokers[] | {id, name, phase})'",
+            "weir exchange list -o json | jq -c '.[]'",
             call("weir.v1.Security/ListIssuers", security.ListIssuersRequest()),
             call("weir.v1.Security/ListObjects", security.ListObjectsRequest()),
         ]
@@ -106,6 +117,8 @@ class Contents:
         self.store_losses()
         self.store_groups()
         self.store_transactions()
+        self.store_queues()
+        self.store_memory()
         self.store_pubsub()
         self.store_security()
         self.store_brokers()
@@ -117,6 +130,18 @@ class Contents:
         brokers.run(f"weir consume --subscription mail-{suffix} --max 2 -o json")
         for name in ["load", "second-load"]:  # they stay empty, for tests that publish
             self.topic(name, described=False, partitions=3)
+
+    def abandon_queue(self) -> None:
+        """Declares a temporary queue with a binding. No read shows them after the next start."""
+        self.owner = self.connect()
+        channel = self.owner.channel()
+        channel.queue_declare("abandoned", exclusive=True)
+        channel.queue_bind("abandoned", self.named("routes"), "#")
+
+    def connect(self) -> Any:
+        host, port = self.brokers.amqp.split(":")
+        login = pika.ConnectionParameters(host, int(port), credentials=Anonymous(), heartbeat=0)
+        return pika.BlockingConnection(login)
 
     def named(self, name: str) -> str:
         return f"{name}-{self.suffix}"
@@ -256,7 +281,8 @@ class Contents:
         for deleted in kafka.delete_records([TopicPartition(trimmed, 0, 5)]).values():
             deleted.result()
         self.wait_for_count(compacted, 5)
-        self.wait_for_count(expired, 0)
+        # a read fails if its records expire while it begins
+        self.wait_for(f"({records(expired)} || echo null) | jq -s length", 0)
         self.reads.append(f"weir topic get {compacted} k1 -o json")
         self.reads.append(refusal(f"weir topic get {compacted} k4"))
 
@@ -424,6 +450,53 @@ class Contents:
             **half, decision=transactions.DECISION_COMMIT, wait_applied=True
         )
         self.uses += [call("weir.v1.Transactions/Decide", decide), backlog(booking)]
+
+    def store_queues(self) -> None:
+        """Queues with arguments and messages, a deleted one, and exchanges with bindings."""
+        routes, failures, tasks, failed, gone = map(
+            self.named, ["routes", "failures", "tasks", "failed", "gone-queue"]
+        )
+        with self.connect() as connection:
+            channel = connection.channel()
+            channel.confirm_delivery()
+            alternate = {"alternate-exchange": "amq.fanout"}
+            channel.exchange_declare(routes, "topic", durable=True, arguments=alternate)
+            channel.exchange_declare(failures, "headers", durable=True, internal=True)
+            arguments = {"x-queue-type": "quorum", "x-delivery-limit": 0, "x-max-length": 100}
+            arguments["x-dead-letter-exchange"] = failures
+            channel.queue_declare(tasks, durable=True, arguments=arguments)
+            channel.queue_declare(gone, durable=True)
+            channel.queue_declare(failed, durable=True, arguments={"x-max-priority": 5})
+            channel.queue_bind(tasks, routes, "task.*")
+            channel.queue_bind(gone, routes, "#")
+            channel.queue_bind(failed, failures, arguments={"x-match": "any", "region": "eu"})
+            channel.exchange_bind(failures, routes, "failure.#")
+            headers = {"region": "eu", "count": 7, "nested": {"list": [True, "a"]}}
+            properties = pika.BasicProperties(content_type="text/plain", headers=headers)
+            for number in range(4):
+                channel.basic_publish(routes, f"task.{number}", b"task %d" % number, properties)
+            channel.basic_ack(channel.basic_get(tasks)[0].delivery_tag)
+            channel.queue_delete(gone)
+        self.wait_for(f"weir subscription describe {tasks} -o json | jq .backlog", 3)
+
+        owned = v1.ApplyExchangeRequest(name=self.named("owned"), owner_uid="uid", generation=7)
+        owned.spec.delays = True
+        owned.bindings.add(source=owned.name, key="key", destination=tasks)
+        self.brokers.exchanges.ApplyExchange(owned)
+        for name in [routes, failures, owned.name]:
+            self.reads.append(f"weir exchange describe {name} -o json")
+        for name in [tasks, failed]:
+            self.reads.append(f"weir subscription describe {name} -o json")
+        # a dead letter takes the way of the exchange and its binding
+        self.uses.append(f"weir consume --subscription {tasks} --nack --max 1 -o json")
+        self.uses.append(f"weir consume --subscription {failed} --max 1 -o json | jq .value")
+        self.uses.append(backlog(tasks))
+
+    def store_memory(self) -> None:
+        """A memory topic, which each start replaces, and its subscription."""
+        topic = self.topic(self.named("volatile"), described=False, replicas=1, memory=True)
+        name = self.subscription(self.named("listening"), topic)
+        self.uses += [f"weir publish {topic} again -o json", backlog(name)]
 
     def store_pubsub(self) -> None:
         """Labels, and a subscription that has outlived its topic."""

@@ -62,6 +62,7 @@ def record(name: str, parent: Path) -> None:
         contents.extend(brokers, "flushed")
         brokers.settle()
         served = observe(brokers, contents.reads)
+        contents.abandon_queue()
     packed = pack(parent)
     assert len(packed) <= PACKED_BYTES_MAX, f"the folders have {len(packed)} bytes; store less"
     with Brokers(data) as brokers:

@@ -274,7 +274,7 @@ mutate "deletion: ranges are written before their feature level" core/tests::del
 mutate "deletion: a checkpoint lacks the ranges" core/tests::deletions:: $metadata/encoding.rs 'entries(&self.deleted_ranges)' 'BTreeMap::new()'
 mutate "deletion: a replica in a range remains" scenarios/only_a_range $core/node/replicas.rs 'changed.extend(self.groups.range(ids.clone()).map(|(id, _)| id));' ''
 
-volatile=$core/node/volatile.rs
+sizes=$core/node/memory_topics.rs
 mutate "memory: a restart keeps the id of a topic" core/tests::memory:: $metadata/brokers.rs 'if has_restarted {' 'if false {'
 mutate "memory: a repeated record of a start replaces a topic" core/tests::memory:: $metadata/brokers.rs '.start() > Incarnation(' '.start() >= Incarnation('
 mutate "memory: subscriptions stay with the lost topic" core/tests::memory:: $metadata/memory.rs 'topic_id = topic.id;' 'topic_id = old.id;'
@@ -285,16 +285,16 @@ mutate "memory: a silent broker keeps its topics" scenarios/memory:: $core/node/
 mutate "memory: a short silence loses a topic" scenarios/memory:: $core/node/maintenance.rs '>= self.limits.memory_lost_ticks' '>= 5'
 mutate "memory: the offsets of an earlier process begin again" scenarios/memory:: $core/node/replicas.rs 'assignment.is_volatile && !self.volatile.may_create' 'false'
 mutate "memory: a deletion is written to the disk" scenarios/memory:: $core/node/replicas.rs '!self.volatile.remove(id, &mut self.ops)' '!self.volatile.remove(id, &mut self.ops) || true'
-mutate "memory: a deleted queue keeps its entries" scenarios/memory:: $volatile 'self.store.forget(id);' ''
+mutate "memory: a deleted queue keeps its entries" scenarios/memory:: $core/node/volatile.rs 'self.store.forget(id);' ''
 mutate "memory: a stalled disk stops a topic" scenarios/memory:: $core/node/mod.rs 'self.dirty.take(&id)' 'Some(id).filter(|_| false)'
 mutate "memory: a full disk refuses acknowledgements" scenarios/memory:: $core/node/requests.rs '&& !self.volatile.groups.contains(&id)' ''
-mutate "memory: one topic may have all of it" scenarios/memory:: $volatile 'declared.min(self.limits.memory_topics_bytes_max / 2)' 'declared'
-mutate "memory: a broker exceeds its limit" scenarios/memory:: $volatile '.then_some(Refusal::Overloaded)' '.then_some(Refusal::Overloaded).filter(|_| false)'
-mutate "memory: a topic that refuses publishes drops records" scenarios/memory:: $volatile 'let forced = if refuses {' 'let forced = if false {'
-mutate "memory: acknowledged records keep a topic full" scenarios/memory:: $volatile '.filter(|_| is_scarce)' '.filter(|_| false)'
-mutate "memory: a temporary queue drops records" scenarios/memory:: $volatile '} else if topic.is_temporary {' '} else if false {'
-mutate "memory: the smallest topic yields" scenarios/memory:: $volatile 'sizes.into_iter().max()' 'sizes.into_iter().min()'
-mutate "memory: a single large message never yields" scenarios/memory:: $volatile 'self.free_memory(id, 0);' ''
+mutate "memory: one topic may have all of it" scenarios/memory:: $sizes 'declared.min(self.limits.memory_topics_bytes_max / 2)' 'declared'
+mutate "memory: a broker exceeds its limit" scenarios/memory:: $sizes '.then_some(Refusal::Overloaded)' '.then_some(Refusal::Overloaded).filter(|_| false)'
+mutate "memory: a topic that refuses publishes drops records" scenarios/memory:: $sizes 'let forced = if refuses {' 'let forced = if false {'
+mutate "memory: acknowledged records keep a topic full" scenarios/memory:: $sizes '.filter(|_| is_scarce)' '.filter(|_| false)'
+mutate "memory: a temporary queue drops records" scenarios/memory:: $sizes '} else if topic.is_temporary {' '} else if false {'
+mutate "memory: the smallest topic yields" scenarios/memory:: $sizes 'sizes.into_iter().max()' 'sizes.into_iter().min()'
+mutate "memory: a single large message never yields" scenarios/memory:: $sizes 'self.free_memory(id, 0);' ''
 
 store=broker/store/src
 mutate "store: a payload file is deleted before its rows are synced" store/files_are_deleted $store/rocks/collect.rs 'store.sync()?;' ''

@@ -73,7 +73,12 @@ impl Node {
     ) -> Option<Refusal> {
         let is_full = self.meta.any_refusing(id, |subscription, quota| {
             self.groups.get(&id).is_some_and(|group| {
-                group.exceeds(subscription, quota, count, bytes)
+                let is_queue = || {
+                    self.meta
+                        .subscription_by_id(subscription)
+                        .is_some_and(|found| found.queue.is_some())
+                };
+                group.exceeds(subscription, is_queue, quota, count, bytes)
                     && !(is_transactional && group.waits_for_transaction(subscription))
             })
         });

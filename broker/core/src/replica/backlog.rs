@@ -44,18 +44,25 @@ impl Replica {
 
     /// Returns true if a batch would take a backlog beyond its quota. Proposed batches count, but
     /// only applied acknowledgements. An empty backlog takes any batch, because a batch that is
-    /// larger than the quota would be repeated without end.
+    /// larger than the quota would be repeated without end. A queue has the whole log as its
+    /// backlog until it has a cursor.
     pub(crate) fn exceeds(
         &self,
         subscription: SubscriptionId,
+        is_queue: impl Fn() -> bool,
         quota: &BacklogQuota,
         count: u32,
         bytes: u64,
     ) -> bool {
         let cursor = self.machine().partition().and_then(|state| state.cursors.get(subscription.0));
-        let (Some(cursor), Some(lead)) = (cursor, self.partition_lead()) else { return false };
-        let start = self.log().tail().start_offset().max(cursor.position());
-        let backlog = cursor.unacked_in(OffsetRange { start, end: lead.next_offset });
+        let Some(lead) = self.partition_lead().filter(|_| cursor.is_some() || is_queue()) else {
+            return false;
+        };
+        let start =
+            self.log().tail().start_offset().max(cursor.map_or(0, |cursor| cursor.position()));
+        let range = OffsetRange { start, end: lead.next_offset };
+        let backlog =
+            cursor.map_or(range.end.saturating_sub(start), |cursor| cursor.unacked_in(range));
         let has_too_many = quota.messages > 0 && backlog + u64::from(count) > quota.messages;
         let is_too_large = quota.bytes > 0
             && self.bytes_from(start) + lead.bytes_in_flight() + bytes > quota.bytes;

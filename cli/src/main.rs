@@ -284,7 +284,9 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         _ => false,
     };
     if cli.output == Output::Yaml && !has_resource {
-        return Err(usage("-o yaml prints a topic, a subscription or an exchange; use -o json here"));
+        return Err(usage(
+            "-o yaml prints a topic, a subscription or an exchange; use -o json here",
+        ));
     }
     if let Command::Serve(serve) = &cli.command {
         serve::start_log(serve);

@@ -2,30 +2,25 @@
 //! hibernation. A ConfigMap beside the StreamCluster keeps them, by the uid of the resource, until
 //! the brokers are back. Policies and users need no record, because `orphans` finds them.
 
-use crate::brokers::{BrokerError, ClusterSnapshot};
 use crate::cluster::names::{CLUSTER_LABEL, Names, metadata};
 use crate::context::Context;
-use crate::declared::{Declared, Lookup};
-use crate::reason::Reason;
 use anyhow::ensure;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Patch, PatchParams, PostParams};
-use kube::{Api, Resource as _, ResourceExt as _};
+use kube::{Api, ResourceExt as _};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
-use weir_crds::{DeletionPolicy, Exchange, StreamCluster, Subscription, Topic};
+use serde_json::json;
+use std::collections::BTreeMap;
+use weir_crds::{DeletionPolicy, StreamCluster};
 use weir_proto::v1;
-
-/// Deletions in one reconciliation, which has a time limit.
-const BATCH_MAX: usize = 50;
 
 /// What a deleted resource has asked for.
 #[derive(Serialize, Deserialize)]
-struct Deletion {
-    kind: String,
-    name: String,
+pub(crate) struct Deletion {
+    pub(crate) kind: String,
+    pub(crate) name: String,
     /// The object stays, without its owner.
-    release: bool,
+    pub(crate) release: bool,
 }
 
 async fn read(api: &Api<ConfigMap>, names: &Names) -> kube::Result<Option<ConfigMap>> {
@@ -71,60 +66,14 @@ pub(crate) async fn is_pending(
 ) -> kube::Result<bool> {
     let names = Names::of(cluster);
     let api = Api::namespaced(context.client.clone(), &names.namespace);
-    let found = read(&api, &names).await?.filter(|map| is_ours(map, &names));
-    Ok(found.and_then(|map| map.data).is_some_and(|data| data.contains_key(uid)))
+    Ok(recorded(&api, &names).await?.contains_key(uid))
 }
 
-/// Carries out recorded deletions. Returns true if there were any.
-pub(crate) async fn carry_out(
-    context: &Context,
-    cluster: &StreamCluster,
-    snapshot: &ClusterSnapshot,
-) -> anyhow::Result<bool> {
-    let names = Names::of(cluster);
-    let api = Api::namespaced(context.client.clone(), &names.namespace);
-    let found = read(&api, &names).await?.filter(|map| is_ours(map, &names));
-    let mut done = Map::new();
-    for (uid, text) in found.and_then(|map| map.data).into_iter().flatten().take(BATCH_MAX) {
-        if let Ok(deletion) = serde_json::from_str::<Deletion>(&text) {
-            match &*deletion.kind {
-                "Topic" => delete::<Topic>(context, cluster, snapshot, &uid, deletion).await?,
-                "Exchange" => {
-                    delete::<Exchange>(context, cluster, snapshot, &uid, deletion).await?
-                }
-                _ => delete::<Subscription>(context, cluster, snapshot, &uid, deletion).await?,
-            }
-        }
-        done.insert(uid, Value::Null);
-    }
-    if done.is_empty() {
-        return Ok(false);
-    }
-    let patch = Patch::Merge(json!({"data": done}));
-    api.patch(&names.deletions(), &PatchParams::default(), &patch).await?;
-    Ok(true)
-}
-
-/// Deletes an object only if the resource still owns it. The brokers would also delete one without
-/// an owner, which a client may have created since.
-async fn delete<K: Declared>(
-    context: &Context,
-    cluster: &StreamCluster,
-    snapshot: &ClusterSnapshot,
-    uid: &str,
-    Deletion { kind, name, release }: Deletion,
-) -> Result<(), BrokerError> {
-    let brokers = &context.brokers;
-    let address = Names::of(cluster).admin_address(&context.settings.domain);
-    let found = K::find(Lookup::new(brokers, &address, snapshot, &name)).await?;
-    if found.is_none_or(|found| found.owner_uid != uid) {
-        return Ok(());
-    }
-    let note = format!("{kind} {name} was deleted during a hibernation");
-    let request = v1::DeleteRequest { name, owner_uid: uid.to_owned(), release };
-    brokers.call_at(&address, &address, |to| K::delete(to, request)).await?;
-    brokers.forget(&address);
-    let action = format!("Delete-{uid}"); // otherwise the events become one series
-    context.event(&cluster.object_ref(&()), Reason::Withdrawn, &action, note).await;
-    Ok(())
+/// The recorded deletions as JSON, by the uids of their resources.
+pub(crate) async fn recorded(
+    api: &Api<ConfigMap>,
+    names: &Names,
+) -> kube::Result<BTreeMap<String, String>> {
+    let found = read(api, names).await?.filter(|map| is_ours(map, names));
+    Ok(found.and_then(|map| map.data).unwrap_or_default())
 }

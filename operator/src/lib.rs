@@ -34,3 +34,4 @@ pub mod user;
 pub mod verifiers;
 pub mod waiting;
 pub mod watched;
+mod withdrawal;

@@ -31,9 +31,9 @@ use crate::apply;
 use crate::brokers::BrokerError;
 use crate::conditions::{ConditionUpdate, merge, merge_known, own};
 use crate::context::Context;
-use crate::deferred;
 use crate::reason::{Blocked, Reason};
 use crate::tokens::issuers;
+use crate::withdrawal;
 use build::Children;
 use calls::call_brokers;
 use error::kube;
@@ -121,10 +121,11 @@ async fn reconcile_once(
     report(&context, &cluster, plan).await?;
     let mut deletes = false;
     if let Some(snapshot) = snapshot.filter(|_| !cluster.spec.is_hibernated()) {
-        deletes = deferred::carry_out(&context, &cluster, snapshot).await.unwrap_or_else(|error| {
-            tracing::info!(%error, "cannot carry out the deletions of a hibernation; retrying");
-            true
-        });
+        deletes =
+            withdrawal::carry_out(&context, &cluster, snapshot).await.unwrap_or_else(|error| {
+                tracing::info!(%error, "cannot carry out the deletions of a hibernation; retrying");
+                true
+            });
     }
     let busy = executed? || progresses || unwell || deletes;
     Ok(Action::requeue(if busy { BUSY } else { IDLE }))

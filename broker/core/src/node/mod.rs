@@ -14,7 +14,7 @@
 //! | `controller.rs` | what the metadata leader proposes on its own |
 //! | `coordinators.rs` | requests and deadlines of consumer groups |
 //! | `transactions.rs` | requests about transactions, and the messages of their channels |
-//! | `volatile.rs` | the replicas of memory topics, and their memory |
+//! | `volatile.rs`, `memory_topics.rs` | the replicas of memory topics, and their memory |
 //! | `incarnation.rs` | the guard against rolled-back volumes |
 //!
 //! The other files route inputs: `messages.rs` those of other brokers, `requests.rs` those of
@@ -31,6 +31,7 @@ mod disk_pressure;
 pub mod incarnation;
 mod liveness;
 mod maintenance;
+mod memory_topics;
 mod messages;
 mod pace;
 mod progress;
@@ -42,7 +43,7 @@ mod rounds;
 pub mod status;
 mod sync_times;
 mod transactions;
-pub mod volatile;
+mod volatile;
 
 use crate::effects::{Effects, Envelope, Fetch, Now};
 use crate::entry::entry_bytes;

@@ -81,12 +81,12 @@ pub enum Content {
     /// The number of a requested report, and the messages that the consumer holds.
     Report(u64, Outstanding),
     /// The answer to a question.
-    Answer(Answer),
+    Answer(Counts),
 }
 
 /// The counts of a partition, after the earlier requests of a stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Answer {
+pub struct Counts {
     /// Number of the question.
     pub number: u64,
     /// Messages that are neither acknowledged nor leased.

@@ -8,7 +8,7 @@ use weir_engine::error::Error;
 use weir_engine::memory::budget::Answers;
 use weir_engine::model::Lease;
 use weir_engine::queues::FoundQueue;
-use weir_engine::subscribe::response::Answer;
+use weir_engine::subscribe::response::Counts;
 use weir_engine::subscribe::{Question, Standing};
 
 /// Attaches to a queue. Its leases last until it leaves, or as long as the queue allows.
@@ -60,8 +60,8 @@ impl Getter {
     /// Waits for an answer, and keeps the messages that arrive before.
     async fn wait(
         &mut self,
-        answer: impl Future<Output = Result<Answer, Error>>,
-    ) -> Result<Answer, Error> {
+        answer: impl Future<Output = Result<Counts, Error>>,
+    ) -> Result<Counts, Error> {
         let mut answer = std::pin::pin!(answer);
         loop {
             tokio::select! {
@@ -74,7 +74,7 @@ impl Getter {
 
     /// Counts messages and consumers, with `purge` after removing the messages that no consumer
     /// holds.
-    pub async fn count(&mut self, purge: bool) -> Result<Answer, Error> {
+    pub async fn count(&mut self, purge: bool) -> Result<Counts, Error> {
         let ledger = self.ledger().clone();
         self.wait(ledger.ask_all(purge)).await
     }

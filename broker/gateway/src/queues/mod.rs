@@ -9,5 +9,5 @@ mod transaction;
 pub use crate::receive::Ledger;
 pub use consumer::{Consumer, ConsumerSpec, Leaving, Sink};
 pub use getter::Getter;
-pub use publisher::{Destination, Outcome, Publisher};
+pub use publisher::{Copies, Destination, Publisher};
 pub use transaction::{Transaction, TransactionIds};

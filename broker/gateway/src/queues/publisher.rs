@@ -48,7 +48,7 @@ impl Destination {
 
 /// The copies of a message on their way. They are published even if this is dropped.
 #[derive(Default)]
-pub struct Outcome {
+pub struct Copies {
     /// Keeps its producers open, or later messages could overtake this one.
     to: Option<Arc<Destination>>,
     /// Most messages have one copy, which needs no allocation.
@@ -56,7 +56,7 @@ pub struct Outcome {
     further: Vec<Result<Receipt, Error>>,
 }
 
-impl Outcome {
+impl Copies {
     /// Waits until each topic has committed the message, has refused it, or is deleted.
     pub async fn wait(self, gateway: &Gateway) -> Result<(), Error> {
         let targets = self.to.iter().flat_map(|to| &to.route.targets);
@@ -170,9 +170,9 @@ impl Publisher {
         &mut self,
         to: Arc<Destination>,
         record: &Record,
-    ) -> Result<Outcome, Error> {
+    ) -> Result<Copies, Error> {
         let bytes = to.check(record)?;
-        let mut outcome = Outcome::default();
+        let mut outcome = Copies::default();
         for (target, usual) in to.route.targets.iter().zip(&to.producers) {
             let key = record.key.as_deref().filter(|_| target.route.partitions > 1);
             let of_key = key.map(|key| self.producer(target, self.partition(target, Some(key))));
@@ -204,7 +204,7 @@ impl Publisher {
         to: Arc<Destination>,
         record: &Record,
         at_ms: u64,
-    ) -> Result<Outcome, Error> {
+    ) -> Result<Copies, Error> {
         to.check(record)?;
         weir_rpc::bounds::deliver_at(at_ms, records::now_ms())?;
         for target in &to.route.targets {
@@ -221,9 +221,9 @@ impl Publisher {
             {
                 let only = Route { targets: vec![target.clone()], delays: true };
                 let to = Some(Arc::new(Destination { route: only, producers: Vec::new() }));
-                return Ok(Outcome { to, first: Some(Err(error)), further: Vec::new() });
+                return Ok(Copies { to, first: Some(Err(error)), further: Vec::new() });
             }
         }
-        Ok(Outcome::default())
+        Ok(Copies::default())
     }
 }

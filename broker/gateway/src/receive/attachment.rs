@@ -14,7 +14,7 @@ use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::{BrokerId, Lease, OffsetRange, Outstanding};
 use weir_engine::subscribe::dispatcher::Update;
 use weir_engine::subscribe::outlet::Inlet;
-use weir_engine::subscribe::response::{Answer, Content};
+use weir_engine::subscribe::response::{Content, Counts};
 use weir_engine::subscribe::{Consumer, Question, Receives, Settlement, Standing};
 use weir_proto::v1::{self, lease_duration::Kind};
 use weir_rpc::small_buffers::streaming_pull;
@@ -50,7 +50,7 @@ pub(super) enum Event {
     Messages(Box<Received>),
     /// The number of a report, and the leases that the consumer holds.
     Report(u64, Amount),
-    Answer(Answer),
+    Answer(Counts),
 }
 
 pub(super) type Events = BoxStream<'static, Result<Event, Error>>;
@@ -233,7 +233,7 @@ fn remote_events(source: Arc<Source>, responses: tonic::Streaming<v1::PullRespon
                 return Ok(Some(Event::Report(number, [messages, bytes])));
             }
             if let Some(v1::PullAnswer { number, available, consumers, purged }) = response.answer {
-                return Ok(Some(Event::Answer(Answer { number, available, consumers, purged })));
+                return Ok(Some(Event::Answer(Counts { number, available, consumers, purged })));
             }
             if response.messages.is_empty() {
                 return Ok(None);

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::OffsetRange;
 use weir_engine::subscribe::dispatcher::Update;
-use weir_engine::subscribe::response::Answer;
+use weir_engine::subscribe::response::Counts;
 use weir_engine::subscribe::{Question, SettleRange, Settlement};
 
 /// Number of the question that follows the reclaims of a stream.
@@ -27,7 +27,7 @@ struct Account {
     held: BTreeSet<u64>,
     unsent: Vec<SettleRange>,
     question: Option<Question>,
-    answer: Answer,
+    answer: Counts,
     stream: Stream,
     /// Notified when there is something to send.
     wake: Arc<Notify>,
@@ -110,7 +110,7 @@ impl Ledger {
 
     /// Asks all partitions, and adds their answers. These pass through
     /// [`Receiver::next`](super::Receiver::next), behind the messages that were sent before.
-    pub(crate) async fn ask_all(&self, purge: bool) -> Result<Answer, Error> {
+    pub(crate) async fn ask_all(&self, purge: bool) -> Result<Counts, Error> {
         let keys = {
             let state = &mut *self.state.lock();
             state.is_dirty = false;
@@ -129,7 +129,7 @@ impl Ledger {
         keys
     }
 
-    pub(crate) async fn ask(&self, keys: &[Key], question: Question) -> Result<Answer, Error> {
+    pub(crate) async fn ask(&self, keys: &[Key], question: Question) -> Result<Counts, Error> {
         {
             let state = &mut *self.state.lock();
             state.last_question += 1;
@@ -153,7 +153,7 @@ impl Ledger {
     }
 
     /// Returns `None` while a question is open.
-    fn sum(&self, keys: &[Key]) -> Option<Result<Answer, Error>> {
+    fn sum(&self, keys: &[Key]) -> Option<Result<Counts, Error>> {
         let state = self.state.lock();
         if let Some(end) = &state.end {
             return Some(Err(end.clone()));
@@ -162,8 +162,8 @@ impl Ledger {
         if accounts.peek().is_none() && !keys.is_empty() {
             return Some(Err(Error::new(ErrorKind::UnknownTopic, "the topic was deleted")));
         }
-        let sum = accounts.try_fold(Answer::default(), |sum, Account { question, answer, .. }| {
-            question.is_none().then(|| Answer {
+        let sum = accounts.try_fold(Counts::default(), |sum, Account { question, answer, .. }| {
+            question.is_none().then(|| Counts {
                 number: answer.number,
                 available: sum.available + answer.available,
                 consumers: sum.consumers.max(answer.consumers),
@@ -232,7 +232,7 @@ impl Ledger {
         }
     }
 
-    pub(super) fn answered(&self, key: Key, answer: Answer) {
+    pub(super) fn answered(&self, key: Key, answer: Counts) {
         let mut state = self.state.lock();
         let Some(account) = state.accounts.get_mut(&key) else { return };
         if answer.number == RECLAIMED {
@@ -268,7 +268,7 @@ mod tests {
         let first = ledger.attached(KEY).0.unwrap();
         assert_eq!(first.reclaims, [2, 4, 3].map(OffsetRange::one));
         assert!(ledger.next_update(KEY).is_none());
-        ledger.answered(KEY, Answer { number: RECLAIMED, ..Answer::default() });
+        ledger.answered(KEY, Counts { number: RECLAIMED, ..Counts::default() });
         let sent = ledger.next_update(KEY).unwrap().settlements;
         assert_eq!(sent, [(OffsetRange::one(3), Settlement::Ack)]);
         assert!(ledger.next_update(KEY).is_none() && !ledger.is_empty());

@@ -29,7 +29,7 @@ use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::Reservation;
 use weir_engine::memory::budget::Answers;
 use weir_engine::model::Lease;
-use weir_engine::subscribe::response::Answer;
+use weir_engine::subscribe::response::Counts;
 use weir_engine::subscribe::{Standing, SubscriptionPartition};
 use weir_security::{Action, Session};
 
@@ -47,7 +47,7 @@ const LAST_REPORT: u64 = u64::MAX;
 /// What the task of a consumer passes to its receiver.
 enum Item {
     Messages(Box<Received>),
-    Answer(Key, Answer),
+    Answer(Key, Counts),
 }
 
 /// Changes the credit of a [`Receiver`] that another task has.

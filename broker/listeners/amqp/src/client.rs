@@ -12,6 +12,12 @@ use weir_gateway::queues::{Publisher, TransactionIds};
 use weir_rpc::names::Names;
 use weir_security::Session;
 
+/// What all connections share.
+pub(crate) struct Shared {
+    pub(crate) gateway: Gateway,
+    pub(crate) transaction_ids: Arc<TransactionIds>,
+}
+
 /// What a client says about itself.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Capabilities {

@@ -1,9 +1,8 @@
 //! A connection. Its frames are handled one after the other. A publish or a settlement does not
 //! wait for its effect; a request with an answer waits for the earlier ones of its channel.
 
-use crate::AmqpServer;
 use crate::channel::Channel;
-use crate::client::Client;
+use crate::client::{Client, Shared};
 use crate::codec::methods::{ChannelClose, ChannelCloseOk, ChannelOpenOk};
 use crate::codec::methods::{ConnectionClose, ConnectionCloseOk, ConnectionUpdateSecretOk};
 use crate::codec::{Frame, Method, Payload, Short};
@@ -41,7 +40,7 @@ struct Connection {
 }
 
 /// Serves a connection until it ends.
-pub(crate) async fn serve(server: &AmqpServer, Accepted { stream, connection, stop }: Accepted) {
+pub(crate) async fn serve(server: &Shared, Accepted { stream, connection, stop }: Accepted) {
     let broker = server.gateway.broker();
     let (from, to) = tokio::io::split(stream);
     let mut input = Input::new(from, broker.budget().client_streams.clone());

@@ -1,8 +1,7 @@
 //! The beginning of a connection: its login, its limits and its virtual host. The engine's
 //! authenticator takes all decisions about a login.
 
-use crate::AmqpServer;
-use crate::client::{Capabilities, Client};
+use crate::client::{Capabilities, Client, Shared};
 use crate::codec::methods::{ConnectionOpenOk, ConnectionStart, ConnectionStartOk};
 use crate::codec::methods::{ConnectionTune, ConnectionTuneOk};
 use crate::codec::{FRAME_BYTES_MIN, Frame, Method, PROTOCOL_HEADER, Payload, Short, Table, Value};
@@ -54,7 +53,7 @@ async fn next_method(input: &mut Input) -> Result<Option<Method<'_>>, End> {
 
 /// Leads a connection from its first byte to `connection.open-ok`.
 pub(crate) async fn open(
-    server: &AmqpServer,
+    server: &Shared,
     connection: &Arc<Connection>,
     input: &mut Input,
     output: &Arc<Output>,

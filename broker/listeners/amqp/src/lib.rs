@@ -26,7 +26,6 @@ use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 use weir_gateway::Gateway;
-use weir_gateway::queues::TransactionIds;
 use weir_net::{Accepted, Lifetime, Listener};
 
 /// Time after which a silent connection is closed, unless it is open. An open one counts as a call.
@@ -34,14 +33,13 @@ const IDLE_MAX: Duration = Duration::from_secs(60);
 
 /// The server of all AMQP listeners of a broker.
 pub struct AmqpServer {
-    gateway: Gateway,
-    transaction_ids: Arc<TransactionIds>,
+    shared: client::Shared,
 }
 
 impl AmqpServer {
     /// Creates the server of a running broker.
     pub fn new(gateway: Gateway) -> Arc<Self> {
-        Arc::new(Self { gateway, transaction_ids: Arc::default() })
+        Arc::new(Self { shared: client::Shared { gateway, transaction_ids: Arc::default() } })
     }
 }
 
@@ -55,6 +53,6 @@ impl Listener for AmqpServer {
     }
 
     fn connection(&self, accepted: Accepted) -> BoxFuture<'_, ()> {
-        Box::pin(connection::serve(self, accepted))
+        Box::pin(connection::serve(&self.shared, accepted))
     }
 }

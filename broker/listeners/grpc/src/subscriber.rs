@@ -90,7 +90,7 @@ fn response(response: engine::Response) -> v1::PullResponse {
             let report = v1::LeaseReport { number, messages: leased.messages, bytes: leased.bytes };
             v1::PullResponse { report: Some(report), ..empty }
         }
-        Content::Answer(engine::Answer { number, available, consumers, purged }) => {
+        Content::Answer(engine::Counts { number, available, consumers, purged }) => {
             let answer = Some(v1::PullAnswer { number, available, consumers, purged });
             v1::PullResponse { answer, ..empty }
         }

@@ -78,7 +78,7 @@ pub struct Update {
     pub question: Option<Question>,
 }
 
-/// Asks for an [`Answer`](crate::subscribe::response::Answer).
+/// Asks for an [`Counts`](crate::subscribe::response::Counts).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Question {
     /// The answer repeats it.

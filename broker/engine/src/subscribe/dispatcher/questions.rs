@@ -6,7 +6,7 @@ use super::command::Question;
 use super::consumers::Consumers;
 use super::scope::Scope;
 use crate::error::Error;
-use crate::subscribe::response::{Answer, Content, Response};
+use crate::subscribe::response::{Content, Counts, Response};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::oneshot::{self, error::TryRecvError};
@@ -148,7 +148,7 @@ impl Questions {
             if std::mem::take(&mut question.get) {
                 delivery.cancel(*id);
             }
-            let answer = Answer {
+            let answer = Counts {
                 number: question.number,
                 available: delivery.available(end),
                 consumers: delivery.consumer_count() as u64,

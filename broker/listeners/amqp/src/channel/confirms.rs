@@ -13,7 +13,7 @@ use std::task::Poll;
 use tokio::sync::{mpsc, oneshot};
 use weir_engine::error::{Error, ErrorKind};
 use weir_gateway::Gateway;
-use weir_gateway::queues::Outcome;
+use weir_gateway::queues::Copies;
 
 /// Limit of the publishes of a channel that wait for their outcome.
 const PENDING_MAX: usize = 8_192;
@@ -22,7 +22,7 @@ const TAKEN_MAX: usize = 256;
 
 enum Pending {
     /// The number of the message is 0 without confirms.
-    Publish(u64, Outcome),
+    Publish(u64, Copies),
     /// Dropped once all earlier ones have ended.
     Mark(#[expect(dead_code, reason = "dropping it is the signal")] oneshot::Sender<()>),
 }
@@ -50,7 +50,7 @@ impl Confirms {
     }
 
     /// Adds the next publish. Waits while there are too many.
-    pub(super) async fn add(&mut self, client: &Client, outcome: Outcome) {
+    pub(super) async fn add(&mut self, client: &Client, outcome: Copies) {
         self.last_number = self.last_number.map(|last| last + 1);
         let pending = self.pending.get_or_insert_with(|| {
             let (pending, queue) = mpsc::channel(PENDING_MAX);

@@ -1,106 +1,22 @@
-//! The consumers and the gets of a channel.
+//! The methods that receive and settle messages.
 
-use super::Channel;
-use super::deliveries::{Deliveries, Outlet, Source, Unsettled, Verdict};
+use super::consumers::{Attached, count_consumer};
+use super::deliveries::{Outlet, Source, Unsettled, Verdict};
 use super::queues::{explain, require, saturated};
+use super::replies::Replies;
+use super::state::Channel;
 use crate::client::Client;
 use crate::codec::Short;
 use crate::codec::methods::{BasicCancel, BasicCancelOk, BasicConsume, BasicConsumeOk};
 use crate::codec::methods::{BasicGet, BasicGetEmpty, BasicQos, BasicQosOk};
 use crate::errors::{Code, Result, refuse};
 use crate::message::{REPLY_QUEUE, integer, type_name};
-use futures::future::join_all;
-use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::sync::Arc;
-use tokio::task::JoinHandle;
 use weir_engine::queues::{GENERATED_PREFIX, generated_name};
 use weir_engine::subscribe::Standing;
-use weir_gateway::queues::{Consumer, ConsumerSpec, Getter, Leaving};
-use weir_gateway::{Credit, Received};
+use weir_gateway::Received;
+use weir_gateway::queues::{Consumer, ConsumerSpec, Getter};
 use weir_security::Action;
-
-/// Limit of the consumers of a connection. A queue from which a channel has unsettled gets counts
-/// as one.
-const CONSUMERS_MAX: usize = 4_096;
-
-struct Attached {
-    consumer: Consumer,
-    source: Arc<Source>,
-    /// Its own limit of unsettled deliveries; 0 for none.
-    prefetch: u16,
-    _counted: Arc<()>,
-}
-
-/// See the module.
-#[derive(Default)]
-pub(super) struct Consumers {
-    by_tag: HashMap<Vec<u8>, Attached>,
-    /// They keep their deliveries until those are settled.
-    cancelled: Vec<Attached>,
-    leaving: Vec<JoinHandle<()>>,
-    /// by the ids of their subscriptions
-    getters: HashMap<u64, (Getter, Arc<()>)>,
-    /// The limit of each later consumer, and that of all together; 0 for none.
-    prefetch: u16,
-    shared_prefetch: u16,
-}
-
-fn count_consumer(client: &Client) -> Result<Arc<()>> {
-    if Arc::strong_count(&client.consumers) > CONSUMERS_MAX {
-        let text = format!("a connection may have {CONSUMERS_MAX} consumers; open another one");
-        return Err(Code::NotAllowed.because(text));
-    }
-    Ok(client.consumers.clone())
-}
-
-impl Consumers {
-    fn credit(&self, prefetch: u16, no_ack: bool) -> Credit {
-        let limits =
-            [prefetch, self.shared_prefetch].into_iter().filter(|most| *most > 0 && !no_ack);
-        Credit { messages: limits.min().unwrap_or(u16::MAX).into(), bytes: None }
-    }
-
-    /// Detaches the cancelled consumers that have no deliveries left.
-    fn dismiss(&mut self) {
-        if self.cancelled.is_empty() {
-            return;
-        }
-        self.leaving.retain(|task| !task.is_finished());
-        let is_done = |one: &mut Attached| one.source.ledger.is_empty() || one.source.has_failed();
-        for Attached { consumer, .. } in self.cancelled.extract_if(.., is_done) {
-            self.leaving.push(tokio::spawn(async move {
-                consumer.sync().await;
-                let _ = consumer.close(Leaving::Asked).await;
-            }));
-        }
-    }
-
-    /// Waits until all settlements have their effect.
-    pub(super) async fn sync(&mut self) {
-        self.by_tag.retain(|_, one| !one.source.has_failed());
-        let attached = self.by_tag.values().chain(&self.cancelled);
-        let unsynced = attached.filter(|one| one.source.ledger.is_dirty());
-        tokio::join!(
-            join_all(unsynced.map(|one| one.consumer.sync())),
-            join_all(self.getters.values_mut().map(|(getter, _)| getter.sync())),
-            join_all(self.leaving.drain(..)),
-        );
-        self.getters.retain(|_, (getter, _)| !getter.ledger().is_empty());
-    }
-
-    /// Completes the settlements, and returns the other messages to their queues.
-    pub(super) async fn close(mut self, deliveries: &Deliveries, how: Leaving) {
-        self.by_tag.values().for_each(|one| deliveries.expect_end(&one.source));
-        self.sync().await;
-        let attached = self.by_tag.into_values().chain(self.cancelled);
-        let getters = self.getters.into_values().filter(|_| how != Leaving::Lost);
-        tokio::join!(
-            join_all(attached.map(|one| one.consumer.close(how))),
-            join_all(getters.map(|(getter, _)| getter.close())),
-        );
-    }
-}
 
 impl Channel {
     pub(super) fn set_prefetch(&mut self, client: &Client, qos: BasicQos) -> Result {
@@ -141,7 +57,13 @@ impl Channel {
         let consumer_tag = Short::new(&tag).unwrap_or_default();
         let name = self.queue_name(method.queue)?;
         if name == REPLY_QUEUE {
-            self.consume_replies(client, consumer_tag, method.no_ack)?;
+            if !method.no_ack {
+                return refuse("reply consumer cannot acknowledge");
+            }
+            if self.replies.is_some() {
+                return refuse("reply consumer already set");
+            }
+            self.replies = Some(Replies::open(client, &self.deliveries, consumer_tag)?);
             return self.answer(method.nowait, BasicConsumeOk { consumer_tag });
         }
         let queue = require(client, Action::Consume, name).await?;
@@ -248,7 +170,7 @@ impl Channel {
         Ok(())
     }
 
-    /// As [`Deliveries::settle`].
+    /// As [`Deliveries::settle`](super::deliveries::Deliveries::settle).
     pub(super) fn end_deliveries(&mut self, taken: &[(u64, Unsettled)], verdict: Option<Verdict>) {
         self.deliveries.settle(taken, verdict);
         self.consumers.dismiss();

@@ -1,8 +1,8 @@
 //! Declaring and deleting exchanges and bindings.
 
-use super::Channel;
 use super::arguments::check_equal;
 use super::queues::explain;
+use super::state::Channel;
 use crate::client::{Client, text};
 use crate::codec::methods::{ExchangeBindOk, ExchangeDeclare, ExchangeDeclareOk, ExchangeDelete};
 use crate::codec::methods::{ExchangeDeleteOk, ExchangeUnbindOk, QueueBindOk, QueueUnbindOk};

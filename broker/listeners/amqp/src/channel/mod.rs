@@ -1,75 +1,40 @@
-//! A channel.
+//! A channel. This file passes each method to its handler.
 //!
 //! | file | owns |
 //! |---|---|
+//! | `state.rs` | what the handlers share |
 //! | `queues.rs`, `arguments.rs`, `exchanges.rs` | declarations |
-//! | `publish.rs`, `confirms.rs` | messages from the client, and their outcomes |
-//! | `consume.rs`, `deliveries.rs` | consumers, and the messages that the client has to settle |
+//! | `partial.rs`, `publish.rs`, `confirms.rs` | messages from the client, and their outcomes |
+//! | `consume.rs`, `consumers.rs`, `deliveries.rs` | messages to the client, until it settles them |
 //! | `replies.rs` | direct reply-to |
-//! | `transaction.rs` | the class `tx` |
+//! | `transaction.rs`, `commit.rs` | the class `tx` |
 
 mod arguments;
+mod commit;
 mod confirms;
 mod consume;
+mod consumers;
 mod deliveries;
 mod exchanges;
+mod partial;
 mod publish;
 mod queues;
 mod replies;
+mod state;
 mod transaction;
+
+pub(crate) use state::Channel;
 
 use crate::client::Client;
 use crate::codec::methods::{AccessRequestOk, BasicRecoverOk, ChannelFlowOk, ConfirmSelectOk};
 use crate::codec::{Method, Payload};
 use crate::errors::{Code, Result, refuse};
-use crate::output::Output;
-use confirms::Confirms;
-use consume::Consumers;
-use deliveries::{Deliveries, Verdict};
-use publish::Publish;
-use replies::Replies;
-use std::sync::Arc;
-use std::time::Instant;
-use transaction::Open;
+use deliveries::Verdict;
 use weir_engine::metrics::Protocol;
-use weir_gateway::queues::Leaving;
 
 const PROTOCOL: Protocol = Protocol { name: "amqp", success: "OK" };
 
-/// See the module.
-pub(crate) struct Channel {
-    number: u16,
-    output: Arc<Output>,
-    /// The queue that an empty name stands for.
-    last_queue: Option<String>,
-    publish: Option<Publish>,
-    confirms: Confirms,
-    deliveries: Arc<Deliveries>,
-    consumers: Consumers,
-    replies: Option<Replies>,
-    transaction: Option<Open>,
-}
-
 impl Channel {
-    pub(crate) fn new(number: u16, output: &Arc<Output>) -> Self {
-        Self {
-            number,
-            output: output.clone(),
-            last_queue: None,
-            publish: None,
-            confirms: Confirms::new(number),
-            deliveries: Arc::new(Deliveries::new(number, output)),
-            consumers: Consumers::default(),
-            replies: None,
-            transaction: None,
-        }
-    }
-
-    /// The time since which it has memory for a message that is incomplete.
-    pub(crate) fn holds_memory_since(&self) -> Option<Instant> {
-        self.publish.as_ref()?.holds_memory_since()
-    }
-
     /// Handles a frame. Returns true if the client closes the channel.
     pub(crate) async fn handle(
         &mut self,
@@ -166,27 +131,5 @@ impl Channel {
             Method::TxCommit(_) => self.commit(client).await,
             _ => Err(Code::CommandInvalid.because("unimplemented method")),
         }
-    }
-
-    #[expect(clippy::unnecessary_wraps, reason = "it ends a handler")]
-    fn answer<'a>(&self, is_declined: bool, method: impl Into<Method<'a>>) -> Result {
-        if !is_declined {
-            self.output.send(self.number, method);
-        }
-        Ok(())
-    }
-
-    /// Waits until its publishes and settlements have their effect, or have failed.
-    async fn sync(&mut self) {
-        tokio::join!(self.confirms.sync(), self.consumers.sync());
-    }
-
-    /// Completes what it has begun, and returns its unsettled messages to their queues.
-    pub(crate) async fn close(mut self: Box<Self>, how: Leaving) {
-        self.deliveries.close();
-        if let Some(replies) = self.replies.take() {
-            replies.close().await;
-        }
-        tokio::join!(self.confirms.sync(), self.consumers.close(&self.deliveries, how));
     }
 }

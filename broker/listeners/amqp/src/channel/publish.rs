@@ -1,106 +1,25 @@
-//! A message from the client: its method, its content header and the frames of its body.
+//! The way of a complete message to its queues.
 
-use super::Channel;
-use crate::client::{Client, text};
+use super::partial::Publish;
+use super::replies;
+use super::state::Channel;
+use crate::client::Client;
 use crate::codec::methods::{BasicPublish, BasicReturn, ConnectionBlocked, ConnectionUnblocked};
-use crate::codec::{ContentHeader, Method, Payload, Short};
+use crate::codec::{Method, Payload, Short};
 use crate::errors::{Code, Exception, Result, refuse};
 use crate::message::{Incoming, inbox_of, write_message};
 use bytes::Bytes;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
-use tokio::time::{sleep, timeout};
+use std::time::Duration;
+use tokio::time::sleep;
 use weir_engine::error::ErrorKind;
 use weir_engine::memory::budget::STALLED_AFTER;
-use weir_engine::memory::{CallerKey, Reservation};
 use weir_engine::model::Routed;
-use weir_engine::queues::MESSAGE_BYTES_MAX;
-use weir_gateway::queues::{Destination, Outcome};
+use weir_gateway::queues::{Copies, Destination};
+use weir_records::Record;
 
-/// The only incomplete message of a connection may have this size outside of the budget, in bytes.
-const UNRESERVED_BYTES_MAX: usize = 16 << 10;
-/// Bytes of memory for each byte of a table, at most: an entry of two bytes becomes a header.
-const TABLE_GROWTH: usize = 32;
-/// Bytes of memory for the other properties, at most.
-const PROPERTIES_BYTES_MAX: usize = 4 << 10;
-/// Time for which a message waits for memory.
-const MEMORY_WITHIN: Duration = Duration::from_secs(30);
 /// Interval at which a blocked connection checks the disks.
 const BLOCKED_INTERVAL: Duration = Duration::from_millis(200);
-
-/// A message that is incomplete.
-pub(super) struct Publish {
-    message: Incoming,
-    is_mandatory: bool,
-    /// known from the content header on
-    body_bytes: Option<usize>,
-    body: Vec<u8>,
-    memory: Option<(Reservation, Instant)>,
-    _counted: Arc<()>,
-}
-
-impl Publish {
-    pub(super) fn holds_memory_since(&self) -> Option<Instant> {
-        self.memory.as_ref().map(|(_, since)| *since)
-    }
-
-    async fn take_header(
-        &mut self,
-        client: &Client,
-        header: &ContentHeader<'_>,
-        inbox: Option<&str>,
-    ) -> Result {
-        let claimed = header.body_bytes;
-        let Some(body_bytes) = usize::try_from(claimed).ok().filter(|n| *n <= MESSAGE_BYTES_MAX)
-        else {
-            return refuse(format!(
-                "message size {claimed} is larger than configured max size {MESSAGE_BYTES_MAX}"
-            ));
-        };
-        let table = header.properties.headers.unwrap_or_default();
-        let table_bytes = (table.bytes().len() * TABLE_GROWTH)
-            .min(2 * table.bytes().len() + 128 * table.entries().count());
-        let bytes = body_bytes + table_bytes + PROPERTIES_BYTES_MAX;
-        if bytes > UNRESERVED_BYTES_MAX || Arc::strong_count(&client.incomplete) > 2 {
-            let empty =
-                client.broker().budget().client_streams.empty(Some(CallerKey::of(&client.session)));
-            let memory = Box::pin(timeout(MEMORY_WITHIN, empty.grown_to(bytes))).await;
-            let lacking =
-                |_| Code::ResourceError.because("the broker has no memory for the message; retry");
-            self.memory = Some((memory.map_err(lacking)?, Instant::now()));
-        }
-        self.body_bytes = Some(body_bytes);
-        self.message.describe(&header.properties, &client.user, inbox)
-    }
-
-    /// Takes a frame. Returns true if that completes the message.
-    async fn take(
-        &mut self,
-        client: &Client,
-        frame: &Payload<'_>,
-        inbox: Option<&str>,
-    ) -> Result<bool> {
-        let unexpected = |text| Err(Code::UnexpectedFrame.because(text));
-        match (self.body_bytes, frame) {
-            (None, Payload::Header(header)) => self.take_header(client, header, inbox).await?,
-            (None, _) => {
-                return unexpected(
-                    "expected content header for class 60, got non content header frame instead",
-                );
-            }
-            (Some(bytes), Payload::Body(part)) if self.body.len() + part.len() <= bytes => {
-                // it grows with what is received, and never beyond its reservation
-                let wanted = (2 * self.body.len()).max(self.body.len() + part.len()).min(bytes);
-                if self.body.capacity() < self.body.len() + part.len() {
-                    self.body.reserve_exact(wanted - self.body.len());
-                }
-                self.body.extend_from_slice(part);
-            }
-            _ => return unexpected("expected content body, got non content body frame instead"),
-        }
-        Ok(self.body_bytes == Some(self.body.len()))
-    }
-}
 
 fn route(client: &mut Client, message: &Incoming) -> Result<Arc<Destination>> {
     let name = &message.exchange;
@@ -137,14 +56,7 @@ impl Channel {
         if method.immediate {
             return Err(Code::NotImplemented.because("immediate=true"));
         }
-        self.publish = Some(Publish {
-            message: Incoming::new(text(method.exchange)?, text(method.routing_key)?),
-            is_mandatory: method.mandatory,
-            body_bytes: None,
-            body: Vec::new(),
-            memory: None,
-            _counted: client.incomplete.clone(),
-        });
+        self.publish = Some(Publish::new(client, method)?);
         Ok(())
     }
 
@@ -196,11 +108,21 @@ impl Channel {
                 return refuse("a transaction cannot have a delayed message");
             }
             Some(open) => return open.publish(client, &to, record),
-            None if to.route().targets.is_empty() => Outcome::default(),
+            None if to.route().targets.is_empty() => Copies::default(),
             None if delay_ms > 0 => Box::pin(client.publisher.schedule(to, record, at_ms)).await?,
             None => client.publisher.publish(to, record).await?,
         };
         self.confirms.add(client, outcome).await;
+        Ok(())
+    }
+
+    /// Publishes a message whose routing key names an inbox.
+    async fn reply(&mut self, client: &Client, inbox: String, reply: Record) -> Result {
+        if let Some(open) = &mut self.transaction {
+            return open.reply(client, inbox, reply);
+        }
+        replies::pass(client, inbox, reply).await?;
+        self.confirms.add(client, Copies::default()).await;
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! Declaring, purging and deleting queues.
 
-use super::Channel;
 use super::arguments::Arguments;
+use super::state::Channel;
 use crate::client::{Client, text};
 use crate::codec::Short;
 use crate::codec::methods::{
@@ -11,7 +11,7 @@ use crate::errors::{Code, Exception, Result, is_deletion, refuse};
 use crate::message::{REPLY_QUEUE, inbox_of};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::queues::{FoundQueue, generated_name};
-use weir_engine::subscribe::response::Answer;
+use weir_engine::subscribe::response::Counts;
 use weir_gateway::queues::Getter;
 use weir_security::Action;
 
@@ -48,7 +48,7 @@ pub(super) async fn require(client: &Client, action: Action, name: &str) -> Resu
 }
 
 /// Returns `None` if the queue was deleted meanwhile.
-async fn count(client: &Client, queue: &FoundQueue, purge: bool) -> Result<Option<Answer>> {
+async fn count(client: &Client, queue: &FoundQueue, purge: bool) -> Result<Option<Counts>> {
     let counted =
         async { Getter::open(&client.gateway, queue, &client.answers).await?.count(purge).await };
     match Box::pin(counted).await {
@@ -62,7 +62,7 @@ pub(super) fn saturated(count: u64) -> u32 {
 }
 
 /// Finds or creates a queue, and returns its counts.
-async fn declare(client: &Client, name: &str, declare: &QueueDeclare<'_>) -> Result<Answer> {
+async fn declare(client: &Client, name: &str, declare: &QueueDeclare<'_>) -> Result<Counts> {
     if declare.queue.bytes().starts_with(b"amq.") {
         return Err(Code::AccessRefused
             .because(format!("queue name '{name}' contains reserved prefix 'amq.*'")));
@@ -85,7 +85,7 @@ async fn declare(client: &Client, name: &str, declare: &QueueDeclare<'_>) -> Res
             arguments.check_equal(declared)?;
         }
         if is_new {
-            return Ok(Answer::default());
+            return Ok(Counts::default());
         }
         if let Some(counts) = count(client, &queue, false).await? {
             client.queues().spread().await;
@@ -121,7 +121,7 @@ impl Channel {
         let inbox = inbox_of(&name);
         let counts = if name == REPLY_QUEUE || inbox.is_some() {
             let is_open = inbox.is_none_or(|address| client.broker().inboxes.may_be_open(address));
-            is_open.then(|| Answer { consumers: 1, ..Answer::default() })
+            is_open.then(|| Counts { consumers: 1, ..Counts::default() })
         } else if method.passive {
             count(client, &require(client, Action::Describe, &name).await?, false).await?
         } else {
@@ -147,7 +147,7 @@ impl Channel {
 
     pub(super) async fn delete_queue(&self, client: &Client, method: QueueDelete<'_>) -> Result {
         let name = self.queue_name(method.queue)?;
-        let mut counts = Answer::default();
+        let mut counts = Counts::default();
         if let Some(queue) = find(client, Action::Manage, name).await? {
             counts = match count(client, &queue, false).await {
                 // a queue that has no leader can be deleted, too

@@ -1,16 +1,15 @@
 //! Direct reply-to: a channel consumes replies from an inbox, which needs no queue. As in RabbitMQ,
 //! a reply that does not arrive is dropped.
 
-use super::Channel;
+use super::deliveries::Deliveries;
 use crate::client::Client;
 use crate::codec::Short;
-use crate::errors::{Result, refuse};
+use crate::errors::Result;
 use crate::message::REPLY_QUEUE;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use weir_engine::error::{Error, ErrorKind};
-use weir_gateway::queues::Outcome;
 use weir_records::Record;
 
 /// The inbox of a channel. Dropping it closes the inbox soon.
@@ -22,36 +21,14 @@ pub(super) struct Replies {
 }
 
 impl Replies {
-    pub(super) async fn close(self) {
-        drop(self.open);
-        let _ = self.task.await;
-    }
-}
-
-/// Passes a reply to an inbox. Fails only if the client may not do that.
-pub(super) async fn pass(client: &Client, inbox: String, reply: Record) -> Result {
-    match client.broker().inboxes.reply(&client.session, inbox, reply).await {
-        Err(error) if error.kind == ErrorKind::Denied => Err(error.into()),
-        _ => Ok(()),
-    }
-}
-
-impl Channel {
-    pub(super) fn consume_replies(
-        &mut self,
+    pub(super) fn open(
         client: &Client,
+        deliveries: &Arc<Deliveries>,
         tag: Short<'_>,
-        no_ack: bool,
-    ) -> Result {
-        if !no_ack {
-            return refuse("reply consumer cannot acknowledge");
-        }
-        if self.replies.is_some() {
-            return refuse("reply consumer already set");
-        }
+    ) -> Result<Self> {
         let key = Arc::new(OnceLock::<String>::new());
         let receive = {
-            let deliveries = self.deliveries.clone();
+            let deliveries = deliveries.clone();
             let answers = client.answers.clone();
             let key = key.clone();
             let tag = tag.bytes().to_vec();
@@ -69,24 +46,26 @@ impl Channel {
         let address = inbox.address();
         key.get_or_init(|| format!("{REPLY_QUEUE}.{address}"));
         let (open, closed) = oneshot::channel();
-        let output = self.output.clone();
+        let output = client.output.clone();
         let task = tokio::spawn(async move {
             tokio::select! {
                 why = inbox.revocation() => output.fail(why.into()),
                 _ = closed => {}
             }
         });
-        self.replies = Some(Replies { tag: tag.bytes().to_vec(), address, open, task });
-        Ok(())
+        Ok(Self { tag: tag.bytes().to_vec(), address, open, task })
     }
 
-    /// Publishes a message whose routing key names an inbox.
-    pub(super) async fn reply(&mut self, client: &Client, inbox: String, reply: Record) -> Result {
-        if let Some(open) = &mut self.transaction {
-            return open.reply(client, inbox, reply);
-        }
-        pass(client, inbox, reply).await?;
-        self.confirms.add(client, Outcome::default()).await;
-        Ok(())
+    pub(super) async fn close(self) {
+        drop(self.open);
+        let _ = self.task.await;
+    }
+}
+
+/// Passes a reply to an inbox. Fails only if the client may not do that.
+pub(super) async fn pass(client: &Client, inbox: String, reply: Record) -> Result {
+    match client.broker().inboxes.reply(&client.session, inbox, reply).await {
+        Err(error) if error.kind == ErrorKind::Denied => Err(error.into()),
+        _ => Ok(()),
     }
 }

@@ -1,0 +1,69 @@
+//! Carries out the deletions that [`crate::deferred`] has recorded.
+
+use crate::brokers::{BrokerError, ClusterSnapshot};
+use crate::cluster::names::Names;
+use crate::context::Context;
+use crate::declared::{Declared, Lookup};
+use crate::deferred::{Deletion, recorded};
+use crate::reason::Reason;
+use kube::api::{Patch, PatchParams};
+use kube::{Api, Resource as _};
+use serde_json::{Map, Value, json};
+use weir_crds::{Exchange, StreamCluster, Subscription, Topic};
+use weir_proto::v1;
+
+/// Deletions in one reconciliation, which has a time limit.
+const BATCH_MAX: usize = 50;
+
+/// Carries out recorded deletions. Returns true if there were any.
+pub(crate) async fn carry_out(
+    context: &Context,
+    cluster: &StreamCluster,
+    snapshot: &ClusterSnapshot,
+) -> anyhow::Result<bool> {
+    let names = Names::of(cluster);
+    let api = Api::namespaced(context.client.clone(), &names.namespace);
+    let mut done = Map::new();
+    for (uid, text) in recorded(&api, &names).await?.into_iter().take(BATCH_MAX) {
+        if let Ok(deletion) = serde_json::from_str::<Deletion>(&text) {
+            match &*deletion.kind {
+                "Topic" => delete::<Topic>(context, cluster, snapshot, &uid, deletion).await?,
+                "Exchange" => {
+                    delete::<Exchange>(context, cluster, snapshot, &uid, deletion).await?
+                }
+                _ => delete::<Subscription>(context, cluster, snapshot, &uid, deletion).await?,
+            }
+        }
+        done.insert(uid, Value::Null);
+    }
+    if done.is_empty() {
+        return Ok(false);
+    }
+    let patch = Patch::Merge(json!({"data": done}));
+    api.patch(&names.deletions(), &PatchParams::default(), &patch).await?;
+    Ok(true)
+}
+
+/// Deletes an object only if the resource still owns it. The brokers would also delete one without
+/// an owner, which a client may have created since.
+async fn delete<K: Declared>(
+    context: &Context,
+    cluster: &StreamCluster,
+    snapshot: &ClusterSnapshot,
+    uid: &str,
+    Deletion { kind, name, release }: Deletion,
+) -> Result<(), BrokerError> {
+    let brokers = &context.brokers;
+    let address = Names::of(cluster).admin_address(&context.settings.domain);
+    let found = K::find(Lookup::new(brokers, &address, snapshot, &name)).await?;
+    if found.is_none_or(|found| found.owner_uid != uid) {
+        return Ok(());
+    }
+    let note = format!("{kind} {name} was deleted during a hibernation");
+    let request = v1::DeleteRequest { name, owner_uid: uid.to_owned(), release };
+    brokers.call_at(&address, &address, |to| K::delete(to, request)).await?;
+    brokers.forget(&address);
+    let action = format!("Delete-{uid}"); // otherwise the events become one series
+    context.event(&cluster.object_ref(&()), Reason::Withdrawn, &action, note).await;
+    Ok(())
+}

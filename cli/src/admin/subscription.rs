@@ -576,7 +576,12 @@ async fn describe_subscription(client: &Client, name: &str, output: Output) -> a
         counted(backlog, "message"),
         indicatif::HumanBytes(bytes)
     )?;
-    for (what, text) in [spec_lines(&spec), limit_lines(&spec, &rows)].concat() {
+    let arguments = found.queue.as_ref().map(|queue| {
+        let all = queue.arguments.iter().map(|(name, value)| format!("{name}={value}"));
+        ("queue", Vec::from_iter(std::collections::BTreeSet::from_iter(all)).join(", "))
+    });
+    let lines = [spec_lines(&spec), Vec::from_iter(arguments), limit_lines(&spec, &rows)];
+    for (what, text) in lines.concat() {
         outln!("  {what:<12} {}", text.replace(['\n', '\r'], " "))?;
     }
     if let Some(warning) = filter_warning {

@@ -76,6 +76,7 @@ async fn a_restored_queue_is_a_queue_with_its_bindings_and_nothing_in_memory_is_
         assert_eq!((&after.spec, &after.queue), (&before.spec, &before.queue));
     }
     assert_eq!(bounds(&copy, "ticks", 0).await, (0, 0));
+    assert!(weir(&to, "subscription describe jobs").contains("x-dead-letter-exchange=dead"));
     assert_eq!(connect(&to).await.declare("jobs", &[]).await.unwrap_err().0, 406);
     let mut amqp = connect(&to).await;
     assert!(amqp.store(("events", "job.b"), Properties::default(), b"two").await.unwrap());
@@ -94,4 +95,37 @@ async fn a_restored_queue_is_a_queue_with_its_bindings_and_nothing_in_memory_is_
     good(&to, &["restore", &backup, "--topic", "jobs"], "");
     let names = Vec::from_iter(routes(&copy).await.0.into_iter().map(|exchange| exchange.name));
     assert_eq!(names, ["default/amq.topic", "default/events", "default/front"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_has_expired_since_its_backup_reaches_the_dead_letter_exchange() {
+    let (from, _) = with_amqp();
+    let mut amqp = connect(&from).await;
+    let delay =
+        [("x-message-ttl", Field::I32(1)), ("x-dead-letter-exchange", Field::Text(b"amq.fanout"))];
+    amqp.declare("delay", &delay).await.unwrap();
+    amqp.declare("due", &[]).await.unwrap();
+    amqp.bind("due", "amq.fanout", "").await.unwrap();
+    // it keeps the message in its queue for the backup
+    weir(&from, "subscription pause delay");
+    assert!(amqp.store(("", "delay"), Properties::default(), b"late").await.unwrap());
+    let backup = file(&from, "full");
+    good(&from, &["backup", &backup], "");
+
+    let (to, _) = with_amqp();
+    good(&to, &["restore", &backup], "");
+    weir(&to, "subscription resume delay");
+    let mut consumer = connect(&to).await;
+    consumer.consume("due", 1).await.unwrap();
+    assert_eq!(consumer.next().await.unwrap().body, b"late");
+
+    weir(&from, "subscription resume delay");
+    let running = file(&from, "running");
+    good(&from, &["backup", &running], "");
+    for (selection, stays_paused) in [("delay", true), ("#", false)] {
+        let (to, copy) = empty(1);
+        good(&to, &["restore", &running, "--topic", selection], "");
+        let spec = refreshed(&copy).await.subscription("delay").unwrap().spec.clone().unwrap();
+        assert_eq!(spec.paused, stays_paused, "{selection}");
+    }
 }

@@ -213,13 +213,14 @@ fn sources(
 /// Divides the logs into those that are copied one after the other. Brokers move messages from a
 /// schedule to its topic, and from there to a dead-letter topic, and then retention may remove them.
 /// In this order, such a message is found in at least one of its places.
-fn in_order(sources: Vec<Source>, catalog: &Catalog) -> [Vec<Source>; 3] {
-    let dead: BTreeSet<&String> =
-        catalog.subscriptions.iter().map(|s| &s.spec.dead_letter_topic).collect();
-    let (schedules, topics): (Vec<_>, Vec<_>) =
-        sources.into_iter().partition(|s| s.log.is_schedule);
-    let (dead, ordinary) = topics.into_iter().partition(|source| dead.contains(&source.at.topic));
-    [schedules, ordinary, dead]
+fn in_order(sources: Vec<Source>, catalog: &Catalog) -> Vec<Vec<Source>> {
+    let depths = crate::dead_letters::depths(catalog);
+    let mut turns = BTreeMap::<_, Vec<_>>::new();
+    for source in sources {
+        let turn = (!source.log.is_schedule, depths.get(&source.at.topic));
+        turns.entry(turn).or_default().push(source);
+    }
+    turns.into_values().collect()
 }
 
 /// A tombstone remains for `deleteRetention`. If the copy of a compacted log spans more time, it may

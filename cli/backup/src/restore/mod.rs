@@ -2,6 +2,7 @@
 //! are committed only after the last checksum, and deleted after any error.
 
 mod parts;
+mod paused;
 mod rest;
 mod seal;
 mod subscriptions;
@@ -12,6 +13,7 @@ use crate::location::{Input, Location, on_thread};
 use crate::{SharedObserver, Summary};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use parts::{Outcome, Part};
+use paused::Paused;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use tokio::sync::{Semaphore, mpsc};
@@ -54,6 +56,7 @@ pub async fn restore(
     };
     let wanted: Vec<String> = options.topics.iter().map(|name| client.full_name(name)).collect();
     let unmatched = |idle| anyhow!("the backup has no topic {idle}; see `weir backup inspect`");
+    let mut paused = Paused::of(&catalog);
     catalog.select(&wanted).map_err(unmatched)?;
     ensure!(
         !catalog.needs_queues() || client.cluster().metadata.feature_level >= levels::QUEUES,
@@ -62,8 +65,9 @@ pub async fn restore(
         levels::QUEUES
     );
     let rest = rest::split_off(&mut catalog);
+    paused.apply(&mut catalog);
     if options.only_finishes {
-        return finish(client, rest, Summary::default(), &observer, stop).await;
+        return finish(client, (rest, paused), Summary::default(), &observer, stop).await;
     }
     if backups.len() == 1 {
         parts::check_chain(0, &catalog.header)?;
@@ -104,19 +108,26 @@ pub async fn restore(
     if committed.is_err() && abort_restore(client, id).await.is_err() {
         observer.note("the staged topics were not deleted; run `weir restore --abort`".to_owned());
     }
-    finish(client, rest, committed?, &observer, stop).await
+    finish(client, (rest, paused), committed?, &observer, stop).await
 }
 
 async fn finish(
     client: &Client,
-    rest: Catalog,
+    (rest, paused): (Catalog, Paused),
     committed: Summary,
     observer: &SharedObserver,
     stop: impl Future<Output = ()>,
 ) -> anyhow::Result<Summary> {
+    let finished = async {
+        let summary = rest::create(client, rest, committed, observer).await?;
+        let resumed = paused.resume(client, observer).await;
+        resumed
+            .context("some queues are paused; repeat the command with --finish")
+            .map(|()| summary)
+    };
     tokio::select! {
         biased;
-        created = rest::create(client, rest, committed, observer) => created,
+        finished = finished => finished,
         () = stop => bail!("interrupted after the records; repeat the command with --finish"),
     }
 }

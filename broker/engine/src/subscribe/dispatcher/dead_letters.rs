@@ -113,7 +113,9 @@ impl DeadLetters {
         results: &Results,
         partition: &PartitionReader,
     ) -> Result<(), Error> {
-        if delivery.exhausted(0).next().is_none() {
+        // a restore pauses a queue until the bindings of its exchange exist
+        let is_held = scope.spec.paused && scope.dead_letter_exchange().is_some();
+        if is_held || delivery.exhausted(0).next().is_none() {
             return Ok(());
         }
         let keeps_order = scope.dead_letter_exchange().is_some()

@@ -1,0 +1,112 @@
+//! The topics to which the subscriptions of a backup move their dead letters.
+
+use crate::format::{Catalog, Subscription};
+use std::collections::{BTreeMap, BTreeSet};
+use weir_proto::v1;
+
+/// Limit of the moves of a message that the order of the copies follows. Queues may form a cycle.
+const DEPTH_MAX: usize = 8;
+
+/// Returns the topics that a dead letter of a subscription can reach in one move.
+pub(crate) fn destinations(catalog: &Catalog, of: &Subscription) -> BTreeSet<String> {
+    let exchange = of.queue.as_ref().and_then(|queue| queue.dead_letters.as_ref());
+    let (topic, Some(v1::DeadLetterExchange { exchange, key })) =
+        (&of.spec.dead_letter_topic, exchange)
+    else {
+        return BTreeSet::from_iter(
+            Some(of.spec.dead_letter_topic.clone()).filter(|topic| !topic.is_empty()),
+        );
+    };
+    if !topic.is_empty() {
+        return [topic.clone()].into();
+    }
+    if exchange.is_empty() {
+        let namespace = of.name.split_once('/').unwrap_or_default().0;
+        return key
+            .iter()
+            .map(|key| format!("{namespace}/{}", weir_proto::names::encode(key)))
+            .collect();
+    }
+    let mut topics = BTreeSet::new();
+    let mut visited = BTreeSet::new();
+    let mut open = vec![exchange];
+    while let Some(name) = open.pop() {
+        if !visited.insert(name) {
+            continue;
+        }
+        open.extend(
+            catalog.exchanges.iter().filter(|e| e.name == *name).map(|e| &e.spec.alternate),
+        );
+        for binding in catalog.bindings.iter().map(|b| &b.binding).filter(|b| b.source == *name) {
+            if binding.to_exchange {
+                open.push(&binding.destination);
+            } else {
+                topics.insert(binding.destination.clone());
+            }
+        }
+    }
+    topics
+}
+
+/// Returns, for each topic that receives dead letters, the most moves by which one can get there.
+pub(crate) fn depths(catalog: &Catalog) -> BTreeMap<String, usize> {
+    let moves = Vec::from_iter(
+        catalog.subscriptions.iter().map(|of| (&of.spec.topic, destinations(catalog, of))),
+    );
+    let mut depths = BTreeMap::new();
+    for depth in 1..=DEPTH_MAX {
+        let sources =
+            moves.iter().filter(|(from, _)| depths.get(*from).copied().unwrap_or(0) + 1 >= depth);
+        let reached = BTreeSet::from_iter(
+            sources.flat_map(|(from, all)| all.iter().filter(move |to| to != from)),
+        );
+        depths.extend(reached.into_iter().map(|topic| (topic.clone(), depth)));
+    }
+    depths
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::format::Binding;
+
+    fn queue(name: &str, exchange: &str, key: Option<&str>) -> Subscription {
+        let dead_letters =
+            Some(v1::DeadLetterExchange { exchange: exchange.into(), key: key.map(str::to_owned) });
+        let spec = v1::SubscriptionSpec { topic: name.into(), ..Default::default() };
+        Subscription {
+            name: name.into(),
+            spec,
+            queue: Some(v1::Queue { dead_letters, ..Default::default() }),
+        }
+    }
+
+    #[test]
+    fn a_topic_lies_deeper_than_those_whose_dead_letters_reach_it() {
+        let bound = |source: &str, destination: &str, to_exchange| Binding {
+            binding: v1::Binding {
+                source: source.into(),
+                destination: destination.into(),
+                to_exchange,
+                ..Default::default()
+            },
+            is_listed: false,
+        };
+        let catalog = Catalog {
+            subscriptions: vec![
+                queue("n/b", "", Some("c")),
+                queue("n/a", "n/x", None),
+                queue("n/retry", "", Some("wait")),
+                queue("n/wait", "", Some("retry")),
+            ],
+            bindings: vec![
+                bound("n/x", "n/y", true),
+                bound("n/y", "n/x", true),
+                bound("n/y", "n/b", false),
+            ],
+            ..Default::default()
+        };
+        let wanted = [("n/b", 1), ("n/c", 2), ("n/retry", DEPTH_MAX), ("n/wait", DEPTH_MAX)];
+        assert_eq!(depths(&catalog), wanted.map(|(name, depth)| (name.to_owned(), depth)).into());
+    }
+}

@@ -172,7 +172,7 @@ impl Session<'_> {
     /// Returns true if applying the definitions of this chart would change none of them.
     async fn definitions_are_current(&self) -> anyhow::Result<bool> {
         let specs = "-f $NEW/crds -o jsonpath={..spec.versions}";
-        let found = self.shell(&format!("kubectl get {specs}")).await?;
+        let found = self.shell(&format!("kubectl get --ignore-not-found {specs}")).await?;
         let apply = "kubectl apply --server-side --force-conflicts --dry-run=server";
         ensure!(found.contains("openAPIV3Schema"), "there are no definitions");
         Ok(found == self.shell(&format!("{apply} {specs}")).await?)
@@ -180,6 +180,8 @@ impl Session<'_> {
 
     async fn remove_everything(&self) -> anyhow::Result<()> {
         let uninstall = "helm -n weir uninstall weir --no-hooks --ignore-not-found";
-        self.shell(&format!("{uninstall}\nkubectl delete -f $NEW/crds")).await.map(drop)
+        self.shell(&format!("{uninstall}\nkubectl delete --ignore-not-found -f $NEW/crds"))
+            .await
+            .map(drop)
     }
 }

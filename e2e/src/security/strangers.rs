@@ -16,7 +16,8 @@ use weir_tls::internal::Role;
 
 /// Calls that answer every ServiceAccount: they concern the caller, or list nothing. The
 /// batches of a stream are refused one by one.
-const ANSWERED: [&str; 5] = ["WhoAmI", "Renew", "Get", "Describe", "PublishStream"];
+const ANSWERED: [&str; 6] =
+    ["WhoAmI", "Renew", "Get", "Describe", "PublishStream", "ListExchanges"];
 /// A namespace without objects, which no policy names.
 const STRANGERS: &str = "strangers";
 

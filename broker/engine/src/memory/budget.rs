@@ -130,7 +130,7 @@ pools! {
     /// Responses about the status of partitions and about services.
     status: 12, 32, Responses(ANSWER_BYTES_MAX);
     /// Partitions at which pulls and streams wait, without the first of each; 2 KiB each.
-    waiting_partitions: 26, 48, Shared(
+    waiting_partitions: 30, 48, Shared(
         "open pulls and streams read too many partitions through this broker; retry, open fewer, \
          or use another broker"
     ), 2_048;
@@ -149,7 +149,7 @@ pools! {
     /// The store's cache of blocks.
     block_cache: 6, 64, External;
     /// The program, its connections, the state of its partitions, and what its allocator keeps.
-    process: 56, 131, External;
+    process: 52, 131, External;
 }
 
 /// The memory of a broker. Clones share it.

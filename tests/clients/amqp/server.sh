@@ -51,7 +51,7 @@ stop_server() {
   for process in "${server_processes[@]}"; do
     kill "$process" 2>/dev/null && tail --pid "$process" --sleep-interval 0.1 -f /dev/null
   done
-  grep -s -E 'ERROR|panicked' "$work/weir.log" >&2 || true
+  grep -s -E ' ERROR |panicked' "$work/weir.log" >&2 || true
   rm -rf "$work"
 }
 

@@ -20,6 +20,8 @@ impl World {
         let Some(controller) = self.controller() else { return false };
         let meta = self.hosts[&controller].node.as_ref().expect("it leads").metadata().clone();
         let groups = self.groups.iter().copied().chain([METADATA_GROUP]).chain(meta.coordinators());
+        let queues = meta.subscriptions.values().filter(|s| s.queue.is_some());
+        let groups = groups.chain(queues.filter_map(|queue| meta.group_of(&queue.name, 0)));
         groups.chain(self.transactors.iter().flat_map(|all| all.outputs())).all(|id| {
             let Some(assignment) = meta.assignment(id).filter(|a| a.is_settled()) else {
                 return false;

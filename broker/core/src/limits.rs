@@ -48,6 +48,8 @@ pub struct Limits {
     pub balance_after_ms: u64,
     /// Ticks for which nothing is asked of a group before it sleeps.
     pub idle_ticks: u32,
+    /// Number of awake replicas beyond which those without recent entries take turns in ticks.
+    pub ticked_max: usize,
     /// Ticks without a word from a broker after which groups that sleep because of it wake.
     pub silence_ticks: u64,
     /// Ticks without a word from a broker after which what it led counts as without a leader.
@@ -124,6 +126,7 @@ impl Default for Limits {
             catch_up_bytes_per_second: 96 << 20,
             balance_after_ms: 5_000,
             idle_ticks: 5,
+            ticked_max: 1_000,
             silence_ticks: 6,
             gone_ticks: 30,
             clock_offset_ms_max: 10_000,

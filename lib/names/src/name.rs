@@ -48,6 +48,16 @@ pub fn decode(name: &str) -> Cow<'_, str> {
     String::from_utf8_lossy(&text).into_owned().into()
 }
 
+/// Returns the namespace of a full name; empty if it has none.
+pub fn namespace(full_name: &str) -> &str {
+    full_name.split_once('/').map_or("", |(namespace, _)| namespace)
+}
+
+/// Returns the text of a full name without its namespace.
+pub fn short_text(full_name: &str) -> Cow<'_, str> {
+    decode(full_name.split_once('/').map_or(full_name, |(_, name)| name))
+}
+
 /// Returns the beginning of a text that may be no name, with escapes, for an error message.
 pub fn shown(text: &str) -> String {
     text.chars().take(60).flat_map(char::escape_default).collect()

@@ -5,6 +5,7 @@ use crate::host::{EPOCH_MS, GONE, Host};
 use std::sync::Arc;
 use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
 use weir_core::machine::metadata::index::Metadata;
+use weir_core::node::Node;
 use weir_core::node::incarnation::Startup;
 use weir_core::replica::Replica;
 
@@ -64,6 +65,12 @@ impl World {
         let nodes = || self.hosts.values().filter_map(|h| h.node.as_ref());
         let group = nodes().find_map(|n| n.metadata().group_of(topic, 0));
         group.is_some_and(|g| nodes().any(|n| n.group(g).is_some_and(Replica::serves)))
+    }
+
+    /// Numbers of the groups that the running brokers lead, and of their quiescent replicas.
+    pub fn led_and_asleep(&self) -> (usize, usize) {
+        let all = || self.hosts.values().filter_map(|h| h.node.as_ref()).flat_map(Node::groups);
+        (all().filter(|g| g.serves()).count(), all().filter(|g| g.is_asleep()).count())
     }
 
     /// Running brokers that vote and append.

@@ -82,6 +82,12 @@ impl World {
         }
     }
 
+    /// Number of Raft messages that are in transit.
+    pub fn all_messages(&self) -> usize {
+        let all = self.wire.values().flat_map(|(.., messages)| messages);
+        all.filter(|m| matches!(m, PeerMessage::Raft(_))).count()
+    }
+
     /// Number of Raft messages of the first partition that are in transit.
     pub fn messages(&self) -> usize {
         let group = self.group();

@@ -211,14 +211,17 @@ impl Node {
         is_unfit || self.disk.is_low_at(broker)
     }
 
-    /// Checks the awake groups that this broker leads, and all that it leads after a change of
-    /// metadata, disks or clocks.
+    /// Checks the groups that this broker leads: those that are awake, those whose metadata has
+    /// changed, and all after a change of disks or clocks.
     pub(super) fn maintain_leaders(&mut self) {
         let led = |g: &&Replica| g.is_leader();
+        let changed = std::mem::take(&mut self.rechecks);
         let led: Vec<RaftGroupId> = if std::mem::take(&mut self.recheck_all) {
             self.groups.values().filter(led).map(Replica::id).collect()
         } else {
-            self.quiescence.awake(&self.groups).filter(led).map(Replica::id).collect()
+            let asleep =
+                changed.iter().filter_map(|id| self.groups.get(id)).filter(|g| g.is_asleep());
+            self.quiescence.awake(&self.groups).chain(asleep).filter(led).map(Replica::id).collect()
         };
         led.into_iter().for_each(|id| self.maintain_leader(id));
         for (group, replica) in &self.damaged {
@@ -340,6 +343,9 @@ impl Node {
             new.filter_map(|s| meta.subscription_by_id(s)).map(begin).collect();
         // An earlier leader may have known subscriptions that the metadata here lacks yet.
         let is_known = |id: &u64| *id <= meta.last_id || *id >= STAGED_IDS;
+        if !state.cursors.iter().all(|(id, _)| is_known(&id)) {
+            self.rechecks.insert(id);
+        }
         let ids = state.cursors.iter().map(|(id, _)| id).filter(is_known);
         let deleted = ids.filter(|id| meta.subscription_by_id(SubscriptionId(*id)).is_none());
         cursors.extend(deleted.map(|subscription| CursorUpdate {

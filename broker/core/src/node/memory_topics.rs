@@ -2,11 +2,9 @@
 
 use crate::effects::Refusal;
 use crate::ids::{RaftGroupId, TopicId};
-use crate::machine::metadata::state::MetadataState;
 use crate::node::Node;
 use crate::node::maintenance::needed_from;
 use crate::replica::{PendingPersist, Replica};
-use imbl::ordmap::DiffItem;
 use std::collections::BTreeSet;
 
 /// Size of a partition whose topic declares none, bytes.
@@ -26,18 +24,6 @@ impl Node {
     /// Returns true if memory topics that are assigned to this broker from now on stay.
     pub fn holds_memory_topics(&self) -> bool {
         self.volatile.may_create
-    }
-
-    /// Gives the new subscriptions of memory queues their positions without waiting for a tick.
-    pub(super) fn start_memory_subscriptions(&mut self, before: &MetadataState) {
-        let meta = self.meta.clone();
-        for change in before.subscriptions.diff(&meta.subscriptions) {
-            if let DiffItem::Add(_, added) = change
-                && let Some(topic) = meta.topic(TopicId(added.topic_id)).filter(|t| t.spec.memory)
-            {
-                topic.groups.iter().for_each(|id| self.start_queue(RaftGroupId(*id)));
-            }
-        }
     }
 
     /// Completes what a replica has just requested: `self.ops[from..]`, and `parts`.

@@ -111,6 +111,8 @@ pub struct Node {
     has_ticked: bool,
     /// Whether the next check of leaders includes quiescent groups.
     recheck_all: bool,
+    /// Groups that it includes in any case.
+    rechecks: BTreeSet<RaftGroupId>,
     /// Whether a planned stop has begun.
     resigning: bool,
 
@@ -198,6 +200,7 @@ impl Node {
             dirty: BTreeSet::new(),
             has_ticked: false,
             recheck_all: false,
+            rechecks: BTreeSet::new(),
             resigning: false,
             catch_up: CatchUp::new(&limits, now.mono_ms),
             cleaner: Cleaner::default(),
@@ -258,14 +261,22 @@ impl Node {
         self.start_replicas();
     }
 
+    /// The silence of one broker wakes all groups. If thousands of them kept the usual pace, their
+    /// heartbeats would be late and cause elections, and they would never be quiescent again. So
+    /// time passes more slowly for the unused ones, by as much as there are too many.
     fn tick_replicas(&mut self) {
         let salt = self.salt();
         let holds_back = self.holds_back();
         if !self.takes_part() {
             return;
         }
+        let turns = self.quiescence.awake_count().div_ceil(self.limits.ticked_max) as u64;
+        let now_ms = self.clocks.stamp_ms(self.now.log_ms);
         for id in self.quiescence.awake_ids() {
             let Some(group) = self.groups.get_mut(&id) else { continue };
+            if turns > 1 && mix(id.0) % turns != self.ticks % turns && group.is_unused(now_ms) {
+                continue;
+            }
             group.tick(salt, holds_back);
             if group.has_work() {
                 self.dirty.insert(id);

@@ -76,6 +76,11 @@ impl Quiescence {
         self.awake.iter().copied()
     }
 
+    /// Number of the replicas that are awake.
+    pub(super) fn awake_count(&self) -> usize {
+        self.awake.len()
+    }
+
     /// Replicas that are awake.
     pub(super) fn awake<'a>(&'a self, replicas: &'a Replicas) -> impl Iterator<Item = &'a Replica> {
         self.awake.iter().filter_map(|id| replicas.get(id))

@@ -166,11 +166,9 @@ impl Node {
             changed.extend(self.damaged.range(ids).map(|(id, _)| id));
         }
         self.volatile.may_create |= self.guard.is_start_recorded(&meta);
-        // Most commands only allocate producer ids, which concerns no leader.
-        self.recheck_all |= !changed.is_empty()
-            || meta.last_id != before.last_id
-            || meta.restores != before.restores
-            || !meta.subscriptions.ptr_eq(&before.subscriptions);
+        self.recheck_all |= meta.restores != before.restores;
+        let with_other_readers = self.meta.groups_with_other_readers(&before);
+        self.rechecks.extend(changed.iter().chain(&with_other_readers));
         for id in &changed {
             if let Some(assignment) = meta.assignment(*id) {
                 // An initial replica is needed even if it is leaving: the group may wait for it.
@@ -183,7 +181,12 @@ impl Node {
             self.configure(*id);
         }
         self.start_replicas();
-        self.start_memory_subscriptions(&before);
+        // subscriptions of memory queues get their positions without waiting for a tick
+        for id in with_other_readers {
+            if self.volatile.groups.contains(&id) {
+                self.start_queue(id);
+            }
+        }
         for id in changed {
             // Data is removed only by a recorded decision: the topic was deleted, or the group has
             // settled without this broker. Metadata that is older than the replica decides nothing

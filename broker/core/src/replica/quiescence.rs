@@ -23,7 +23,20 @@ use crate::replica::Replica;
 use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
 
+/// Age of the last entry from which a follower counts as unused, ms.
+const FOLLOWER_UNUSED_MS: u64 = 3_000;
+/// The same for a leader. It keeps its pace until its followers have slowed theirs.
+const LEADER_UNUSED_MS: u64 = 5_000;
+
 impl Replica {
+    /// Returns true if this is a partition to which no client has written lately. Elections do not
+    /// count. `now_ms` is the time since the epoch.
+    pub(crate) fn is_unused(&self, now_ms: u64) -> bool {
+        let age_ms = now_ms.saturating_sub(self.applied.log_totals.append_time_ms);
+        let after_ms = if self.is_leader() { LEADER_UNUSED_MS } else { FOLLOWER_UNUSED_MS };
+        self.profile().may_quiesce && age_ms >= after_ms
+    }
+
     /// Returns true if this replica is quiescent.
     pub fn is_asleep(&self) -> bool {
         self.sleep.asleep

@@ -181,3 +181,39 @@ fn the_last_commit_and_the_announcement_of_quiescence_may_arrive_in_one_frame() 
     node.tick(at(100));
     assert!(node.replica().is_asleep());
 }
+
+#[test]
+fn many_unused_partitions_take_turns_while_a_broker_is_away() {
+    const UNUSED: usize = 200;
+    let traffic = |seed, ticked_max| {
+        let limits = Limits { ticked_max, ..Default::default() };
+        let mut world = World::with(seed, 3, TopicSpec::default(), limits);
+        world.run(3_000, Faults::None);
+        world.make_topic("default/unused", UNUSED as u32);
+        world.run(20_000, Faults::None);
+        let (led, asleep) = world.led_and_asleep();
+        assert!(led > UNUSED && asleep >= 3 * UNUSED, "seed {seed}: {led} led, {asleep} asleep");
+        let before = world.claims()[0];
+        match seed % 2 {
+            0 => world.stop(before.1, 1 << 40),
+            _ => world.pause(before.1, 30_000),
+        }
+        let took = until_replaced(&mut world, before, &format!("seed {seed}"));
+        assert!(took < 2_500, "seed {seed}: the partition in use has waited for {took} ms");
+        world.run(15_000, Faults::None);
+        assert!(world.led_and_asleep().0 >= led, "seed {seed}");
+        let sample = |_| {
+            world.run(7, Faults::None);
+            world.all_messages()
+        };
+        let messages: usize = (0..400).map(sample).sum();
+        world.finish();
+        world.run(60_000, Faults::None);
+        assert!(world.led_and_asleep().1 >= 3 * UNUSED, "seed {seed}");
+        messages
+    };
+    for seed in 0..4 {
+        let [in_turns, at_once] = [20, 1_000].map(|ticked_max| traffic(seed, ticked_max));
+        assert!(3 * in_turns < at_once, "seed {seed}: {in_turns} and {at_once} messages");
+    }
+}

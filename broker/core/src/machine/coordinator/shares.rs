@@ -1,6 +1,7 @@
 //! Bytes that the namespaces use of a limit. A namespace may use as much as remains free, so one
 //! alone takes half of the limit, and it never leaves the others without space.
 
+use crate::pattern::name::namespace;
 use std::collections::BTreeMap;
 
 /// Bytes in use, together and by namespace.
@@ -8,10 +9,6 @@ use std::collections::BTreeMap;
 pub(super) struct Shares {
     total: usize,
     by_namespace: BTreeMap<String, usize>,
-}
-
-fn namespace(group: &str) -> &str {
-    group.split_once('/').map_or("", |(namespace, _)| namespace)
 }
 
 impl Shares {

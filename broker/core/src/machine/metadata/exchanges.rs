@@ -8,6 +8,7 @@ use super::routing::{MATCH, MATCH_MODES};
 use super::state::{
     Binding, BoundBy, Exchange, ExchangeKind, ExchangeSpec, MetadataState, predefined,
 };
+use crate::pattern::name::namespace;
 use crate::pattern::{self, stored};
 use prost::Message as _;
 use std::collections::BTreeSet;
@@ -18,10 +19,6 @@ pub const BINDINGS_MAX: usize = 100_000;
 pub const ROUTES_BYTES_MAX: usize = 12 << 20;
 /// Limit of one binding with its names and arguments, bytes.
 pub const BINDING_BYTES_MAX: usize = 4 << 10;
-
-fn namespace(full_name: &str) -> &str {
-    full_name.split_once('/').map_or("", |(namespace, _)| namespace)
-}
 
 /// Checks the full name of something to which an exchange passes messages.
 fn check_neighbour(exchange: &str, name: &str) -> Result<(), MetadataError> {
@@ -117,6 +114,9 @@ impl MetadataState {
 
     pub(super) fn delete_exchange(&mut self, change: &Delete) -> Result<Answer, MetadataError> {
         let name = &change.name;
+        if predefined(name).is_some() {
+            return Err(invalid(format!("exchange {name} is predefined, and cannot be deleted")));
+        }
         let found = self.routes.exchanges().get(name).ok_or_else(|| not_found("exchange", name))?;
         check_owner(name, &found.owner_uid, &change.owner_uid)?;
         if change.release {
@@ -141,7 +141,9 @@ impl MetadataState {
     pub(super) fn unbind(&mut self, binding: &Binding) -> Result<Answer, MetadataError> {
         if self.routes.bindings().get(binding) == Some(&BoundBy::List) {
             let source = &binding.source;
-            return Err(invalid(format!("{source} lists this binding; a client cannot remove it")));
+            return Err(invalid(format!(
+                "{source} lists this binding; remove it from its manifest"
+            )));
         }
         self.routes.unbind(vec![binding.clone().into()]);
         Ok(Answer::Done)

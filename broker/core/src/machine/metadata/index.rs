@@ -3,11 +3,13 @@
 //! matched with a topic only once, when one of them is new. The index is not part of the replicated
 //! state.
 
+use super::placement::{Candidate, Loads};
 use super::state::{BacklogQuota, MetadataState, Subscription, SubscriptionSpec, Topic};
 use crate::ids::{RaftGroupId, SubscriptionId, TopicId};
 use crate::pattern;
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
+use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -61,6 +63,8 @@ struct Index {
     patterns: OrdMap<Arc<str>, Arc<Matched>>,
     /// Quotas of the subscriptions that refuse publishes, by id.
     refusing: OrdMap<u64, BacklogQuota>,
+    /// Of the stored replicas.
+    loads: Loads,
 }
 
 impl Index {
@@ -70,6 +74,9 @@ impl Index {
         let (left, joined) = replaced(&old.subscriptions, &new.subscriptions, |s| {
             (s.id, s.topic_id, &s.spec.topic, s.spec.backlog_quota)
         });
+        let (removed, added) = replaced(&old.groups, &new.groups, |a| (a.topic, &a.replicas));
+        removed.into_iter().filter(|a| !a.is_volatile).for_each(|a| self.loads.count(a, -1));
+        added.into_iter().filter(|a| !a.is_volatile).for_each(|a| self.loads.count(a, 1));
         left.into_iter().for_each(|s| self.set_subscription(s, false));
         for topic in deleted {
             self.set_matches(topic.id, false, |_, matched| {
@@ -144,11 +151,11 @@ impl Index {
     }
 }
 
-/// The values that only `old` has, and those that only `new` has. Values with the same name and the
+/// The values that only `old` has, and those that only `new` has. Values with the same key and the
 /// same `identity` count as one.
-fn replaced<'a, V: PartialEq, I: PartialEq>(
-    old: &'a OrdMap<String, V>,
-    new: &'a OrdMap<String, V>,
+fn replaced<'a, K: Ord, V: PartialEq, I: PartialEq>(
+    old: &'a OrdMap<K, V>,
+    new: &'a OrdMap<K, V>,
     identity: impl Fn(&'a V) -> I,
 ) -> (Vec<&'a V>, Vec<&'a V>) {
     let mut removed = Vec::new();
@@ -194,6 +201,11 @@ impl Metadata {
             .map(|id| SubscriptionId(*id))
     }
 
+    /// Returns true if a subscription of a topic refuses publishes while its backlog is full.
+    pub fn may_refuse(&self, topic: TopicId) -> bool {
+        self.subscriptions_of(topic).any(|id| self.index.refusing.contains_key(&id.0))
+    }
+
     /// Returns true if `is_full` does for a subscription that refuses publishes to a partition.
     pub(crate) fn any_refusing(
         &self,
@@ -206,6 +218,30 @@ impl Metadata {
             && self
                 .assignment(group)
                 .is_some_and(|a| self.subscriptions_of(TopicId(a.topic)).any(refuses))
+    }
+
+    /// Partitions of the subscriptions that have begun or ceased to read them since `before`.
+    pub(crate) fn groups_with_other_readers(&self, before: &Self) -> BTreeSet<RaftGroupId> {
+        let (left, joined) = replaced(&before.subscriptions, &self.subscriptions, |s| {
+            (s.id, s.topic_id, &s.spec.topic)
+        });
+        let left = left.into_iter().flat_map(|s| before.groups_read_by(s));
+        left.chain(joined.into_iter().flat_map(|s| self.groups_read_by(s))).collect()
+    }
+
+    fn groups_read_by<'a>(
+        &'a self,
+        subscription: &'a Subscription,
+    ) -> impl Iterator<Item = RaftGroupId> {
+        let matched = self.index.patterns.get(subscription.spec.topic.as_str());
+        let ids = matched.into_iter().flat_map(|m| &m.topics.0).chain([&subscription.topic_id]);
+        let topics = ids.filter_map(|id| self.topic(TopicId(*id)));
+        topics.flat_map(|topic| &topic.groups).map(|id| RaftGroupId(*id))
+    }
+
+    /// All active brokers with their loads of stored replicas, without visiting these.
+    pub fn candidates(&self) -> Vec<Candidate> {
+        self.index.loads.candidates(self)
     }
 
     /// Topics that a subscription reads, in the order of their creation.
@@ -300,6 +336,7 @@ mod tests {
     }
 
     fn assert_is_plain(metadata: &Metadata) {
+        assert_eq!(metadata.candidates(), super::super::placement::candidates(metadata));
         for topic in metadata.topics.values() {
             let reads = |s: &&Subscription| match s.topic_id {
                 0 => s.spec.reads(topic),

@@ -56,22 +56,40 @@ pub fn candidates(meta: &MetadataState) -> Vec<Candidate> {
 }
 
 fn loads(meta: &MetadataState, are_volatile: bool) -> Vec<Candidate> {
-    let mut loads: BTreeMap<u64, (u32, u32)> = BTreeMap::new();
-    for assignment in meta.groups.values().filter(|a| a.topic != 0 && a.is_volatile == are_volatile)
-    {
-        for (at, replica) in assignment.replicas.iter().enumerate() {
-            let load = loads.entry(replica.broker).or_default();
-            load.0 += 1;
-            load.1 += u32::from(at == 0);
+    let mut loads = Loads::default();
+    let counted = meta.groups.values().filter(|a| a.is_volatile == are_volatile);
+    counted.for_each(|assignment| loads.count(assignment, 1));
+    loads.candidates(meta)
+}
+
+/// The numbers of replicas and of preferred leaders of partitions, by broker.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Loads(BTreeMap<u64, (u32, u32)>);
+
+impl Loads {
+    /// Adds a group with the `step` 1, and removes it with -1.
+    pub(super) fn count(&mut self, assignment: &Assignment, step: i32) {
+        for (at, replica) in
+            assignment.replicas.iter().enumerate().filter(|_| assignment.topic != 0)
+        {
+            let (replicas, leaders) = self.0.entry(replica.broker).or_default();
+            *replicas = replicas.saturating_add_signed(step);
+            *leaders = leaders.saturating_add_signed(if at == 0 { step } else { 0 });
+            if *replicas == 0 {
+                self.0.remove(&replica.broker);
+            }
         }
     }
-    let active = meta.brokers.values().filter(|b| b.phase() == Phase::Active);
-    active
-        .map(|b| {
-            let (replicas, leaders) = loads.get(&b.id).copied().unwrap_or_default();
-            Candidate { id: BrokerId(b.id), rack: b.rack.clone(), replicas, leaders }
-        })
-        .collect()
+
+    pub(super) fn candidates(&self, meta: &MetadataState) -> Vec<Candidate> {
+        let active = meta.brokers.values().filter(|b| b.phase() == Phase::Active);
+        active
+            .map(|b| {
+                let (replicas, leaders) = self.0.get(&b.id).copied().unwrap_or_default();
+                Candidate { id: BrokerId(b.id), rack: b.rack.clone(), replicas, leaders }
+            })
+            .collect()
+    }
 }
 
 /// Checks that the other active brokers can take over all replicas of a broker. Otherwise its drain

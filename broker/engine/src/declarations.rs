@@ -1,7 +1,7 @@
-//! Limits of the topics and subscriptions that clients create. Objects of resources and temporary
-//! queues do not count, and a change that adds nothing is always allowed. Each broker decides by its
-//! own metadata, so simultaneous requests at several brokers can exceed a limit by one request for
-//! each of them.
+//! Limits of the topics and subscriptions that clients create. Objects of resources do not count,
+//! temporary queues have a limit of their own, and a change that adds nothing is always allowed. Each
+//! broker decides by its own metadata, so simultaneous requests at several brokers can exceed a limit
+//! by one request for each of them.
 
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
@@ -25,6 +25,8 @@ pub(crate) enum Object {
     Subscription,
     /// A topic of one partition with a subscription.
     Queue,
+    /// `declare: none` permits them.
+    TemporaryQueue,
     /// Only `declare: none` limits them.
     Exchange,
 }
@@ -54,7 +56,10 @@ impl Engine {
         object: Object,
     ) -> Result<Option<MutexGuard<'_, ()>>, Error> {
         let settings = self.settings.borrow().clone();
-        let is_unlimited = is_default(&settings.declare) && is_default(&settings.quotas.declared);
+        let is_unlimited = match object {
+            Object::TemporaryQueue => settings.quotas.declared.temporary_queues.is_none(),
+            _ => is_default(&settings.declare) && is_default(&settings.quotas.declared),
+        };
         if session.principal.is_internal() || !owner_uid.is_empty() || is_unlimited {
             return Ok(None);
         }
@@ -75,9 +80,11 @@ fn check(
     let names = format!("{namespace}/")..format!("{namespace}0"); // '0' follows '/'
     let within = |what: &str, limit: Option<u32>, used: usize, added: usize| match limit {
         _ if added == 0 => Ok(()),
-        _ if settings.declare == Declare::None => Err(format!(
-            "clients may not create {what} here (declare: none); declare {name} with a resource"
-        )),
+        _ if settings.declare == Declare::None && !matches!(object, Object::TemporaryQueue) => {
+            Err(format!(
+                "clients may not create {what} here (declare: none); declare {name} with a resource"
+            ))
+        }
         Some(limit) if used + added > limit as usize => Err(format!(
             "clients may create {limit} {what} in namespace {namespace}, which has {used}; \
              delete some, or raise quotas.declared.{what}"
@@ -93,6 +100,10 @@ fn check(
             return within("subscriptions", limits.subscriptions, used, added);
         }
         Object::Queue => check(meta, settings, name, Object::Subscription).map(|()| 1)?,
+        Object::TemporaryQueue => {
+            let used = meta.topics.range(names).filter(|(_, topic)| topic.is_temporary).count();
+            return within("temporaryQueues", limits.temporary_queues, used, 1);
+        }
         Object::Exchange => {
             return within("exchanges", None, 0, usize::from(meta.routes.kind_of(name).is_none()));
         }

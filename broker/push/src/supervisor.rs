@@ -84,8 +84,8 @@ impl Supervisor {
         let mut refusals = HashMap::new();
         let mut existing = HashSet::new();
         for subscription in cluster.subscriptions(Unbounded).filter(|s| s.snapshot_of == 0) {
-            existing.insert(subscription.id);
             let Some(push) = &subscription.spec.push else { continue };
+            existing.insert(subscription.id);
             let partitions = led(cluster, subscription);
             if partitions.is_empty() {
                 continue;

@@ -57,6 +57,8 @@ pub enum Resource<'a> {
     Subscription(&'a str),
     /// Inboxes for replies: requesters consume them, and responders publish to them.
     Inboxes,
+    /// The temporary queues of a namespace whose names a broker generates.
+    TemporaryQueues(&'a str),
     /// Metrics of a broker, which name all topics and subscriptions.
     Metrics,
 }
@@ -67,7 +69,7 @@ impl<'a> Resource<'a> {
     pub fn name(self) -> Option<&'a str> {
         match self {
             Self::Topic(name) | Self::Subscription(name) => Some(name),
-            Self::Cluster | Self::Inboxes | Self::Metrics => None,
+            Self::Cluster | Self::Inboxes | Self::TemporaryQueues(_) | Self::Metrics => None,
         }
     }
 
@@ -88,6 +90,9 @@ impl Display for Resource<'_> {
             Self::Topic(name) => write!(f, "topic {name}"),
             Self::Subscription(name) => write!(f, "subscription {name}"),
             Self::Inboxes => f.write_str("inboxes"),
+            Self::TemporaryQueues(namespace) => {
+                write!(f, "temporary queues in namespace {namespace}")
+            }
             Self::Metrics => f.write_str("metrics"),
         }
     }

@@ -72,24 +72,30 @@ impl Authorizer {
                 is_reader.then_some(Grant::MetricsReader)
             }
             (Action::Describe | Action::Publish, Resource::Cluster)
-            | (Action::Consume, Resource::Inboxes) => self.any_grant(by, has_objects),
+            | (Action::Consume, Resource::Inboxes) => self.any_grant(by, None, has_objects),
+            (Action::Consume, Resource::TemporaryQueues(namespace)) => {
+                self.any_grant(by, Some(namespace), has_objects)
+            }
             _ => None,
         };
         let is_administrator = || self.settings.administrators.iter().any(|s| s.contains(by));
         grant.or_else(|| is_administrator().then_some(Grant::Administrator))
     }
 
-    /// Returns a grant that the principal has on anything. The settings grant every ServiceAccount
-    /// its namespace, which counts only if that has objects, or if it may create them.
+    /// Returns a grant that the principal has on anything, or on anything `within` a namespace. The
+    /// settings grant every ServiceAccount its namespace, which counts only if that has objects, or
+    /// if it may create them.
     fn any_grant(
         &self,
         by: &Principal,
+        within: Option<&str>,
         has_objects: impl FnOnce(&str) -> bool,
     ) -> Option<Grant<'_>> {
         self.granted_namespace(by, Action::Describe)
+            .filter(|own| within.is_none_or(|namespace| namespace == *own))
             .filter(|own| self.is_granted_in(own, Action::Manage) || has_objects(own))
             .map(|_| Grant::SameNamespace)
-            .or_else(|| self.policies.any_rule(by).map(Grant::Rule))
+            .or_else(|| self.policies.any_rule(by, within).map(Grant::Rule))
     }
 
     fn in_own_namespace(
@@ -147,7 +153,7 @@ impl Authorizer {
 mod tests {
     use super::*;
     use Action::{Administer, Consume, Describe, Manage, Publish, Read};
-    use Resource::{Cluster, Inboxes, Subscription, Topic};
+    use Resource::{Cluster, Inboxes, Subscription, TemporaryQueues, Topic};
 
     #[test]
     fn the_settings_grant_service_accounts_their_namespace_and_administrators_everything() {
@@ -162,6 +168,8 @@ mod tests {
             (account, Publish, Topic("a/t"), same),
             (account, Describe, Subscription("a/s"), same),
             (account, Consume, Inboxes, same),
+            (account, Consume, TemporaryQueues("a"), same),
+            (account, Consume, TemporaryQueues("b"), None),
             (account, Read, Topic("a/t"), None),
             (account, Publish, Topic("ab/t"), None),
             (account, Administer, Cluster, None),

@@ -251,10 +251,16 @@ impl PolicyIndex {
             .or_else(|| by.groups.iter().find_map(|group| find(&self.groups, group)))
     }
 
-    /// Returns any rule that applies to a principal.
-    pub(crate) fn any_rule(&self, principal: &Principal) -> Option<RuleName<'_>> {
-        let rule = &self.rules
-            [*self.rules_of(principal).find_map(|granted| granted.rules.first())? as usize];
+    /// Returns any rule that applies to a principal, or any of a policy `within` a namespace.
+    pub(crate) fn any_rule(
+        &self,
+        principal: &Principal,
+        within: Option<&str>,
+    ) -> Option<RuleName<'_>> {
+        let all = self.rules_of(principal).flat_map(|granted| &granted.rules);
+        let rule = all
+            .map(|at| &self.rules[*at as usize])
+            .find(|rule| within.is_none_or(|namespace| self.text(rule.namespace) == namespace))?;
         Some(RuleName { policy: self.text(rule.policy), number: rule.number })
     }
 

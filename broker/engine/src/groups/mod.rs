@@ -86,7 +86,7 @@ impl GroupName {
 
     /// Returns the id of the group with a full name.
     pub fn id_of(full_name: &str) -> String {
-        name::decode(full_name.split_once('/').map_or(full_name, |(_, id)| id)).into_owned()
+        name::short_text(full_name).into_owned()
     }
 }
 

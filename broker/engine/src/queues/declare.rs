@@ -13,10 +13,13 @@ use tokio::time::{Instant, sleep};
 use weir_core::ids::BrokerId;
 use weir_core::limits::fields::REPLICAS;
 use weir_core::machine::metadata::command::{CommandKind, DeclareQueue};
+use weir_core::machine::metadata::index::Metadata;
+use weir_core::machine::metadata::placement::place;
 use weir_core::machine::metadata::state::{
-    MetadataState, Owner, Phase, Queue, Subscription, SubscriptionSpec, TopicSpec,
+    Owner, Phase, Queue, Subscription, SubscriptionSpec, TopicSpec,
 };
 use weir_core::node::Node;
+use weir_core::pattern::name::namespace;
 use weir_security::{Action, Resource, Session};
 
 /// Largest body of a message in a queue, in bytes.
@@ -114,6 +117,10 @@ impl Queues {
             if spec.is_temporary {
                 self.owners.admit(by.owner)?;
                 self.await_own_memory().await;
+                let _turn = self
+                    .engine
+                    .admit_declaration(session, name, "", Object::TemporaryQueue)
+                    .await?;
                 self.change(|meta| self.command(meta, &spec, Some(by.owner))).await?;
             } else {
                 let _turn = self.engine.admit_declaration(session, name, "", Object::Queue).await?;
@@ -136,7 +143,7 @@ impl Queues {
         let name = &spec.subscription.topic;
         let authorize = |action, on| self.engine.authorize(session, action, on);
         if spec.is_temporary && is_generated(name) {
-            authorize(Action::Consume, Resource::Inboxes)?;
+            authorize(Action::Consume, Resource::TemporaryQueues(namespace(name)))?;
         } else {
             authorize(Action::Manage, Resource::Topic(name))?;
             authorize(Action::Manage, Resource::Subscription(name))?;
@@ -147,7 +154,7 @@ impl Queues {
 
     fn command(
         &self,
-        meta: &MetadataState,
+        meta: &Metadata,
         spec: &QueueSpec,
         owner: Option<Owner>,
     ) -> Result<CommandKind, Error> {
@@ -167,8 +174,8 @@ impl Queues {
         };
         let brokers = match owner.map(|owner| owner.broker).filter(is_active) {
             Some(here) => vec![here],
-            // no topic has this name, so that one which exists gets a placement, too
-            None => placements(meta, "", &topic)?.remove(0).brokers,
+            None if topic.memory => placements(meta, "", &topic)?.remove(0).brokers,
+            None => place(meta.candidates(), 1, topic.replicas)?[0].iter().map(|id| id.0).collect(),
         };
         Ok(CommandKind::DeclareQueue(Box::new(DeclareQueue {
             name,
@@ -199,23 +206,16 @@ impl Queues {
         }
     }
 
-    /// Deletes a queue with its messages and bindings.
-    pub async fn delete(&self, session: &Session, by: &Ownership, name: &str) -> Result<(), Error> {
-        match self.find(session, by, Action::Manage, name).await? {
-            Some(found) => self.delete_found(session, &found).await,
-            None => Ok(()),
-        }
-    }
-
     /// Deletes a queue that has lost its last consumer, if it was declared to be deleted then.
     pub async fn delete_unused(&self, found: &FoundQueue) -> Result<(), Error> {
         match found.declared() {
-            Some(queue) if queue.auto_delete => self.delete_found(&Session::broker(), found).await,
+            Some(queue) if queue.auto_delete => self.delete(&Session::broker(), found).await,
             _ => Ok(()),
         }
     }
 
-    fn delete_found<'a>(
+    /// Deletes a queue that was found for `Manage`, with its messages and bindings.
+    pub fn delete<'a>(
         &'a self,
         session: &'a Session,
         found: &'a FoundQueue,

@@ -110,9 +110,7 @@ impl Queues {
             authorize(Action::Publish, destination)?;
         }
         // its full backlog would make the publishers of the source fail
-        let readers = topic.into_iter().flat_map(|topic| meta.subscriptions_of(TopicId(topic.id)));
-        let mut quotas = readers.filter_map(|id| meta.subscription_by_id(id)?.spec.backlog_quota);
-        if quotas.any(|quota| quota.refuse_publish) {
+        if topic.is_some_and(|topic| meta.may_refuse(TopicId(topic.id))) {
             authorize(Action::Manage, &selected_by(source, key))?;
         }
         Ok(())

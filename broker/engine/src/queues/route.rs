@@ -8,7 +8,7 @@ use weir_core::ids::{RaftGroupId, TopicId};
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::routing::Routed;
 use weir_core::machine::metadata::state::Topic;
-use weir_core::pattern::name::encode;
+use weir_core::pattern::name::{encode, namespace};
 use weir_security::{Action, Resource, Session};
 
 /// A topic that receives a message.
@@ -32,20 +32,13 @@ pub struct Route {
 }
 
 fn target(meta: &Metadata, topic: &Topic) -> Target {
-    let mut readers =
-        meta.subscriptions_of(TopicId(topic.id)).filter_map(|id| meta.subscription_by_id(id));
-    let may_refuse =
-        readers.any(|s| s.spec.backlog_quota.is_some_and(|quota| quota.refuse_publish));
+    let may_refuse = meta.may_refuse(TopicId(topic.id));
     Target { topic: topic.name.clone(), route: TopicRoute::of(topic), may_refuse }
 }
 
 /// Returns true if the keys of an exchange stand for it in grants.
 fn has_named_keys(exchange: &str) -> bool {
     exchange.is_empty() || exchange.ends_with("/amq.topic")
-}
-
-fn namespace(name: &str) -> &str {
-    name.split_once('/').map_or(name, |(namespace, _)| namespace)
 }
 
 /// The name of the grants for reading what a binding selects.

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use weir_core::effects::Refusal;
 use weir_core::features::LEVEL_QUEUES;
 use weir_core::machine::metadata::command::{CommandKind, DeleteQueue};
-use weir_core::machine::metadata::state::MetadataState;
+use weir_core::machine::metadata::index::Metadata;
 
 /// Beginning of the names that brokers give to queues, without their namespace.
 pub const GENERATED_PREFIX: &str = "amq.gen-";
@@ -77,7 +77,7 @@ impl Queues {
     /// Proposes a command that can be repeated, through changes of the metadata leader.
     pub(super) async fn change(
         &self,
-        decide: impl Fn(&MetadataState) -> Result<CommandKind, Error>,
+        decide: impl Fn(&Metadata) -> Result<CommandKind, Error>,
     ) -> Result<(), Error> {
         let deadline = Instant::now() + PATIENCE;
         loop {

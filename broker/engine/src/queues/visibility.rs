@@ -1,6 +1,6 @@
 //! No broker routes a message by metadata that lacks a declaration which was answered before. The
-//! declaring broker waits for the others, but only for [`LEASE`]. A broker that routes has had the
-//! metadata leader's version within that time, or asks for it first.
+//! declaring broker waits for the others, but only while they may have a lease. A broker that routes has had the
+//! metadata leader's version within [`LEASE`], or asks for it first.
 
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
@@ -14,6 +14,9 @@ use weir_core::machine::metadata::state::{Broker, Phase};
 
 const LEASE: Duration = Duration::from_secs(2);
 const LEASE_MS: u64 = LEASE.as_millis() as u64;
+/// Time for which a metadata leader in a minority, and then its follower there, may not notice
+/// that. With three brokers, two are a majority.
+const DEPOSED_MS: u64 = 2_000;
 /// Time for which a request waits for a metadata leader.
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 /// Pause between two attempts to reach it.
@@ -92,9 +95,10 @@ pub(super) async fn spread(engine: &Engine) {
     let runs = |b: &&Broker| matches!(b.phase(), Phase::Active | Phase::Draining);
     let others = meta.brokers.values().filter(runs).filter(|b| b.id != engine.view.broker.0);
     let version = meta.version;
+    let patience_ms = LEASE_MS + if meta.brokers.len() > 3 { DEPOSED_MS } else { 0 };
     let each = others.map(|broker| async move {
         let id = BrokerId(broker.id);
-        let is_silent = || engine.driver.inspect(move |node| node.is_silent(id, LEASE_MS));
+        let is_silent = || engine.driver.inspect(move |node| node.is_silent(id, patience_ms));
         while matches!(is_silent().await, Ok(false)) {
             let answer = engine.remote.await_version(broker, version).await;
             if answer.is_ok_and(|applied| applied >= version) {
@@ -103,7 +107,7 @@ pub(super) async fn spread(engine: &Engine) {
             sleep(PAUSE).await;
         }
     });
-    let _ = timeout(LEASE, futures::future::join_all(each)).await;
+    let _ = timeout(Duration::from_millis(patience_ms), futures::future::join_all(each)).await;
 }
 
 /// Returns true if a broker does not answer for [`LEASE`].

@@ -28,8 +28,13 @@ impl Engine {
                 |meta: &MetadataState| meta.topics.values().any(|t| t.spec.compaction().is_some());
             loop {
                 sleep(PLAN_INTERVAL).await;
-                let is_open = metadata.wait_for(|meta| is_needed(meta)).await.is_ok();
-                if !is_open || run_due_passes(&self).await.is_err() {
+                let has_work = is_needed(&metadata.borrow_and_update());
+                let has_ended = if has_work {
+                    run_due_passes(&self).await.is_err()
+                } else {
+                    metadata.changed().await.is_err()
+                };
+                if has_ended {
                     return;
                 }
             }

@@ -15,7 +15,7 @@ use weir_core::machine::metadata::routing::Routed;
 use weir_core::machine::metadata::state::{DeadLetterExchange, Subscription};
 use weir_core::machine::partition::cursor::Failed;
 use weir_core::machine::partition::origins::Origin;
-use weir_core::pattern::name::{decode, encode};
+use weir_core::pattern::name::{encode, short_text};
 use weir_core::replica::tail::LogBatch;
 use weir_records::{self as records, Compression, Record};
 use weir_security::{Action, Resource, Session};
@@ -135,11 +135,6 @@ pub fn of_message(
     DeadLetter { record, compression, is_circling }
 }
 
-/// The text of a full name, without its namespace.
-fn text_of(name: &str) -> String {
-    decode(name.split_once('/').map_or(name, |(_, short)| short)).into_owned()
-}
-
 /// As [`of_message`], for a dead-letter exchange.
 pub(super) fn for_exchange(
     to: &DeadLetterExchange,
@@ -150,17 +145,17 @@ pub(super) fn for_exchange(
 ) -> DeadLetter {
     let text = |name| record.header(name).map(|text| String::from_utf8_lossy(text).into_owned());
     let death = Death {
-        queue: text_of(&source.subscription_name),
+        queue: short_text(&source.subscription_name).into_owned(),
         reason: label(cause).to_owned(),
         count: 1,
         seconds: records::now_ms() / 1_000,
         is_first: false,
         exchange: text(EXCHANGE).unwrap_or_default(),
-        key: text(ROUTING_KEY).unwrap_or_else(|| text_of(&source.topic)),
+        key: text(ROUTING_KEY).unwrap_or_else(|| short_text(&source.topic).into_owned()),
         expiration: text(EXPIRATION).unwrap_or_default(),
     };
     let key = to.key.clone().unwrap_or_else(|| death.key.clone());
-    let exchange = text_of(&to.exchange);
+    let exchange = short_text(&to.exchange).into_owned();
     let history = dead_history::with(dead_history::of(&record), death);
     let mut letter = of_message(source, record, failed, cause, Compression::None);
     let record = &mut letter.record;

@@ -59,9 +59,12 @@ pub struct Copies {
 impl Copies {
     /// Waits until each topic has committed the message, has refused it, or is deleted.
     pub async fn wait(self, gateway: &Gateway) -> Result<(), Error> {
-        let targets = self.to.iter().flat_map(|to| &to.route.targets);
+        // those of a scheduled message are complete
+        let Some(to) = self.to else { return self.first.transpose().map(drop) };
         let mut outcome = Ok(());
-        for (target, receipt) in targets.zip(self.first.into_iter().chain(self.further)) {
+        for (target, receipt) in
+            to.route.targets.iter().zip(self.first.into_iter().chain(self.further))
+        {
             let stored = match receipt {
                 Ok(receipt) => receipt.await.map(drop).map_err(failure),
                 Err(error) => Err(error),
@@ -219,9 +222,7 @@ impl Publisher {
             if let Err(error) = stored.and_then(|mut results| results.remove(0))
                 && self.gateway.broker().has_topic(target.route.id)
             {
-                let only = Route { targets: vec![target.clone()], delays: true };
-                let to = Some(Arc::new(Destination { route: only, producers: Vec::new() }));
-                return Ok(Copies { to, first: Some(Err(error)), further: Vec::new() });
+                return Ok(Copies { first: Some(Err(error)), ..Copies::default() });
             }
         }
         Ok(Copies::default())

@@ -11,7 +11,7 @@ use crate::output::Output;
 use std::sync::Arc;
 use std::time::Duration;
 use weir_engine::Broker;
-use weir_engine::auth::authenticate::Credential;
+use weir_engine::auth::authenticate::{Credential, read_plain};
 use weir_engine::auth::login::Login;
 use weir_engine::error::Class;
 use weir_engine::memory::budget::Connection;
@@ -180,20 +180,14 @@ fn capabilities(properties: Table<'_>) -> Capabilities {
 
 /// Reads the user and the password in a response of PLAIN or AMQPLAIN.
 fn user_and_password<'a>(mechanism: &str, response: &'a [u8]) -> Option<(&'a str, &'a [u8])> {
-    let (user, password) = if mechanism == "PLAIN" {
-        let mut parts = response.splitn(3, |byte| *byte == 0);
-        let acts_for = parts.next()?;
-        (parts.next().filter(|user| acts_for.is_empty() || acts_for == *user)?, parts.next()?)
-    } else {
-        let table = Table::decode(response).ok()?;
-        let (Value::Text(user), Value::Text(password)) =
-            (table.get("LOGIN")?, table.get("PASSWORD")?)
-        else {
-            return None;
-        };
-        (user, password)
-    };
-    Some((str::from_utf8(user).ok()?, password))
+    if mechanism == "PLAIN" {
+        return read_plain(response);
+    }
+    let table = Table::decode(response).ok()?;
+    match (table.get("LOGIN")?, table.get("PASSWORD")?) {
+        (Value::Text(user), Value::Text(password)) => Some((str::from_utf8(user).ok()?, password)),
+        _ => None,
+    }
 }
 
 /// A password that has the form of a JSON Web Token is one.

@@ -9,7 +9,7 @@ use crate::codec::{
 use crate::context::{Reply, RequestContext};
 use std::sync::Arc;
 use std::task::Poll;
-use weir_engine::auth::authenticate::{Credential, SaslExchange};
+use weir_engine::auth::authenticate::{Credential, SaslExchange, read_plain};
 use weir_engine::auth::login::Login;
 use weir_engine::error::{Error, ErrorKind, Retry};
 use weir_security::Channel;
@@ -102,7 +102,9 @@ impl Access {
     ) -> Result<String, Error> {
         let authenticator = cx.broker.authenticator.clone();
         let credential = match step {
-            Step::First(PLAIN) => plain(message),
+            Step::First(PLAIN) => {
+                read_plain(message).map(|(user, password)| Credential::Password(user, password))
+            }
             Step::First(OAUTHBEARER) => bearer(message),
             Step::First(scram) => {
                 let begun = authenticator.begin_sasl(&cx.connection.origin, scram, message).await?;
@@ -129,16 +131,6 @@ impl Access {
         let bounded = |ms: u64| ms.min(i32::MAX as u64) as i64;
         left_ms.map_or(0, |ms| bounded(if ms == 0 { GRACE_LIFETIME_MS } else { ms }))
     }
-}
-
-/// Reads a message of RFC 4616. A client cannot act for another user.
-fn plain(message: &[u8]) -> Option<Credential<'_>> {
-    let mut parts = message.splitn(3, |byte| *byte == 0);
-    let acts_for = parts.next()?;
-    let user = parts.next()?;
-    let password = parts.next()?;
-    let name = str::from_utf8(user).ok()?;
-    (acts_for.is_empty() || acts_for == user).then_some(Credential::Password(name, password))
 }
 
 /// Reads a message of RFC 7628. The token alone names the principal.

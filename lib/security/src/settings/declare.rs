@@ -16,7 +16,7 @@ pub enum Declare {
 
 /// Limits of the objects in one namespace that no resource declares; an omitted one is unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(default, deny_unknown_fields)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 #[schemars(!deny_unknown_fields)]
 pub struct DeclaredLimits {
     /// Number of topics.
@@ -31,6 +31,10 @@ pub struct DeclaredLimits {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(max = 1_000_000))]
     pub subscriptions: Option<u32>,
+    /// Number of temporary queues, which the other limits do not count.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = 1_000_000))]
+    pub temporary_queues: Option<u32>,
 }
 
 /// Values for topics that are created through an API without these fields.

@@ -78,6 +78,7 @@ fn denied(by: &Principal, action: Action, on: Resource<'_>) -> Error {
         (Action::Publish, Resource::Topic(name)) => format!("Publish to {name}"),
         (Action::Publish, Resource::Cluster) => "allocate producer ids".to_owned(),
         (Action::Consume, Resource::Inboxes) => "open an inbox".to_owned(),
+        (Action::Consume, Resource::TemporaryQueues(_)) => format!("create {on}"),
         _ => format!("{action} {on}"),
     };
     let remedy = match on.split() {
@@ -91,6 +92,9 @@ fn denied(by: &Principal, action: Action, on: Resource<'_>) -> Error {
             )
         }
         None if on == Resource::Metrics => "an entry in monitoring.readers".to_owned(),
+        None if matches!(on, Resource::TemporaryQueues(_)) => {
+            "an AccessPolicy there that grants it any action".to_owned()
+        }
         None => "an AccessPolicy that grants it any action".to_owned(),
     };
     Error::new(ErrorKind::Denied, format!("{by} may not {request}: ask for {remedy}"))

@@ -48,6 +48,15 @@ pub enum Credential<'a> {
     Malformed,
 }
 
+/// Reads the user and the password in a message of SASL PLAIN (RFC 4616). A client cannot act for
+/// another user.
+pub fn read_plain(message: &[u8]) -> Option<(&str, &[u8])> {
+    let mut parts = message.splitn(3, |byte| *byte == 0);
+    let acts_for = parts.next()?;
+    let user = parts.next().filter(|user| acts_for.is_empty() || acts_for == *user)?;
+    Some((str::from_utf8(user).ok()?, parts.next()?))
+}
+
 /// Begins, renews and ends the sessions of a broker.
 pub struct Authenticator {
     engine: Engine,

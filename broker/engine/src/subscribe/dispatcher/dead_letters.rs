@@ -6,7 +6,7 @@ use super::acks::AckWriter;
 use super::read_ahead::ReadAhead;
 use super::results::Results;
 use super::scope::Scope;
-use crate::error::Error;
+use crate::error::{Class, Error};
 use crate::runtime::tasks::next_ended;
 use crate::runtime::view::PartitionReader;
 use crate::subscribe::dead_letter::{self, DeadLetter, Source};
@@ -28,6 +28,8 @@ const IN_ORDER_MAX: usize = 256;
 /// Backoff after a message could not be moved; it doubles until one is moved.
 const RETRY_MIN: Duration = Duration::from_millis(200);
 const RETRY_MAX: Duration = Duration::from_secs(60);
+/// The same for a dead-letter exchange, whose next message may have other queues.
+const EXCHANGE_RETRY_MAX: Duration = Duration::from_millis(400);
 
 /// A message, and the outcome of moving it.
 type Moved = (Failed, Result<(), Error>);
@@ -200,6 +202,13 @@ impl DeadLetters {
             acks.extend(delivery.dead_letter(failed.offset));
             return acks.write(scope, delivery);
         };
+        if scope.dead_letter_exchange().is_some() {
+            self.backoff = self.backoff.min(EXCHANGE_RETRY_MAX / 2);
+            // it keeps its place through a change of leaders
+            if failure.kind.class() == Class::Unavailable {
+                self.next = self.next.min(failed.offset);
+            }
+        }
         self.back_off();
         count("failed");
         if let Some(left_out) = metrics.log_limiter.admit("dead letter", &scope.name) {

@@ -137,8 +137,7 @@ impl Deliveries {
                 .insert(delivery_tag, Unsettled { source: source.clone(), id: message.ack_id });
             state.limited += usize::from(source.is_limited());
         }
-        let topic =
-            weir_proto::names::decode(message.topic.split_once('/').map_or("", |(_, name)| name));
+        let topic = weir_proto::names::short_text(&message.topic);
         let Address { exchange, routing_key } = Address::of(&message.record, &topic);
         let redelivered = message.is_redelivered;
         let method: Method<'_> = match source.tag.as_deref().and_then(Short::new) {

@@ -66,10 +66,8 @@ fn spec(client: &Client, declare: &ExchangeDeclare<'_>, object: &str) -> Result<
 fn compared(spec: &ExchangeSpec) -> [(&'static str, Option<String>); 6] {
     let kind =
         KINDS.into_iter().find(|(_, kind)| *kind == spec.kind()).map(|(name, _)| name.to_owned());
-    let alternate = spec
-        .alternate
-        .split_once('/')
-        .map(|(_, name)| weir_proto::names::decode(name).into_owned());
+    let alternate = (!spec.alternate.is_empty())
+        .then(|| weir_proto::names::short_text(&spec.alternate).into_owned());
     [
         ("type", if spec.delays { Some(DELAYED.into()) } else { kind.clone() }),
         ("durable", Some((!spec.transient).to_string())),

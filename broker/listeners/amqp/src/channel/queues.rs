@@ -160,10 +160,7 @@ impl Channel {
             if method.if_empty && counts.available > 0 {
                 return refuse(format!("{} not empty", client.describe("queue", name)));
             }
-            client
-                .queues()
-                .delete(&client.session, &client.ownership, &queue.subscription.name)
-                .await?;
+            client.queues().delete(&client.session, &queue).await?;
         }
         self.answer(method.nowait, QueueDeleteOk { message_count: saturated(counts.available) })
     }

@@ -8,6 +8,7 @@ use crate::secured::{self, Files, Secured};
 use crate::trio::Trio;
 use std::sync::Arc;
 use tokio::net::TcpStream;
+use tokio_rustls::client::TlsStream;
 use weir_amqp_client::methods::*;
 use weir_amqp_client::{Client, Closed, Method, Properties, Value, short};
 use weir_broker::Running;
@@ -18,6 +19,14 @@ use weir_security::settings::{AuthorizationMode, Mechanism, TlsMode};
 
 const ACCOUNT: &str = "system:serviceaccount:shop:a";
 
+/// Connects with TLS, and with the certificate `CN=name` if there is a name.
+async fn connect(broker: &Running, files: &Files, name: Option<&str>) -> TlsStream<TcpStream> {
+    let identity = name.map(|name| files.client(name));
+    let connector = tokio_rustls::TlsConnector::from(Arc::new(files.tls(identity.as_ref())));
+    let stream = TcpStream::connect(address(broker)).await.unwrap();
+    connector.connect("localhost".try_into().unwrap(), stream).await.unwrap()
+}
+
 /// Logs in over TLS with the certificate `CN=name`, or with a user and a password.
 async fn log_in(
     broker: &Running,
@@ -25,10 +34,7 @@ async fn log_in(
     name: &str,
     password: Option<&str>,
 ) -> Result<Client, Closed> {
-    let identity = password.is_none().then(|| files.client(name));
-    let connector = tokio_rustls::TlsConnector::from(Arc::new(files.tls(identity.as_ref())));
-    let stream = TcpStream::connect(address(broker)).await.unwrap();
-    let stream = connector.connect("localhost".try_into().unwrap(), stream).await.unwrap();
+    let stream = connect(broker, files, password.is_none().then_some(name)).await;
     match password {
         None => Client::open(stream, "EXTERNAL", "", "/").await,
         Some(password) => {
@@ -149,6 +155,9 @@ async fn each_method_needs_its_grant_and_an_exchange_stands_for_its_queues() {
         );
     }
     assert_eq!(code(at(1, "stranger").await.declare_temporary("").await), 403);
+    let stream = connect(&trio.brokers[1], &trio.files, Some("sender")).await;
+    let mut abroad = Client::open(stream, "EXTERNAL", "", "other").await.unwrap();
+    assert_eq!(code(abroad.declare_temporary("").await), 403);
     let mut listener = at(1, "sender").await;
     let own = listener.declare_temporary("").await.unwrap();
     assert!(at(2, "worker").await.store(("", &own), Properties::default(), b"").await.unwrap());

@@ -4,6 +4,7 @@ use super::{code, connect, single, store};
 use weir_amqp_client::methods::*;
 use weir_amqp_client::{ContentHeader, Frame, Method, Payload, Properties, Value, short};
 use weir_harness::eventually_is;
+use weir_security::settings::Declare;
 
 const MIB: &[u8] = &[0; 1 << 20];
 
@@ -80,5 +81,22 @@ async fn a_burst_to_a_full_queue_is_refused_message_by_message() {
         let refusal = Method::from(BasicNack { delivery_tag, ..Default::default() });
         assert_eq!(client.next().await.unwrap().method(), refusal);
     }
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn temporary_queues_have_a_quota_of_their_own() {
+    let broker = single().await;
+    broker
+        .change(|settings| {
+            settings.declare = Declare::None;
+            settings.quotas.declared.temporary_queues = Some(1);
+        })
+        .await;
+    let mut owner = connect(&broker.running).await;
+    let queue = owner.declare_temporary("").await.unwrap();
+    assert_eq!(code(connect(&broker.running).await.declare_temporary("").await), 403);
+    owner.call(QueueDelete { queue: short(&queue), ..Default::default() }).await.unwrap();
+    owner.declare_temporary("").await.unwrap();
     broker.running.stop().await;
 }

@@ -27,8 +27,12 @@ fn is_declared<T>(result: Result<T, tonic::Status>) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_declare_within_the_quota_of_each_namespace_or_not_at_all() {
     let mut settings = Settings::open();
-    settings.quotas.declared =
-        DeclaredLimits { topics: Some(2), partitions: Some(4), subscriptions: Some(1) };
+    settings.quotas.declared = DeclaredLimits {
+        topics: Some(2),
+        partitions: Some(4),
+        subscriptions: Some(1),
+        temporary_queues: None,
+    };
     let broker = Secured::start(settings).await;
     let [client, mut operator] =
         [broker.channel().await, broker.operator().await].map(AdminClient::new);

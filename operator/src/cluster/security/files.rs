@@ -112,6 +112,11 @@ impl Plan {
             // until the upgrade is finalized, a broker may run that refuses this field
             settings.authorization.namespaces = None;
         }
+        if input.feature_level.is_some_and(|level| level < levels::QUEUES) {
+            // likewise; brokers refuse AMQP's connections until then anyway
+            settings.listeners.retain(|listener| listener.protocol != settings::Protocol::Amqp);
+            settings.quotas.declared.temporary_queues = None;
+        }
         settings.client_certificates = self.copy_client_cas(input, &old);
         settings.internal = Some(Internal {
             mode: self.state.mode,

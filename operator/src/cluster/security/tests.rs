@@ -2,13 +2,14 @@
 
 use super::plan::{self, Input, RENEW, ROTATE, Stored};
 use super::state::{Files, INTERNAL_BUNDLE, SERVING_BUNDLE, identity};
-use crate::cluster::names::Names;
+use crate::cluster::names::{Names, SETTINGS_FILE};
 use kube::ResourceExt as _;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 use weir_crds::StreamCluster;
+use weir_proto::levels;
 use weir_proto::v1::SecurityReport;
-use weir_security::settings::InternalMode;
+use weir_security::settings::{InternalMode, Mechanism, Protocol};
 
 const DAY_MS: u64 = 86_400_000;
 const BROKERS: [&str; 2] = ["a-broker-0", "a-broker-1"];
@@ -22,6 +23,7 @@ struct Model {
     loaded: [Stored; 2],
     reports: BTreeMap<String, SecurityReport>,
     now_ms: u64,
+    level: u32,
 }
 
 impl Model {
@@ -31,7 +33,7 @@ impl Model {
         let spec = stored.state.accept(&Default::default(), "shop").unwrap();
         let (cluster, now_ms) = (StreamCluster::new("a", spec), 20_000 * DAY_MS);
         let (published, loaded, reports) = Default::default();
-        let mut model = Self { cluster, stored, published, loaded, reports, now_ms };
+        let mut model = Self { cluster, stored, published, loaded, reports, now_ms, level: 3 };
         model.reconcile(WRITES);
         model.loaded.fill(model.stored.clone());
         model
@@ -46,7 +48,7 @@ impl Model {
             pods: 2,
             reports: &self.reports,
             sources: BTreeMap::new(),
-            feature_level: Some(3),
+            feature_level: Some(self.level),
             now_ms: self.now_ms,
         };
         let plan = plan::plan(&self.stored, &input).unwrap();
@@ -184,4 +186,23 @@ fn a_leak_replaces_the_announced_ca_too_and_does_not_wait_for_clients() {
     model.annotate(ROTATE, "serving,compromised");
     model.rounds(4, 0);
     assert!(!model.is_rotating() && !leaked.contains(&model.published));
+}
+
+#[test]
+fn brokers_that_may_not_know_amqp_get_no_settings_for_it() {
+    let mut model = Model::new(InternalMode::Required);
+    let listeners = &mut model.cluster.spec.listeners;
+    let mut amqp = listeners[0].clone();
+    (amqp.name, amqp.protocol, amqp.port) = ("amqp".into(), Protocol::Amqp, 5_672);
+    amqp.apis.clear();
+    amqp.authentication = vec![Mechanism::ServiceAccount];
+    listeners.push(amqp);
+    model.cluster.spec.quotas.declared.temporary_queues = Some(1);
+    for level in [levels::QUEUES - 1, levels::QUEUES] {
+        model.level = level;
+        model.reconcile(WRITES);
+        let has = ["amqp", "temporaryQueues"]
+            .map(|word| model.stored.files[SETTINGS_FILE].contains(word));
+        assert_eq!(has, [level == levels::QUEUES; 2]);
+    }
 }

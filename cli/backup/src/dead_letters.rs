@@ -8,7 +8,7 @@ use weir_proto::v1;
 const DEPTH_MAX: usize = 8;
 
 /// Returns the topics that a dead letter of a subscription can reach in one move.
-pub(crate) fn destinations(catalog: &Catalog, of: &Subscription) -> BTreeSet<String> {
+fn destinations(catalog: &Catalog, of: &Subscription) -> BTreeSet<String> {
     let exchange = of.queue.as_ref().and_then(|queue| queue.dead_letters.as_ref());
     let (topic, Some(v1::DeadLetterExchange { exchange, key })) =
         (&of.spec.dead_letter_topic, exchange)
@@ -46,6 +46,18 @@ pub(crate) fn destinations(catalog: &Catalog, of: &Subscription) -> BTreeSet<Str
         }
     }
     topics
+}
+
+/// Returns the queues that have a dead-letter exchange and are not paused, each with the topics of
+/// the backup that receive its dead letters.
+pub(crate) fn of_running_queues(catalog: &Catalog) -> BTreeMap<String, BTreeSet<String>> {
+    let topics = BTreeSet::from_iter(catalog.topics.iter().map(|topic| &topic.name));
+    let running = catalog.subscriptions.iter().filter(|found| !found.spec.paused);
+    let queues =
+        running.filter(|found| found.queue.as_ref().is_some_and(|q| q.dead_letters.is_some()));
+    let needed =
+        |queue| destinations(catalog, queue).into_iter().filter(|to| topics.contains(to)).collect();
+    queues.map(|queue| (queue.name.clone(), needed(queue))).collect()
 }
 
 /// Returns, for each topic that receives dead letters, the most moves by which one can get there.

@@ -122,10 +122,23 @@ async fn a_message_that_has_expired_since_its_backup_reaches_the_dead_letter_exc
     weir(&from, "subscription resume delay");
     let running = file(&from, "running");
     good(&from, &["backup", &running], "");
-    for (selection, stays_paused) in [("delay", true), ("#", false)] {
+    let part = file(&from, "part");
+    good(&from, &["backup", &part, "--topic", "delay"], "");
+    let cases = [(&running, "delay", true), (&running, "#", false), (&part, "#", true)];
+    for (backup, selection, stays_paused) in cases {
         let (to, copy) = empty(1);
-        good(&to, &["restore", &running, "--topic", selection], "");
+        good(&to, &["restore", backup, "--topic", selection], "");
         let spec = refreshed(&copy).await.subscription("delay").unwrap().spec.clone().unwrap();
         assert_eq!(spec.paused, stays_paused, "{selection}");
     }
+
+    let (to, copy) = with_amqp();
+    let mut amqp = connect(&to).await;
+    amqp.declare("delay", &[]).await.unwrap();
+    assert!(refusal(&to, &["restore", &running], "").contains("lacks the dead-letter exchange"));
+    amqp.call(QueueDelete { queue: short("delay"), ..Default::default() }).await.unwrap();
+    amqp.declare("delay", &delay).await.unwrap();
+    weir(&to, "subscription pause delay");
+    good(&to, &["restore", &running], "");
+    assert!(refreshed(&copy).await.subscription("delay").unwrap().spec.as_ref().unwrap().paused);
 }

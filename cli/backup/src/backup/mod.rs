@@ -67,9 +67,7 @@ async fn write(
         exchanges::add(client, &mut catalog).await.context("cannot read the exchanges")?;
     }
     let wanted: Vec<String> = options.topics.iter().map(|name| client.full_name(name)).collect();
-    catalog
-        .select(&wanted)
-        .map_err(|idle| anyhow!("no topic matches {idle}; see `weir topic list`"))?;
+    select(&mut catalog, &wanted, &observer)?;
     let sources = sources(&cluster.metadata, &catalog, previous.as_ref())?;
     catalog.groups = positions::groups(client, &catalog, is_supported, &observer).await?;
     catalog.retain(|_| true);
@@ -208,6 +206,32 @@ fn sources(
         }
     }
     Ok(sources)
+}
+
+/// Keeps the wanted topics. A queue whose dead letters would be discarded after a restore is paused.
+fn select(
+    catalog: &mut Catalog,
+    wanted: &[String],
+    observer: &SharedObserver,
+) -> anyhow::Result<()> {
+    let queues = crate::dead_letters::of_running_queues(catalog);
+    catalog
+        .select(wanted)
+        .map_err(|idle| anyhow!("no topic matches {idle}; see `weir topic list`"))?;
+    let topics =
+        std::collections::BTreeSet::from_iter(catalog.topics.iter().map(|topic| &topic.name));
+    for queue in &mut catalog.subscriptions {
+        let mut needed = queues.get(&queue.name).into_iter().flatten();
+        if let Some(missing) = needed.find(|topic| !topics.contains(topic)) {
+            queue.spec.paused = true;
+            observer.note(format!(
+                "queue {} is paused in the backup, because its dead letters go to {missing}, which \
+                 --topic leaves out",
+                queue.name
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Divides the logs into those that are copied one after the other. Brokers move messages from a

@@ -69,6 +69,7 @@ pub async fn restore(
     if options.only_finishes {
         return finish(client, (rest, paused), Summary::default(), &observer, stop).await;
     }
+    paused.spare_existing(&client.cluster());
     if backups.len() == 1 {
         parts::check_chain(0, &catalog.header)?;
     }
@@ -193,7 +194,15 @@ impl Restore<'_> {
     /// Refuses subscriptions and groups at once that would otherwise fail the restore at its end.
     async fn check_readers(&self) -> anyhow::Result<()> {
         let cluster = self.client.cluster();
-        for Subscription { name, spec, .. } in &self.catalog.subscriptions {
+        for Subscription { name, spec, queue } in &self.catalog.subscriptions {
+            let has_exchange =
+                |queue: Option<&v1::Queue>| queue.is_some_and(|q| q.dead_letters.is_some());
+            ensure!(
+                !has_exchange(queue.as_ref())
+                    || cluster.subscription(name).is_none_or(|s| has_exchange(s.queue.as_ref())),
+                "subscription {name} lacks the dead-letter exchange that it has in the backup; delete it \
+                 first, and apply its resource after the restore"
+            );
             let existing = cluster.subscription(name).and_then(|s| s.spec.as_ref());
             let topic = existing.map_or("", |spec| &spec.topic);
             ensure!(

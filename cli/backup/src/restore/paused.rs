@@ -2,10 +2,10 @@
 //! would be discarded before the bindings of that exchange exist.
 
 use crate::SharedObserver;
-use crate::dead_letters::destinations;
+use crate::dead_letters::of_running_queues;
 use crate::format::Catalog;
 use std::collections::{BTreeMap, BTreeSet};
-use weir_client::Client;
+use weir_client::{Client, Cluster};
 use weir_proto::v1;
 
 /// Queues by their names, each with the topics of the backup that receive its dead letters.
@@ -14,14 +14,7 @@ pub(super) struct Paused(BTreeMap<String, BTreeSet<String>>);
 impl Paused {
     /// Takes the whole backup, before topics are selected.
     pub(super) fn of(catalog: &Catalog) -> Self {
-        let topics = BTreeSet::from_iter(catalog.topics.iter().map(|topic| &topic.name));
-        let running = catalog.subscriptions.iter().filter(|found| !found.spec.paused);
-        let queues =
-            running.filter(|found| found.queue.as_ref().is_some_and(|q| q.dead_letters.is_some()));
-        let needed = |queue| {
-            destinations(catalog, queue).into_iter().filter(|to| topics.contains(to)).collect()
-        };
-        Self(queues.map(|queue| (queue.name.clone(), needed(queue))).collect())
+        Self(of_running_queues(catalog))
     }
 
     /// Pauses those that are selected, and forgets the others.
@@ -33,6 +26,11 @@ impl Paused {
                 self.0.insert(name, needed);
             }
         }
+    }
+
+    /// Forgets those that exist, because they keep their specs.
+    pub(super) fn spare_existing(&mut self, cluster: &Cluster) {
+        self.0.retain(|name, _| cluster.subscription(name).is_none());
     }
 
     /// Resumes those whose dead letters have their topics.

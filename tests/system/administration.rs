@@ -230,6 +230,7 @@ fn an_exchange_is_created_once_and_shows_its_bindings_until_they_are_removed() {
     weir(c, "exchange create shop/x --type headers --alternate rest --internal");
     fails(c, "exchange create shop/x", 1, "already exists");
     fails(c, "exchange create amq.mine", 1, "reserved prefix");
+    fails(c, "exchange delete amq.topic --yes", 1, "is predefined");
     fails(c, "exchange bind shop/x none", 1, "shop/none does not exist");
     fails(c, "exchange bind shop/x t --header x-match=most", 1, "x-match must be one of");
     weir(c, "exchange bind shop/x t --header urgent --header region=eu");

@@ -259,6 +259,14 @@ async fn create(client: &Client, args: Create, output: Output) -> anyhow::Result
     Ok(output.done(format_args!("exchange {name} created"), json)?)
 }
 
+fn unused_flag(exchange: &v1::Exchange, binding: &v1::Binding) -> Option<&'static str> {
+    match type_of(exchange) {
+        "headers" | "fanout" if !binding.key.is_empty() => Some("--key"),
+        "headers" => None,
+        _ => (!binding.arguments.is_empty()).then_some("--header"),
+    }
+}
+
 async fn set_binding(
     client: &Client,
     binding: v1::Binding,
@@ -270,6 +278,11 @@ async fn set_binding(
     let mut admin = client.exchange_admin().await?;
     let text = if is_wanted {
         await_version(client, admin.bind(binding.clone()).await).await?;
+        if let Ok(exchange) = client.exchange(source).await
+            && let Some(flag) = unused_flag(&exchange, &binding)
+        {
+            output.note(format_args!("{flag} has no effect with the type {}", type_of(&exchange)));
+        }
         format!("{kind} {destination} bound to exchange {source}")
     } else {
         // brokers accept a binding that does not exist, which would hide a mistyped key

@@ -293,7 +293,12 @@ fn print_resources<'a>(
     output: Output,
 ) -> anyhow::Result<()> {
     let mut resources = Vec::new();
-    for v1::Subscription { name, spec, .. } in all {
+    for v1::Subscription { name, spec, queue, .. } in all {
+        if queue.as_ref().is_some_and(|queue| queue.dead_letters.is_some()) {
+            output.note(format_args!(
+                "{name} has a dead-letter exchange, which only AMQP can declare"
+            ));
+        }
         let spec = spec.clone().unwrap_or_default();
         match &spec.push {
             Some(push) if push.endpoint.is_empty() => {

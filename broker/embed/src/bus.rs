@@ -22,11 +22,11 @@ impl<T> ByName<T> {
         Self(RwLock::default())
     }
 
-    fn get(&self, name: &str, create: impl FnOnce() -> T) -> Arc<T> {
+    fn get(&self, name: &str, create: impl FnOnce() -> Arc<T>) -> Arc<T> {
         if let Some(known) = self.0.read().get(name) {
             return known.clone();
         }
-        self.0.write().entry(name.to_owned()).or_insert_with(|| Arc::new(create())).clone()
+        self.0.write().entry(name.to_owned()).or_insert_with(create).clone()
     }
 
     fn all(&self) -> Vec<Arc<T>> {
@@ -90,8 +90,7 @@ impl Bus {
 
     /// Waits for the next message of a queue, and acknowledges it. Cancelling the call loses none.
     pub async fn receive(&self, queue: &str) -> Result<Message, Error> {
-        let create =
-            || Receiver::new(self.client().clone(), Object::Queue(queue.to_owned())).into();
+        let create = || Receiver::of_queue(self.client(), queue);
         self.0.receivers.get(queue, create).lock().await.receive().await
     }
 
@@ -171,7 +170,7 @@ impl Bus {
         name: &str,
         body: Bytes,
     ) -> Result<(), Error> {
-        let sender = senders.get(name, OnceCell::new);
+        let sender = senders.get(name, Arc::default);
         let open = || Box::pin(Sender::open(self.client(), object(name.to_owned())));
         sender.get_or_try_init(open).await?.send(body).await
     }

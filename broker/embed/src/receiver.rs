@@ -3,13 +3,21 @@
 use crate::connection::Connection;
 use crate::declare::Object;
 use crate::message::Message;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::sync::Mutex;
 use weir_client::subscriber::{Options, Subscriber};
 use weir_client::{Client, Error, proto as v1};
+
+/// Time without a call after which a queue's prefetched messages return to it, at the earliest.
+const UNUSED_AFTER: Duration = Duration::from_secs(1);
 
 pub(crate) struct Receiver {
     client: Client,
     object: Object,
     subscriber: Option<Subscriber>,
+    /// whether it was called since the last check of [`rest_when_unused`]
+    is_used: bool,
 }
 
 /// Returns true if the broker no longer has what was declared, as after its restart.
@@ -19,8 +27,15 @@ fn is_gone(error: &Error) -> bool {
 }
 
 impl Receiver {
-    pub(crate) fn new(client: Client, object: Object) -> Self {
-        Self { client, object, subscriber: None }
+    fn new(client: Client, object: Object) -> Self {
+        Self { client, object, subscriber: None, is_used: false }
+    }
+
+    pub(crate) fn of_queue(client: &Client, name: &str) -> Arc<Mutex<Self>> {
+        let receiver = Self::new(client.clone(), Object::Queue(name.to_owned()));
+        let receiver = Arc::new(Mutex::new(receiver));
+        tokio::spawn(rest_when_unused(Arc::downgrade(&receiver)));
+        receiver
     }
 
     async fn open(&mut self) -> Result<(), Error> {
@@ -31,6 +46,7 @@ impl Receiver {
     }
 
     pub(crate) async fn receive(&mut self) -> Result<Message, Error> {
+        self.is_used = true;
         loop {
             let Some(subscriber) = &mut self.subscriber else {
                 Box::pin(self.open()).await?;
@@ -56,6 +72,19 @@ impl Receiver {
     pub(crate) async fn close(&mut self) {
         if let Some(subscriber) = self.subscriber.take() {
             subscriber.close().await;
+        }
+    }
+}
+
+/// A message that is held takes the space of all later ones, so senders would wait without end.
+async fn rest_when_unused(receiver: Weak<Mutex<Receiver>>) {
+    loop {
+        tokio::time::sleep(UNUSED_AFTER).await;
+        let Some(receiver) = receiver.upgrade() else { return };
+        if let Ok(mut receiver) = receiver.try_lock()
+            && !std::mem::take(&mut receiver.is_used)
+        {
+            Box::pin(receiver.close()).await;
         }
     }
 }

@@ -87,18 +87,20 @@ async fn follow(client: Client, object: Object, mut events: mpsc::UnboundedRecei
     }
 }
 
-async fn stored(client: &Client, object: &Object, receipt: Receipt) -> Result<(), Error> {
-    let declare = async {
-        loop {
-            tokio::time::sleep(DECLARE_AFTER).await;
-            if let Err(error) = Box::pin(object.declare(client)).await {
-                tracing::debug!(name = object.topic(), %error, "cannot declare; retrying");
+async fn stored(client: &Client, object: &Object, mut receipt: Receipt) -> Result<(), Error> {
+    let mut is_declared = true;
+    loop {
+        match tokio::time::timeout(DECLARE_AFTER, &mut receipt).await {
+            // a topic without its subscription would not keep the messages
+            Ok(Ok(_)) if !is_declared => return Box::pin(object.declare(client)).await,
+            Ok(position) => return position.map(drop),
+            Err(_) => {
+                let declared = Box::pin(object.declare(client)).await;
+                let name = object.topic();
+                is_declared = declared
+                    .inspect_err(|error| tracing::debug!(name, %error, "cannot declare; retrying"))
+                    .is_ok();
             }
         }
-    };
-    tokio::select! {
-        biased;
-        position = receipt => position.map(drop),
-        never = declare => never,
     }
 }

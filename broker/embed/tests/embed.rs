@@ -265,3 +265,22 @@ async fn a_topic_of_another_client_is_used_as_it_is_and_becomes_no_queue() {
     assert_eq!(soon(log.receive()).await.body(), "line");
     assert_eq!(bus.client().cluster().topic("log").unwrap().partitions.len(), 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bus_that_has_stopped_receiving_keeps_no_message_and_stops_no_sender() {
+    const COUNT: u32 = 400; // three times what a queue holds
+    let [idle, busy] = [open("inproc:idle").await, open("inproc:idle").await];
+    soon(idle.send("jobs", "first")).await;
+    assert_eq!(text(&idle, "jobs").await, "first");
+    let sending = async {
+        for number in 0..COUNT {
+            soon(idle.send("jobs", large(number))).await;
+        }
+    };
+    let receiving = async {
+        for _ in 0..COUNT {
+            soon(busy.receive("jobs")).await;
+        }
+    };
+    tokio::join!(sending, receiving);
+}

@@ -60,14 +60,14 @@ impl Embedded {
             error
         };
         let broker = Broker::new(engine.clone());
-        let services = context(&broker).client_services().map_err(cannot_start).map_err(stop)?;
-        let local = GrpcContext::in_process(services.clone());
+        let context = context(&broker);
+        let local = GrpcContext::in_process(context.bare_client_services());
         let Some(registration) = inproc::register(name, local.clone()) else {
             return Err(stop(cannot_start(format!("another one has taken the name '{name}'"))));
         };
         let embedded = Arc::new(Self {
             address,
-            listeners: Listeners::new(engine.clone(), services, settings).into(),
+            listeners: Listeners::new(engine.clone(), context, settings).into(),
             engine,
             // Not `exit::spawn`, which ends the process if a task is dropped during any panic.
             _tasks: weir_engine::tasks(&broker).into_iter().map(|(_, task)| task).collect(),

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tonic::service::Routes;
+
 use weir_client::Error;
 use weir_engine::{Engine, alone};
-use weir_grpc::GrpcServer;
+use weir_grpc::{GrpcContext, GrpcServer};
 use weir_net::{Callers, Deadlines, Limits, Port, Socket, Transport};
 use weir_security::settings::{Listener, Settings};
 
@@ -21,7 +21,8 @@ const CONNECTIONS_MAX: usize = 512;
 /// Dropping this closes the sockets and their connections.
 pub(crate) struct Listeners {
     engine: Engine,
-    server: Arc<GrpcServer>,
+    context: GrpcContext,
+    deadlines: Deadlines,
     limits: Arc<Limits>,
     settings: watch::Sender<Arc<Settings>>,
     transport: watch::Sender<Arc<Transport>>,
@@ -32,13 +33,14 @@ pub(crate) struct Listeners {
 impl Listeners {
     pub(crate) fn new(
         engine: Engine,
-        services: Routes,
+        context: GrpcContext,
         settings: watch::Sender<Arc<Settings>>,
     ) -> Self {
         // the sockets close with their broker, which completes no more calls
         let deadlines = Deadlines { drain: Duration::ZERO, ..Default::default() };
         Self {
-            server: GrpcServer::new(services, deadlines),
+            context,
+            deadlines,
             limits: Limits::new(CONNECTIONS_MAX, deadlines, engine.metrics.clone()),
             engine,
             settings,
@@ -51,6 +53,7 @@ impl Listeners {
     /// Returns the address for clients.
     pub(crate) async fn add(&mut self, address: &str) -> Result<String, Error> {
         let failed = |why: &dyn Display| Error::Setup(format!("cannot listen on {address}: {why}"));
+        let services = self.context.client_services().map_err(|why| failed(&why))?;
         let (socket, advertised) = self.bind(address).await.map_err(|why| failed(&why))?;
         let name = format!("embedded-{}", self.settings.borrow().listeners.len());
         self.settings.send_modify(|settings| {
@@ -60,7 +63,7 @@ impl Listeners {
         alone::advertise(&self.engine, &name, &advertised).await.map_err(|why| failed(&why))?;
         let limits = self.limits.clone();
         let port = Port { name: name.into(), limits, transport: self.transport.subscribe() };
-        self.tasks.spawn(weir_net::serve(socket, port, self.server.clone()));
+        self.tasks.spawn(weir_net::serve(socket, port, GrpcServer::new(services, self.deadlines)));
         Ok(advertised)
     }
 

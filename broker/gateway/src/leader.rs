@@ -108,10 +108,15 @@ impl Caller {
 
     /// Waits until another broker leads a partition. A failed machine ends no call by itself.
     pub(crate) async fn replaced(&self, at: (&str, u32), leader: BrokerId) -> Error {
+        let present = || Some(self.broker().partition_route(at.0, at.1)?.leader?.0);
         loop {
             sleep(LEADER_CHECK_INTERVAL).await;
-            let route = self.broker().partition_route(at.0, at.1);
-            if route.and_then(|route| route.leader).is_some_and(|(now, _)| now != leader) {
+            // thousands of idle consumers must not keep checking
+            let lost = self.broker().any_leader_lost();
+            if present() == Some(leader) {
+                Box::pin(lost).await;
+            }
+            if present().is_some_and(|now| now != leader) {
                 return unreachable("it was replaced");
             }
         }

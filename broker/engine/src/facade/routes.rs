@@ -81,6 +81,12 @@ impl Broker {
         })
     }
 
+    /// Completes when any partition loses its leader after this call.
+    pub fn any_leader_lost(&self) -> impl Future<Output = ()> + use<> {
+        let mut losses = self.engine.view.leader_losses.subscribe();
+        async move { drop(losses.changed().await) }
+    }
+
     /// Returns the address of a partition's leader at the caller's listener, unless this broker
     /// leads it. The caller must be authorized for the topic.
     pub fn other_leader(&self, session: &Session, topic: &str, partition: u32) -> Option<String> {

@@ -135,7 +135,11 @@ impl Queues {
         }
         let is_bound = meta.routes.bindings().contains_key(&binding);
         if is_bound && is_wanted && owner.is_none() {
-            self.engine.authorize(session, Action::Describe, Resource::Topic(destination))?;
+            // a worker with only `Consume` repeats the binding of its queue
+            let on = Resource::Subscription(destination);
+            if queue.is_none() || !self.engine.access.shows(session, Action::Describe, on) {
+                self.engine.authorize(session, Action::Describe, Resource::Topic(destination))?;
+            }
         } else {
             self.authorize_binding(session, &binding)?;
         }

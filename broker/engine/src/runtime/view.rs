@@ -236,6 +236,8 @@ pub struct BrokerView {
     /// without them.
     pub not_opened: HashSet<RaftGroupId>,
     leaders: RwLock<HashMap<RaftGroupId, (u64, BrokerId)>>,
+    /// Changes when any existing group loses its leader.
+    pub(crate) leader_losses: watch::Sender<()>,
     /// Highest term of any leader since this broker's start.
     pub(crate) term_max: AtomicU64,
     partitions: RwLock<HashMap<RaftGroupId, Slot>>,
@@ -272,6 +274,7 @@ impl BrokerView {
             is_current: AtomicBool::new(false),
             not_opened,
             leaders: RwLock::default(),
+            leader_losses: Default::default(),
             term_max: AtomicU64::new(0),
             partitions: RwLock::default(),
             store,
@@ -469,11 +472,14 @@ impl BrokerView {
         serving: Option<u64>,
     ) {
         let mut leaders = self.leaders.write();
-        match leader {
+        let before = match leader {
             Some(leader) => leaders.insert(group, leader),
             None => leaders.remove(&group),
         };
         drop(leaders);
+        if before.is_some() && before != leader && self.metadata().assignment(group).is_some() {
+            self.leader_losses.send_replace(());
+        }
         self.term_max.fetch_max(leader.map_or(0, |(term, _)| term), Ordering::Relaxed);
         self.progressed(group, |progress| progress.serving = serving);
     }

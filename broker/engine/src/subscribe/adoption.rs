@@ -53,7 +53,7 @@ impl Engine {
     fn adopted_here(&self) -> Vec<(Key, String)> {
         let meta = self.view.metadata();
         let mut all = Vec::new();
-        for found in meta.subscriptions.values() {
+        for found in meta.supervised() {
             let Some(group) = &found.spec.group else { continue };
             for partition in partitions(&meta, found) {
                 if self.view.serves(partition) {

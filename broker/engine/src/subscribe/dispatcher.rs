@@ -68,7 +68,7 @@ const TICK: Duration = Duration::from_millis(50);
 /// most, however many batches were published.
 const UNATTENDED_TICK: Duration = Duration::from_millis(250);
 /// Longest interval of the ticks of a queue in which nothing happens. Any event is preceded by one.
-const RESTING_TICK: Duration = Duration::from_secs(2);
+const RESTING_TICK: Duration = Duration::from_secs(30);
 /// A dispatcher without consumers ends after this time. Batches that are in memory for this time
 /// are dropped while memory is scarce.
 const IDLE: Duration = Duration::from_secs(5);
@@ -282,7 +282,9 @@ impl Dispatcher {
             let expiry_ms = delivery.next_expiry_ms().map(|at_ms| at_ms.saturating_sub(now_ms));
             // its consumers are reported as uses
             let use_ms = Some(scope.spec.expire_after_ms / 4).filter(|ms| *ms > 0);
-            let ms = expiry_ms.into_iter().chain(use_ms).min().unwrap_or(u64::MAX);
+            // without consumers, it may have to end
+            let idle_ms = self.consumers.is_empty().then_some(IDLE.as_millis() as u64);
+            let ms = expiry_ms.into_iter().chain(use_ms).chain(idle_ms).min().unwrap_or(u64::MAX);
             Duration::from_millis(ms).clamp(TICK, RESTING_TICK)
         })
     }
@@ -438,6 +440,7 @@ impl Dispatcher {
                 let out = Out::Stream { to: Box::new(out), messages };
                 let _ = reply.send(consumers.attach(scope, delivery, name, *caller, standing, out));
             }
+            ConsumerCommand::Wake => {}
             ConsumerCommand::Update(id, update) => self.update(id, update),
             ConsumerCommand::Settle { items, reply } => self.settle(items, reply),
             ConsumerCommand::SettleRanges { ranges, reply } => {

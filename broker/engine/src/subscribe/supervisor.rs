@@ -2,7 +2,7 @@
 //! of subscriptions that are not used, and the review of stored filters.
 
 use super::Subscriptions;
-use super::dispatcher::{Resolved, needs_dispatchers};
+use super::dispatcher::{ConsumerCommand, Resolved, needs_dispatchers};
 use super::positions::partitions;
 use crate::auth::access::Needs;
 use crate::engine::Engine;
@@ -51,20 +51,39 @@ impl Subscriptions {
     async fn review_filters(&self) {
         loop {
             let meta = self.engine.view.metadata();
-            let texts = meta.subscriptions.values().map(|s| s.spec.filter.as_str());
+            let texts = meta.supervised().map(|s| s.spec.filter.as_str());
             let texts = texts.filter(|text| !text.is_empty()).collect();
             self.filters.review(texts).await;
             clock::pause(REVIEW_INTERVAL).await;
         }
     }
 
+    /// Ends the rest of the dispatchers of queues, whose specs or grants may have changed.
+    fn wake<'a>(&self, meta: &Metadata, all: impl IntoIterator<Item = &'a Subscription>) {
+        for queue in all.into_iter().filter(|found| found.queue.is_some()) {
+            let keys = partitions(meta, queue).into_iter().map(|at| (at, SubscriptionId(queue.id)));
+            for dispatcher in keys.filter_map(|key| self.running.find(key)) {
+                let _ = dispatcher.try_send(ConsumerCommand::Wake); // a full queue wakes it, too
+            }
+        }
+    }
+
     async fn keep_dispatchers(&self) {
         let Engine { view, access, .. } = &self.engine;
+        let mut seen = (view.metadata(), access.generation());
         loop {
             clock::pause(INTERVAL).await;
+            let (before, generation) =
+                std::mem::replace(&mut seen, (view.metadata(), access.generation()));
+            self.wake(&before, before.differing_from(&seen.0));
+            if generation == seen.1 {
+                self.wake(&seen.0, seen.0.differing_from(&before));
+            } else {
+                self.wake(&seen.0, seen.0.subscriptions.values());
+            }
             let Ok(meta) = view.recent_metadata() else { continue };
             let mut starts = Vec::new();
-            for found in meta.subscriptions.values().filter(|s| needs_dispatchers(s)) {
+            for found in meta.supervised().filter(|s| needs_dispatchers(s)) {
                 for group in partitions(&meta, found) {
                     let subscription = SubscriptionId(found.id);
                     if view.serves(group)
@@ -109,7 +128,7 @@ impl Expiry {
             let Ok(meta) = self.engine.view.recent_metadata() else { continue };
             self.count_losses(&meta);
             self.record_uses(&meta, self.engine.view.stamp_ms()).await;
-            if meta.subscriptions.values().any(|s| s.spec.expire_after_ms > 0)
+            if meta.supervised().any(|s| s.spec.expire_after_ms > 0)
                 && let Ok(Some(now_ms)) = self.engine.driver.inspect(Node::confirmed_ms).await
             {
                 self.delete_due(&meta, now_ms).await;
@@ -133,7 +152,7 @@ impl Expiry {
             let is_used = used.contains(&SubscriptionId(s.id)) || begins;
             is_used && at_ms.saturating_sub(s.used_ms) >= s.use_interval_ms()
         };
-        let expiring = meta.subscriptions.values().filter(|s| s.spec.expire_after_ms > 0);
+        let expiring = meta.supervised().filter(|s| s.spec.expire_after_ms > 0);
         let all: Vec<&Subscription> = expiring.filter(needs_record).collect();
         for part in all.chunks(USES_MAX) {
             let names = part.iter().map(|s| s.name.clone()).collect();
@@ -148,7 +167,7 @@ impl Expiry {
         let before = std::mem::take(&mut self.due);
         let view = self.engine.view.clone();
         let is_due = |s: &&Subscription| s.due_ms().is_some_and(|due_ms| due_ms <= at_ms);
-        for found in meta.subscriptions.values().filter(is_due) {
+        for found in meta.supervised().filter(is_due) {
             let groups = partitions(meta, found);
             // nobody reports the consumers that wait for the first topic of a pattern
             let awaits_topics = groups.is_empty() && pattern::is_pattern(&found.spec.topic);

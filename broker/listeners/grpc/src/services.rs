@@ -25,6 +25,17 @@ const REFLECTION_BYTES: usize = 512 << 10;
 impl GrpcContext {
     /// Builds the services of the client listener.
     pub fn client_services(&self) -> Result<Routes, Error> {
+        let listed = "Publisher Subscriber Requester Log Groups Session Metadata Admin Security Access Backup \
+                      Transactions Exchanges";
+        Ok(self.for_clients(self.reflection(listed)?))
+    }
+
+    /// The same without reflection, which takes milliseconds and megabytes to build.
+    pub fn bare_client_services(&self) -> Routes {
+        self.for_clients(Routes::default())
+    }
+
+    fn for_clients(&self, first: Routes) -> Routes {
         let limit = weir_proto::MESSAGE_BYTES_MAX;
         let publisher = PublisherServer::new(self.clone()).max_decoding_message_size(limit);
         let subscriber = SubscriberServer::new(self.clone()).max_decoding_message_size(limit);
@@ -32,10 +43,8 @@ impl GrpcContext {
         let backup = BackupServer::new(self.clone()).max_decoding_message_size(limit);
         let transactions = TransactionsServer::new(self.clone()).max_decoding_message_size(limit);
         let requests = &self.budget().client_requests();
-        let listed = "Publisher Subscriber Requester Log Groups Session Metadata Admin Security Access Backup \
-                      Transactions Exchanges";
         let services = self
-            .common_services(listed, requests)?
+            .common_services(first, requests)
             .add_service(self.layered(self.relaying(publisher), requests))
             .add_service(self.layered(self.relaying(subscriber), requests))
             .add_service(self.layered(self.relaying(LogServer::new(self.clone())), requests))
@@ -44,18 +53,18 @@ impl GrpcContext {
             .add_service(self.layered(transactions, requests))
             .add_service(self.layered(GroupsServer::new(self.clone()), requests))
             .add_service(self.layered(SessionServer::new(self.clone()), requests));
-        Ok(self.authenticated(self.with_sasl(services)))
+        self.authenticated(self.with_sasl(services))
     }
 
     /// Builds the services of the admin listener.
     pub fn admin_services(&self) -> Result<Routes, Error> {
         let requests = &self.budget().admin_requests();
         let listed = "Admin Metadata Security Access Exchanges";
-        Ok(self.authenticated(self.common_services(listed, requests)?))
+        Ok(self.authenticated(self.common_services(self.reflection(listed)?, requests)))
     }
 
-    /// The services of every listener. Reflection shows only those of `weir.v1` that are `listed`.
-    fn common_services(&self, listed: &str, requests: &Requests) -> Result<Routes, Error> {
+    /// It shows only the services of `weir.v1` that are `listed`.
+    fn reflection(&self, listed: &str) -> Result<Routes, Error> {
         let mut reflection = tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(weir_proto::FILE_DESCRIPTOR_SET)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
@@ -65,14 +74,19 @@ impl GrpcContext {
             reflection = reflection.with_service_name(format!("weir.v1.{service}"));
         }
         let reflection = reflection.build_v1()?.max_decoding_message_size(SMALL_REQUEST_BYTES_MAX);
+        Ok(Routes::new(Reserving::new(reflection, self.budget(), REFLECTION_BYTES)))
+    }
+
+    /// Adds the services of every listener.
+    fn common_services(&self, first: Routes, requests: &Requests) -> Routes {
         let (_, health) = tonic_health::server::health_reporter();
-        Ok(Routes::new(Reserving::new(reflection, self.budget(), REFLECTION_BYTES))
+        first
             .add_service(health.max_decoding_message_size(SMALL_REQUEST_BYTES_MAX))
             .add_service(self.layered(AdminServer::new(self.clone()), requests))
             .add_service(self.layered(ExchangesServer::new(self.clone()), requests))
             .add_service(self.layered(SecurityServer::new(self.clone()), requests))
             .add_service(self.layered(AccessServer::new(self.clone()), requests))
-            .add_service(self.layered(MetadataServer::new(self.clone()), requests)))
+            .add_service(self.layered(MetadataServer::new(self.clone()), requests))
     }
 
     fn layered<S>(&self, service: S, requests: &Requests) -> CallLayer<S> {

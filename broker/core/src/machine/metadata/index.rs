@@ -63,6 +63,8 @@ struct Index {
     patterns: OrdMap<Arc<str>, Arc<Matched>>,
     /// Quotas of the subscriptions that refuse publishes, by id.
     refusing: OrdMap<u64, BacklogQuota>,
+    /// See [`Metadata::supervised`]; by id.
+    supervised: OrdMap<u64, Arc<Subscription>>,
     /// Of the stored replicas.
     loads: Loads,
 }
@@ -74,6 +76,10 @@ impl Index {
         let (left, joined) = replaced(&old.subscriptions, &new.subscriptions, |s| {
             (s.id, s.topic_id, &s.spec.topic, s.spec.backlog_quota)
         });
+        let (former, present) = replaced(&old.subscriptions, &new.subscriptions, |s| s);
+        former.into_iter().for_each(|s| drop(self.supervised.remove(&s.id)));
+        let present = present.into_iter().filter(|s| is_supervised(s));
+        self.supervised.extend(present.map(|s| (s.id, Arc::new(s.clone()))));
         let (removed, added) = replaced(&old.groups, &new.groups, |a| (a.topic, &a.replicas));
         removed.into_iter().filter(|a| !a.is_volatile).for_each(|a| self.loads.count(a, -1));
         added.into_iter().filter(|a| !a.is_volatile).for_each(|a| self.loads.count(a, 1));
@@ -149,6 +155,15 @@ impl Index {
             self.subscriptions.remove(&id);
         }
     }
+}
+
+fn is_supervised(Subscription { spec, queue, .. }: &Subscription) -> bool {
+    spec.message_ttl_ms > 0
+        || spec.backlog_quota.is_some()
+        || spec.expire_after_ms > 0
+        || spec.group.is_some()
+        || !spec.filter.is_empty()
+        || queue.as_ref().is_some_and(|queue| queue.dead_letters.is_some())
 }
 
 /// The values that only `old` has, and those that only `new` has. Values with the same key and the
@@ -237,6 +252,17 @@ impl Metadata {
         let ids = matched.into_iter().flat_map(|m| &m.topics.0).chain([&subscription.topic_id]);
         let topics = ids.filter_map(|id| self.topic(TopicId(*id)));
         topics.flat_map(|topic| &topic.groups).map(|id| RaftGroupId(*id))
+    }
+
+    /// The subscriptions that periodic checks visit: those with limits, an expiry, a group, a filter
+    /// or a dead-letter exchange.
+    pub fn supervised(&self) -> impl Iterator<Item = &Subscription> {
+        self.index.supervised.values().map(|s| &**s)
+    }
+
+    /// The subscriptions that `other` lacks, or has with another spec.
+    pub fn differing_from<'a>(&'a self, other: &'a Self) -> Vec<&'a Subscription> {
+        replaced(&self.subscriptions, &other.subscriptions, |s| (s.id, &s.spec)).0
     }
 
     /// All active brokers with their loads of stored replicas, without visiting these.

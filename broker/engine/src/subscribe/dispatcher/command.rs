@@ -122,6 +122,8 @@ pub(crate) enum ConsumerCommand {
         out: Outlet,
         reply: oneshot::Sender<Result<ConsumerId, Error>>,
     },
+    /// Ends the rest of a queue's dispatcher, which then checks its spec and its grants.
+    Wake,
     /// Request of an open stream: credit, acknowledgements, lease extensions and reports.
     Update(ConsumerId, Update),
     /// Ends a stream; `clean` if its consumer closed it, false if the connection was lost.
@@ -186,7 +188,7 @@ impl ConsumerCommand {
             Self::Reserve(_, reply) => drop(reply.send(Err(failure))),
             Self::Probe { probe, .. } => drop(probe.reply.send(Err(failure))),
             Self::Large(command, _) => command.fail(failure),
-            Self::Update(..) | Self::Detach { .. } | Self::Release(..) => {}
+            Self::Wake | Self::Update(..) | Self::Detach { .. } | Self::Release(..) => {}
         }
     }
 
@@ -205,6 +207,7 @@ impl ConsumerCommand {
             Self::AcknowledgeWithPublish { what, .. } => what.batch_bytes(),
             Self::Reserve(what, _) => RANGE_BYTES * (what.offsets.len() + what.leases.len()),
             Self::Attach { .. }
+            | Self::Wake
             | Self::Detach { .. }
             | Self::Pull { .. }
             | Self::Probe { .. }

@@ -170,6 +170,7 @@ async fn each_method_needs_its_grant_and_an_exchange_stands_for_its_queues() {
     }
     let mut worker = at(trio.follower("q", 0).await, "worker").await;
     assert_eq!(worker.declare("q", &[]).await.unwrap(), 3);
+    worker.bind("q", "x", "").await.unwrap();
     worker.consume("q", 1).await.unwrap();
     assert_eq!(worker.next().await.unwrap().body, b"m");
     trio.grant("default/p", vec![owner]).await;

@@ -233,9 +233,10 @@ transactions: build ## transfer amounts in transactions for MINUTES (10), while 
 
 # NATS needs Go, too, in a newer version than Debian has.
 bench: PACKAGES += $(if $(filter all systems share kafka-tools rabbitmq-client rocketmq-client,$(WHAT)),default-jdk-headless maven)
+bench: PACKAGES += $(if $(filter all embedded,$(WHAT)),libzmq3-dev)
 bench: build ## run the measurement WHAT, with ROUNDS (5) and SCALE (1); WHAT=all writes the published figures; without WHAT, list them all
 	$(if $(filter all nats,$(WHAT)),@command -v go > /dev/null || { echo "please install Go 1.26 or newer first (https://go.dev)"; exit 1; })
-	cargo build --release --locked --workspace --bin weir-measure
+	cargo build --release --locked --workspace --bin weir-measure --bin weir-bench-embedded
 	$(TARGET_DIR)/release/weir-measure $(or $(WHAT),--help)
 	$(if $(filter all,$(WHAT)),WEIR_BLESS=1 $(TEST) --bin weir-measure reference_is_current)
 

@@ -167,3 +167,23 @@ weir:
   - one broker delivers one record without a sync, p50 µs | 177 (168 to 195)
   - the same over a Unix socket, p50 µs | 147 (135 to 152)
   - the same within a process, p50 µs | 46.5 (42.8 to 47.2)
+embedded:
+  commit: ''
+  machine: ''
+  command: ''
+  table: []
+queues:
+  commit: ''
+  machine: ''
+  command: ''
+  table: []
+rabbitmq-client:
+  commit: ''
+  machine: ''
+  command: ''
+  table: []
+temporary-queues:
+  commit: ''
+  machine: ''
+  command: ''
+  table: []

@@ -54,8 +54,12 @@ enum Measurement {
     RocketmqClient,
     /// Weir and RabbitMQ, with RabbitMQ's PerfTest
     RabbitmqClient,
-    /// 10,000 idle queues with consumers of AMQP
+    /// 10,000 idle queues with consumers of AMQP, and their failover
     Queues,
+    /// 100 temporary queues a second
+    TemporaryQueues,
+    /// A broker in the process, and libzmq's `inproc`
+    Embedded,
     /// Weir, and NATS without and with syncs, each with its own client
     Nats,
     /// Weir, Kafka, NATS, RabbitMQ, RocketMQ and ActiveMQ, each with its own client; ONLY selects
@@ -124,6 +128,8 @@ fn measure(what: Measurement, load: &Load) -> anyhow::Result<()> {
         Measurement::RocketmqClient => peers::rocket::compare_singles(load),
         Measurement::RabbitmqClient => queues::compare(load),
         Measurement::Queues => queues::idle(load),
+        Measurement::TemporaryQueues => queues::churn(load),
+        Measurement::Embedded => peers::zeromq::compare(load),
         Measurement::Nats => peers::nats::compare(load),
         Measurement::Systems => peers::compare(load),
         Measurement::Share => peers::rabbit::compare_consumers(load),

@@ -175,14 +175,21 @@ impl Weir {
 
     /// Deletes the data of a broker, and waits until others lead all partitions.
     pub(crate) fn lose_disk(&self, name: &str) -> anyhow::Result<()> {
-        let known = self.known()?;
-        let lost = known.metadata.brokers.iter().find(|b| b.name == name).context("no member")?.id;
+        let lost = self.id_of(name)?;
         let folder = self.cluster.data.path().join(name);
         self.cluster.kill_and(name, || std::fs::remove_dir_all(folder))?;
+        self.until_led_without(lost)
+    }
+
+    pub(crate) fn id_of(&self, name: &str) -> anyhow::Result<u64> {
+        Ok(self.known()?.metadata.brokers.iter().find(|b| b.name == name).context("no member")?.id)
+    }
+
+    pub(crate) fn until_led_without(&self, broker: u64) -> anyhow::Result<()> {
         try_eventually_blocking(START_MAX, || {
             let known = self.known()?;
             let mut partitions = known.metadata.topics.iter().flat_map(|topic| &topic.partitions);
-            ensure!(partitions.all(|p| p.leader != 0 && p.leader != lost), "{name} still leads");
+            ensure!(partitions.all(|p| p.leader != 0 && p.leader != broker), "it still leads");
             Ok(())
         })
     }

@@ -7,6 +7,7 @@ pub(crate) mod nats;
 pub(crate) mod output;
 pub(crate) mod rabbit;
 pub(crate) mod rocket;
+pub(crate) mod zeromq;
 
 use crate::load::Load;
 use crate::table::{Figures, Table, in_turns};

@@ -40,14 +40,16 @@ pub(crate) fn latencies(text: &str) -> Option<[f64; 2]> {
 }
 
 impl Rabbit {
-    pub(crate) fn start() -> anyhow::Result<Self> {
+    /// Starts a cluster. Its address is that of the first node.
+    pub(crate) fn start(nodes: u32) -> anyhow::Result<Self> {
         let servers = Servers::default();
         let script = r#". "$0" && start_server && echo "port $AMQP_PORT." && wait"#;
         let mut server = Command::new("bash");
         server
             .args(["-c", script, SERVER])
             .env("work", servers.path(""))
-            .env("AGAINST", "rabbitmq");
+            .env("AGAINST", "rabbitmq")
+            .env("RABBITMQ_NODES", nodes.to_string());
         servers.start("server", &mut server);
         let port =
             try_eventually_blocking(START_MAX, || number_after(&servers.log("server"), "port "))?;
@@ -63,7 +65,7 @@ impl Rabbit {
 }
 
 pub(crate) fn figures(load: &Load) -> anyhow::Result<Figures> {
-    let rabbit = Rabbit::start()?;
+    let rabbit = Rabbit::start(1)?;
     let mut out = Figures::default();
     for (size, bytes, records) in load.sizes() {
         let rate = rabbit.fill(&format!("load-{bytes}"), bytes, records / 5)?;
@@ -99,7 +101,7 @@ fn drain_weir(records: u64) -> anyhow::Result<f64> {
 
 /// No consumer knows when the queue is empty, so the first nine tenths of the backlog count.
 fn drain_rabbit(records: u64) -> anyhow::Result<f64> {
-    let rabbit = Rabbit::start()?;
+    let rabbit = Rabbit::start(1)?;
     rabbit.fill("work", 100, records)?;
     let arguments = "--quorum-queue -u work -x 0 -y 100 -q 200 -A 1 -i 1";
     rabbit.servers.start("consumers", &mut perf_test(&rabbit.address, arguments));

@@ -138,6 +138,7 @@ async fn a_message_that_has_expired_since_its_backup_reaches_the_dead_letter_exc
     assert!(refusal(&to, &["restore", &running], "").contains("lacks the dead-letter exchange"));
     amqp.call(QueueDelete { queue: short("delay"), ..Default::default() }).await.unwrap();
     amqp.declare("delay", &delay).await.unwrap();
+    assert!(refusal(&to, &["restore", &running], "").contains("pause it"));
     weir(&to, "subscription pause delay");
     good(&to, &["restore", &running], "");
     assert!(refreshed(&copy).await.subscription("delay").unwrap().spec.as_ref().unwrap().paused);

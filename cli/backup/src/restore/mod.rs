@@ -204,6 +204,11 @@ impl Restore<'_> {
                  first, and apply its resource after the restore"
             );
             let existing = cluster.subscription(name).and_then(|s| s.spec.as_ref());
+            ensure!(
+                !has_exchange(queue.as_ref()) || existing.is_none_or(|spec| spec.paused),
+                "queue {name} could discard dead letters before their bindings are restored; pause it \
+                 with `weir subscription pause`, and resume it afterwards"
+            );
             let topic = existing.map_or("", |spec| &spec.topic);
             ensure!(
                 topic.is_empty() || topic == spec.topic,

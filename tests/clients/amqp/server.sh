@@ -54,7 +54,7 @@ start_rabbitmq_node() {
     "$home/lib/rabbitmq/sbin/rabbitmq-server" >"$work/rabbitmq-$node.log" 2>&1 &
   server_processes=("$!" "${server_processes[@]}")
   end=$((SECONDS + 180))
-  until grep -qs 'Starting broker.*completed' "$work/rabbitmq-$node.log"; do
+  until grep -qs 'completed with . plugins' "$work/rabbitmq-$node.log"; do
     if ((SECONDS > end)) || ! kill -0 "${server_processes[0]}" 2>/dev/null; then
       cat "$work/rabbitmq-$node.log" >&2
       echo "RabbitMQ has not started" >&2 && return 1

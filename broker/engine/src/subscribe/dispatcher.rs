@@ -282,8 +282,9 @@ impl Dispatcher {
             let expiry_ms = delivery.next_expiry_ms().map(|at_ms| at_ms.saturating_sub(now_ms));
             // its consumers are reported as uses
             let use_ms = Some(scope.spec.expire_after_ms / 4).filter(|ms| *ms > 0);
-            // without consumers, it may have to end
-            let idle_ms = self.consumers.is_empty().then_some(IDLE.as_millis() as u64);
+            // it may have to end, or to give up the memory of its batches
+            let holds = delivery.has_ready() || delivery.leased() > 0;
+            let idle_ms = (holds || self.consumers.is_empty()).then_some(IDLE.as_millis() as u64);
             let ms = expiry_ms.into_iter().chain(use_ms).chain(idle_ms).min().unwrap_or(u64::MAX);
             Duration::from_millis(ms).clamp(TICK, RESTING_TICK)
         })

@@ -114,7 +114,8 @@ impl MetadataState {
 
     pub(super) fn delete_exchange(&mut self, change: &Delete) -> Result<Answer, MetadataError> {
         let name = &change.name;
-        if predefined(name).is_some() {
+        // a resource of that name has created nothing, and must be able to end
+        if predefined(name).is_some() && change.owner_uid.is_empty() {
             return Err(invalid(format!("exchange {name} is predefined, and cannot be deleted")));
         }
         let found = self.routes.exchanges().get(name).ok_or_else(|| not_found("exchange", name))?;

@@ -749,6 +749,12 @@ spec:
                         minimum: 0.0
                         nullable: true
                         type: integer
+                      temporaryQueues:
+                        description: Number of temporary queues, which the other limits do not count.
+                        maximum: 1000000.0
+                        minimum: 0.0
+                        nullable: true
+                        type: integer
                       topics:
                         description: Number of topics.
                         maximum: 1000000.0

@@ -126,6 +126,8 @@ pub struct Outlet {
     untaken: VecDeque<Untaken>,
     bytes: usize,
     sent: u64,
+    /// size of the last response if there was no place for it, and otherwise 0
+    refused_bytes: usize,
     /// since when the connection has taken nothing, and the number of pieces taken at that time
     still_since: Option<(Instant, u64)>,
     /// since when the receiving end is known to be closed
@@ -146,6 +148,7 @@ pub fn open(answers: Answers) -> (Outlet, Inlet) {
         untaken: VecDeque::new(),
         bytes: 0,
         sent: 0,
+        refused_bytes: 0,
         still_since: None,
         closed_since: None,
         announces: true,
@@ -185,10 +188,9 @@ impl Outlet {
         let held = if matches!(response.content, Content::Answer(_)) {
             self.answers.nothing()
         } else {
-            if !self.untaken.is_empty() && self.bytes + bytes > self.queue_bytes_max() {
-                return false;
-            }
-            let Some(held) = self.answers.try_take(bytes) else { return false };
+            let held = self.try_take(bytes);
+            self.refused_bytes = if held.is_some() { 0 } else { bytes };
+            let Some(held) = held else { return false };
             if self.gate.as_mut().is_some_and(|gate| !gate.try_pass(bytes, &self.progress.wake)) {
                 return false;
             }
@@ -201,6 +203,11 @@ impl Outlet {
         self.bytes += bytes;
         place.send(Ok(Sent { response, held, progress: self.progress.clone() }));
         true
+    }
+
+    fn try_take(&self, bytes: usize) -> Option<Held> {
+        let fits = self.untaken.is_empty() || self.bytes + bytes <= self.queue_bytes_max();
+        fits.then(|| self.answers.try_take(bytes)).flatten()
     }
 
     /// Ends the stream with an error.
@@ -238,7 +245,12 @@ impl Outlet {
         self.progress.awaited.store(true, Ordering::SeqCst);
         self.forget_taken();
         let many = self.untaken.len() >= UNTAKEN_MAX / 2;
+        // each further attempt would let later messages overtake the one that it is offered
+        if self.refused_bytes > 0 && self.try_take(self.refused_bytes).is_some() {
+            self.refused_bytes = 0;
+        }
         let full = many
+            || self.refused_bytes > 0
             || self.gate.as_ref().is_some_and(ReadGate::is_waiting)
             || self.to.is_closed()
             || (!self.untaken.is_empty() && self.bytes >= self.queue_bytes_max());

@@ -24,12 +24,17 @@ async fn a_client_that_neither_reads_nor_completes_its_message_delays_nobody() {
     Frame { channel: 1, payload: Payload::Header(claim) }.encode(&mut bytes);
     silent.write(&bytes).await;
 
-    for _ in 0..64 {
-        assert!(client.store(("", "q"), Properties::default(), MIB).await.unwrap());
+    for number in 0..64 {
+        let body = [&[number], MIB].concat();
+        assert!(client.store(("", "q"), Properties::default(), &body).await.unwrap());
     }
     store(&mut client, "q", "last").await;
     client.consume("q", 0).await.unwrap();
-    while client.next().await.unwrap().body != b"last" {}
+    let mut firsts = Vec::new();
+    while firsts.last() != Some(&b'l') {
+        firsts.push(client.next().await.unwrap().body[0]);
+    }
+    assert!(firsts.is_sorted(), "{firsts:?}");
     drop((deaf, silent));
     broker.running.stop().await;
 }

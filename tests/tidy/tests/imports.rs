@@ -63,7 +63,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ),
     (
         "bench",
-        "amqp-client broker client core engine harness kafka proto records security store tls",
+        "amqp-client broker client core embed engine harness kafka proto records security store tls",
     ),
 ];
 

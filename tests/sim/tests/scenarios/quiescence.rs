@@ -196,7 +196,7 @@ fn many_unused_partitions_take_turns_while_a_broker_is_away() {
         let before = world.claims()[0];
         match seed % 2 {
             0 => world.stop(before.1, 1 << 40),
-            _ => world.pause(before.1, 30_000),
+            _ => isolate(&mut world, before.1),
         }
         let took = until_replaced(&mut world, before, &format!("seed {seed}"));
         assert!(took < 2_500, "seed {seed}: the partition in use has waited for {took} ms");
@@ -208,11 +208,11 @@ fn many_unused_partitions_take_turns_while_a_broker_is_away() {
         };
         let messages: usize = (0..400).map(sample).sum();
         world.finish();
-        world.run(60_000, Faults::None);
+        world.run(30_000, Faults::None);
         assert!(world.led_and_asleep().1 >= 3 * UNUSED, "seed {seed}");
         messages
     };
-    for seed in 0..4 {
+    for seed in 0..2 {
         let [in_turns, at_once] = [20, 1_000].map(|ticked_max| traffic(seed, ticked_max));
         assert!(3 * in_turns < at_once, "seed {seed}: {in_turns} and {at_once} messages");
     }

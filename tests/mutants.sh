@@ -279,7 +279,7 @@ mutate "memory: a restart keeps the id of a topic" core/tests::memory:: $metadat
 mutate "memory: a repeated record of a start replaces a topic" core/tests::memory:: $metadata/brokers.rs '.start() > Incarnation(' '.start() >= Incarnation('
 mutate "memory: subscriptions stay with the lost topic" core/tests::memory:: $metadata/memory.rs 'topic_id = topic.id;' 'topic_id = old.id;'
 mutate "memory: a temporary queue outlives the broker of its owner" core/tests::memory:: $metadata/memory.rs 'owner.broker == broker.0' 'owner.broker == 0'
-mutate "memory: a draining broker takes over" core/tests::memory:: $metadata/memory.rs '|| !change.successors.iter().all(is_active)' ''
+mutate "memory: a draining broker takes over" core/tests::memory:: $metadata/memory.rs '!change.successors.iter().all(is_active)' '!change.successors.iter().all(is_active) && false'
 mutate "memory: a drain begins with the memory topics" core/tests::memory:: $metadata/plan.rs 'is_silent(id) || !stores(id)' 'true'
 mutate "memory: a silent broker keeps its topics" scenarios/memory:: $core/node/maintenance.rs 'silence(broker) >= self.limits.memory_lost_ticks' 'silence(broker) == u64::MAX'
 mutate "memory: a short silence loses a topic" scenarios/memory:: $core/node/maintenance.rs '>= self.limits.memory_lost_ticks' '>= 5'

@@ -52,6 +52,17 @@ disk:
   - three brokers take the same, p99 µs | 115,839 (14,423 to 220,671)
   - the brokers' p99, divided by that of one sync | 194 (28.2 to 204)
   - the brokers' p99, divided by that of the files | 0.61 (0.05 to 0.78)
+embedded:
+  commit: d27d10d1
+  machine: 2 cores, 24 GiB, a disk with 185 µs and 291 MB/s
+  command: make bench WHAT=embedded ROUNDS=3 SCALE=0.4
+  table:
+  - measurement | Weir | libzmq | median of ratios
+  - start and first message, ms | 13.1 | 1.26 | 10.4 (8.26 to 10.9)
+  - memory of the idle process, MiB | 21.3 | 5.38 | 4.00 (3.91 to 4.04)
+  - the same without the program's files, MiB | 3.77 | 0.52 | 7.31 (7.22 to 7.43)
+  - one message at a time, p50 µs | 102 | 16.8 | 5.69 (5.69 to 9.72)
+  - pipelined, messages/s | 239,508 | 939,600 | 0.25 (0.13 to 0.29)
 idle:
   commit: f8dd897e
   machine: 2 cores, 24 GiB, a disk with 186 µs and 857 MB/s
@@ -103,6 +114,35 @@ nats:
   - processor time of the servers for a record, µs | 12.2 (10.8 to 14.7) | 39.3 (27.5 to 47.7) | 60.5 (49.5 to 63.5)
   - peak memory of a server, MiB | 116 (115 to 118) | 103 (101 to 109) | 99.2 (96.4 to 102)
   - Weir's time for one record, times that of NATS |  | 1.39 (1.35 to 1.86) | 0.62 (0.47 to 0.79)
+queues:
+  commit: d27d10d1
+  machine: 2 cores, 24 GiB, a disk with 163 µs and 344 MB/s
+  command: make bench WHAT=queues
+  table:
+  - measurement | result
+  - memory of a broker, MiB | 429
+  - processor time of a broker, % of a core | 4.90
+  - queues that are declared and get a consumer, 1/s | 518
+  - after the kill of a broker, others lead all queues, s | 9.15
+  - after its restart, all replicas are in sync, s | 9.00
+rabbitmq-client:
+  commit: d27d10d1
+  machine: 2 cores, 24 GiB, a disk with 370 µs and 205 MB/s
+  command: make bench WHAT=rabbitmq-client ROUNDS=3 SCALE=0.5
+  table:
+  - measurement | Weir | RabbitMQ | median of ratios
+  - 'quorum queue with three replicas, 1 KiB: messages/s | 13,631 | 4,855 | 3.55 (2.81 to 4.21)'
+  - 'quorum queue with three replicas, 1 KiB: processor time of a message, µs | 49.8 | 265 | 0.17 (0.13 to 0.19)'
+  - 'quorum queue, 1 KiB: messages/s | 20,543 | 6,656 | 3.09 (2.80 to 3.39)'
+  - 'quorum queue, 1 KiB: processor time of a message, µs | 23.9 | 149 | 0.16 (0.15 to 0.17)'
+  - 'exclusive queue, 100 B: messages/s | 34,909 | 11,023 | 3.50 (2.68 to 3.93)'
+  - 'exclusive queue, 100 B: processor time of a message, µs | 12.4 | 87.0 | 0.13 (0.12 to 0.16)'
+  - '100 exclusive queues, 100 B: messages/s | 26,652 | 15,592 | 1.53 (1.47 to 2.11)'
+  - '100 exclusive queues, 100 B: processor time of a message, µs | 32.0 | 79.1 | 0.45 (0.32 to 0.46)'
+  - 'transient queue, 1,000 messages/s: p50, µs | 402 | 463 | 0.88 (0.75 to 1.01)'
+  - 'transient queue, 1,000 messages/s: p99, µs | 12,637 | 13,926 | 1.03 (0.20 to 1.94)'
+  - exclusive queues that are declared, bound and deleted, 1/s | 364 | 108 | 3.95 (2.18 to 4.15)
+  - peak memory of a single broker, MiB | 129 | 192 | 0.65 (0.64 to 0.70)
 rocketmq-client:
   commit: f1847096
   machine: 2 cores, 24 GiB, a disk with 181 µs and 487 MB/s
@@ -123,6 +163,15 @@ scale:
   - ten times the partitions | 234,631 | 659,241 | 3.20 | 1.43 | 1,036 | 224
   - records of 100 B | 1,796,612 | 4,126,332 | 0.43 | 0.17 | 111 | 113
   - three brokers, three replicas | 110,098 | 741,927 | 10.5 | 1.30 | 3,113 | 429
+temporary-queues:
+  commit: d27d10d1
+  machine: 2 cores, 24 GiB, a disk with 171 µs and 241 MB/s
+  command: make bench WHAT=temporary-queues SCALE=0.3
+  table:
+  - measurement | in each period of 18 s
+  - temporary queues, 1/s | 100.0; 100.0; 100.0; 100.0; 100.0
+  - processor time of the busiest broker, % of a core | 26.7; 29.7; 26.6; 27.7; 27.2
+  - memory of the largest broker, MiB | 46.0; 50.8; 53.5; 54.0; 55.8
 topics:
   commit: c14e91da
   machine: 2 cores, 24 GiB, a disk with 326 µs and 263 MB/s
@@ -167,23 +216,3 @@ weir:
   - one broker delivers one record without a sync, p50 µs | 177 (168 to 195)
   - the same over a Unix socket, p50 µs | 147 (135 to 152)
   - the same within a process, p50 µs | 46.5 (42.8 to 47.2)
-embedded:
-  commit: ''
-  machine: ''
-  command: ''
-  table: []
-queues:
-  commit: ''
-  machine: ''
-  command: ''
-  table: []
-rabbitmq-client:
-  commit: ''
-  machine: ''
-  command: ''
-  table: []
-temporary-queues:
-  commit: ''
-  machine: ''
-  command: ''
-  table: []

@@ -487,6 +487,7 @@ async fn a_bootstrap_host_has_a_service_of_the_ready_brokers_and_is_in_the_certi
 #[tokio::test]
 async fn an_amqp_listener_with_only_a_bootstrap_host_has_one_service_for_all_brokers() {
     let world = World::secured().await;
+    world.brokers.state().feature_level = weir_proto::levels::QUEUES;
     let exposure =
         json!({"type": "ClusterIP", "bootstrapHost": "example.org", "annotations": {"a": "b"}});
     let out = json!({"name": "out", "protocol": "amqp", "port": 5672, "exposure": exposure});

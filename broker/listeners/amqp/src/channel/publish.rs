@@ -87,10 +87,16 @@ impl Channel {
         client.catch_up().await?;
         let to = route(client, message)?;
         let delay_ms = if to.route().delays { message.delay_ms } else { 0 };
-
+        let at_ms = now_ms.saturating_add(delay_ms);
+        if delay_ms > 0 {
+            weir_rpc::bounds::deliver_at(at_ms, now_ms)?; // also without a queue
+        }
         message.complete(body, now_ms, delay_ms);
-        if to.route().targets.is_empty() && publish.is_mandatory {
-            self.send_back(client, message);
+        if to.route().targets.is_empty() {
+            client.broker().metrics().unroutable.inc();
+            if publish.is_mandatory {
+                self.send_back(client, message);
+            }
         }
         if client.queues().lacks_space(to.route()).await {
             let overdue = client.broker().budget().client_streams.overdue(STALLED_AFTER);
@@ -109,10 +115,7 @@ impl Channel {
             }
             Some(open) => return open.publish(client, &to, record),
             None if to.route().targets.is_empty() => Copies::default(),
-            None if delay_ms > 0 => {
-                let at_ms = now_ms.saturating_add(delay_ms);
-                Box::pin(client.publisher.schedule(to, record, at_ms)).await?
-            }
+            None if delay_ms > 0 => Box::pin(client.publisher.schedule(to, record, at_ms)).await?,
             None => client.publisher.publish(to, record).await?,
         };
         self.confirms.add(client, outcome).await;

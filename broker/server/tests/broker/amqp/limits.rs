@@ -2,7 +2,9 @@
 
 use super::{code, connect, single, store};
 use weir_amqp_client::methods::*;
-use weir_amqp_client::{ContentHeader, Frame, Method, Payload, Properties, Value, short};
+use weir_amqp_client::{
+    ContentHeader, Frame, Method, Payload, Properties, Table, Value, short, table,
+};
 use weir_harness::eventually_is;
 use weir_security::settings::Declare;
 
@@ -103,5 +105,28 @@ async fn temporary_queues_have_a_quota_of_their_own() {
     assert_eq!(code(connect(&broker.running).await.declare_temporary("").await), 403);
     owner.call(QueueDelete { queue: short(&queue), ..Default::default() }).await.unwrap();
     owner.declare_temporary("").await.unwrap();
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unroutable_message_is_counted_and_its_delay_is_checked() {
+    let broker = single().await;
+    let mut client = connect(&broker.running).await;
+    let kind = table(&[("x-delayed-type", Value::Text(b"direct"))]);
+    let exchange = ExchangeDeclare {
+        exchange: short("later"),
+        kind: short("x-delayed-message"),
+        arguments: Table::decode(&kind).unwrap(),
+        ..Default::default()
+    };
+    client.call(exchange).await.unwrap();
+    let mut publish = async |delay_ms| {
+        let headers = table(&[("x-delay", Value::I64(delay_ms))]);
+        let headers = Some(Table::decode(&headers).unwrap());
+        client.store(("later", "k"), Properties { headers, ..Default::default() }, b"m").await
+    };
+    assert!(publish(1_000).await.unwrap());
+    assert_eq!(broker.metric("weir_unroutable_messages_total").await, 1.0);
+    assert_eq!(code(publish(1 << 50).await), 406);
     broker.running.stop().await;
 }

@@ -17,8 +17,15 @@ use weir_core::node::Node;
 
 /// Time to wait for the leaders of all partitions.
 const DECIDED_WITHIN: Duration = Duration::from_secs(5);
-/// Interval between two questions to the leaders.
+/// Longest interval between two questions to the leaders. The first ones are shorter.
 const ASK_EVERY: Duration = Duration::from_millis(20);
+/// The same for the reading of a cursor here.
+const READ_EVERY: Duration = Duration::from_millis(10);
+
+/// Pauses that double from 1 ms to `longest`.
+fn pauses(longest: Duration) -> impl Iterator<Item = Duration> {
+    std::iter::successors(Some(Duration::from_millis(1)), move |last| Some(longest.min(2 * *last)))
+}
 
 /// Partitions that a subscription reads.
 pub(super) fn partitions(meta: &Metadata, of: &Subscription) -> Vec<RaftGroupId> {
@@ -44,7 +51,7 @@ pub(super) async fn cursor_with_reservations(
 ) -> Result<(u64, (Cursor, Vec<Reservation>)), Error> {
     // all acknowledgements of earlier dispatchers are before the current end of the log
     let mut upto = None;
-    for _ in 0..200 {
+    for pause in pauses(READ_EVERY).take(200) {
         let read = move |node: &Node| {
             let group = node.group(group).filter(|g| g.is_leader())?;
             let state = group.machine().partition()?;
@@ -70,7 +77,7 @@ pub(super) async fn cursor_with_reservations(
         match seen.map(|((term, _), cursor)| (term, cursor.flatten())) {
             None if !engine.view.leads(group) => return Err(engine.view.not_leader(group)),
             Some((term, Some(cursor))) => return Ok((term, cursor)),
-            None | Some((_, None)) => tokio::time::sleep(Duration::from_millis(10)).await,
+            None | Some((_, None)) => tokio::time::sleep(pause).await,
         }
     }
     Err(Error::new(ErrorKind::NoCursor, "the subscription has no position yet; retry"))
@@ -82,6 +89,7 @@ impl Engine {
     pub(crate) async fn await_positions(&self, subscription: &str) -> Result<(), Error> {
         let begun = Instant::now();
         let mut done = BTreeSet::new();
+        let mut pauses = pauses(ASK_EVERY);
         loop {
             let meta = self.view.metadata();
             let Some(found) = meta.subscriptions.get(subscription) else { return Ok(()) };
@@ -106,7 +114,7 @@ impl Engine {
             let answers = leaders.into_iter().map(|leader| self.positioned(&meta, leader, id));
             done.extend(futures::future::join_all(answers).await.into_iter().flatten());
             if !open.iter().all(|group| done.contains(group)) {
-                tokio::time::sleep(ASK_EVERY).await;
+                tokio::time::sleep(pauses.next().unwrap_or(ASK_EVERY)).await;
             }
         }
     }

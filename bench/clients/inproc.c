@@ -75,9 +75,11 @@ int main(int argc, char **argv) {
   double begun = seconds();
   void *context = zmq_ctx_new();
   there = open_queue(context, "inproc://queue");
+  double started = seconds() - begun;
   send_one(there);
   receive_one(there);
   printf("start and first message, ms | %f\n", (seconds() - begun) * 1e3);
+  printf("the start alone, ms | %f\n", started * 1e3);
   print_memory();
 
   // half of the round trip counts

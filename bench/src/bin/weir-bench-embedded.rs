@@ -14,8 +14,10 @@ async fn main() -> anyhow::Result<()> {
     let count: u32 = std::env::args().nth(1).context("give a number of messages")?.parse()?;
     let begun = Instant::now();
     let bus = Bus::open("inproc:measure").await?;
+    let started = begun.elapsed();
     pass_one(&bus).await?;
     println!("start and first message, ms | {}", begun.elapsed().as_secs_f64() * 1e3);
+    println!("the start alone, ms | {}", started.as_secs_f64() * 1e3);
     tokio::time::sleep(Duration::from_secs(2)).await;
     println!("memory of the idle process, MiB | {}", status_mib("VmRSS:")?);
     println!("the same without the program's files, MiB | {}", status_mib("RssAnon:")?);

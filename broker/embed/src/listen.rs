@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-
 use weir_client::Error;
 use weir_engine::{Engine, alone};
 use weir_grpc::{GrpcContext, GrpcServer};

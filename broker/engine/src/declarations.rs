@@ -76,7 +76,7 @@ fn check(
     object: Object,
 ) -> Result<(), String> {
     let limits = settings.quotas.declared;
-    let (namespace, _) = name.split_once('/').unwrap_or_default();
+    let namespace = weir_core::pattern::name::namespace(name);
     let names = format!("{namespace}/")..format!("{namespace}0"); // '0' follows '/'
     let within = |what: &str, limit: Option<u32>, used: usize, added: usize| match limit {
         _ if added == 0 => Ok(()),

@@ -19,8 +19,9 @@ use std::time::Duration;
 use tokio::sync::watch;
 use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::machine::metadata::command::{Command, Placement};
+use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::placement;
-use weir_core::machine::metadata::state::{MetadataState, TopicSpec};
+use weir_core::machine::metadata::state::TopicSpec;
 use weir_security::settings::Settings;
 use weir_security::{Action, Resource, Session};
 
@@ -209,13 +210,15 @@ pub(crate) async fn check_range(
 
 /// Chooses brokers for the partitions that a topic lacks.
 pub(crate) fn placements(
-    meta: &MetadataState,
+    meta: &Metadata,
     name: &str,
     spec: &TopicSpec,
 ) -> Result<Vec<Placement>, Error> {
     let placed = match spec.memory {
         true => placement::place_in_memory(meta, name, spec.partitions)?,
-        false => placement::place_topic(meta, name, spec.partitions, spec.replicas)?,
+        false => {
+            placement::place_topic(meta, meta.candidates(), name, spec.partitions, spec.replicas)?
+        }
     };
     Ok(placed.iter().map(|p| Placement { brokers: p.iter().map(|b| b.0).collect() }).collect())
 }
@@ -387,7 +390,7 @@ impl Engine {
     /// changed concurrently.
     pub(crate) async fn propose_with_retry<F>(&self, decide: F) -> Result<u64, Error>
     where
-        F: Fn(&MetadataState) -> Result<Command, Error>,
+        F: Fn(&Metadata) -> Result<Command, Error>,
     {
         let mut tries = 0;
         loop {

@@ -21,7 +21,7 @@ fn destinations(catalog: &Catalog, of: &Subscription) -> BTreeSet<String> {
         return [topic.clone()].into();
     }
     if exchange.is_empty() {
-        let namespace = of.name.split_once('/').unwrap_or_default().0;
+        let namespace = weir_proto::names::namespace(&of.name);
         return key
             .iter()
             .map(|key| format!("{namespace}/{}", weir_proto::names::encode(key)))

@@ -1,7 +1,7 @@
 //! Syntax of the names of topics, subscriptions, snapshots, brokers and hosts, as manifests, the
 //! command line and listeners check it. It may change with the version, unlike [`stored`].
 
-pub use crate::name::{BYTES_MAX, decode, encode, short_text};
+pub use crate::name::{BYTES_MAX, decode, encode, namespace, short_text};
 pub use crate::stored::CHARS_MAX;
 use crate::{is_pattern, is_well_formed, name, stored};
 use std::net::IpAddr;

@@ -45,7 +45,11 @@ impl World {
         let exchange = self.any_name("exchange");
         let kind = match self.dice.roll(12) {
             0..=2 => {
-                let Ok(placed) = placement::place_topic(&meta, "default/new", 1, 3) else { return };
+                let Ok(placed) =
+                    placement::place_topic(&meta, meta.candidates(), "default/new", 1, 3)
+                else {
+                    return;
+                };
                 let queue = declaration(&name, &placed[0]);
                 let binding = Some(self.any_binding(name, false));
                 CommandKind::DeclareQueue(Box::new(DeclareQueue { binding, ..queue }))

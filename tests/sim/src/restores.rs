@@ -42,7 +42,10 @@ impl World {
         let step = match meta.group_of(&names::staged(id, 0), 0) {
             None if id == 0 => RestoreStep::Begin(()),
             None => {
-                let Ok(placed) = placement::place_topic(&meta, NAME, 1, 3) else { return false };
+                let Ok(placed) = placement::place_topic(&meta, meta.candidates(), NAME, 1, 3)
+                else {
+                    return false;
+                };
                 let placements =
                     vec![Placement { brokers: placed[0].iter().map(|b| b.0).collect() }];
                 let spec = TopicSpec { partitions: 1, replicas: 3, ..Default::default() };

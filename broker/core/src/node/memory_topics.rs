@@ -49,7 +49,7 @@ impl Node {
 
     /// Returns true if a subscription would rather stop publishers than lose records.
     fn refuses_when_full(&self, id: RaftGroupId) -> bool {
-        self.meta.any_refusing(id, |_, _| true)
+        self.meta.assignment(id).is_some_and(|of| self.meta.may_refuse(TopicId(of.topic)))
     }
 
     /// Refuses a batch for a memory topic that has no place for it.

@@ -154,8 +154,8 @@ impl Node {
             self.out.metadata = Some(self.meta.state().clone());
             return;
         }
-        let after = Arc::new(self.meta.after(meta.clone()));
-        let before = std::mem::replace(&mut self.meta, after);
+        let (after, with_other_readers) = self.meta.after(meta.clone());
+        let before = std::mem::replace(&mut self.meta, Arc::new(after));
         self.guard.forget_removed(&meta, &mut self.out);
         self.out.metadata = Some(meta.clone());
         self.check_metadata_age();
@@ -167,7 +167,7 @@ impl Node {
         }
         self.volatile.may_create |= self.guard.is_start_recorded(&meta);
         self.recheck_all |= meta.restores != before.restores;
-        let with_other_readers = self.meta.groups_with_other_readers(&before);
+
         self.rechecks.extend(changed.iter().chain(&with_other_readers));
         for id in &changed {
             if let Some(assignment) = meta.assignment(*id) {

@@ -18,6 +18,7 @@ use weir_core::machine::metadata::command::{
     ApplySubscription, ApplyTopic, Command, CommandKind, Delete, MetadataError, OpenRedrive,
     RaiseFeatureLevel, SetPhase, TakeSnapshot,
 };
+use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::names;
 use weir_core::machine::metadata::placement;
 use weir_core::machine::metadata::state::{self, MetadataState, Phase};
@@ -55,7 +56,7 @@ fn drain(meta: &MetadataState, id: u64, cancel: bool) -> Result<Command, Error> 
 
 /// Chooses the brokers for a topic. An even number of replicas is raised by one, because it
 /// survives no more failures than one less. A topic that already has that number keeps it.
-fn place(meta: &MetadataState, mut change: ApplyTopic) -> Result<ApplyTopic, Error> {
+fn place(meta: &Metadata, mut change: ApplyTopic) -> Result<ApplyTopic, Error> {
     let asked = change.spec.replicas;
     let is_kept = meta.topics.get(&change.name).is_some_and(|topic| topic.spec.replicas == asked);
     let is_raised = asked.is_multiple_of(2) && !is_kept;
@@ -121,7 +122,7 @@ impl Broker {
 
     async fn decide_change(
         &self,
-        decide: impl Fn(&MetadataState) -> Result<Command, Error>,
+        decide: impl Fn(&Metadata) -> Result<Command, Error>,
     ) -> Result<u64, Error> {
         self.engine.propose_with_retry(decide).await?;
         Ok(self.engine.view.metadata().version)
@@ -515,14 +516,17 @@ mod tests {
     #[test]
     fn an_even_number_of_replicas_is_raised_or_refused_unless_the_topic_has_it() {
         for (asked, stored) in [(1, 1), (2, 3), (3, 3), (4, 5), (6, 7)] {
-            let placed = place(&cluster(7), topic(asked)).unwrap();
+            let placed = place(&cluster(7).into(), topic(asked)).unwrap();
             assert_eq!(placed.spec.replicas, stored);
             assert_eq!(placed.placements[0].brokers.len(), stored as usize);
         }
         let mut two = cluster(2);
-        assert_eq!(place(&two, topic(2)).unwrap_err().kind, ErrorKind::TooFewBrokers);
+        assert_eq!(
+            place(&two.clone().into(), topic(2)).unwrap_err().kind,
+            ErrorKind::TooFewBrokers
+        );
         let ApplyTopic { name, spec, .. } = topic(2);
         two.topics.insert(name.clone(), state::Topic { name, spec, ..Default::default() });
-        assert_eq!(place(&two, topic(2)).unwrap().spec.replicas, 2);
+        assert_eq!(place(&two.clone().into(), topic(2)).unwrap().spec.replicas, 2);
     }
 }

@@ -14,7 +14,7 @@ use weir_core::ids::BrokerId;
 use weir_core::limits::fields::REPLICAS;
 use weir_core::machine::metadata::command::{CommandKind, DeclareQueue};
 use weir_core::machine::metadata::index::Metadata;
-use weir_core::machine::metadata::placement::place;
+
 use weir_core::machine::metadata::state::{
     Owner, Phase, Queue, Subscription, SubscriptionSpec, TopicSpec,
 };
@@ -174,8 +174,7 @@ impl Queues {
         };
         let brokers = match owner.map(|owner| owner.broker).filter(is_active) {
             Some(here) => vec![here],
-            None if topic.memory => placements(meta, "", &topic)?.remove(0).brokers,
-            None => place(meta.candidates(), 1, topic.replicas)?[0].iter().map(|id| id.0).collect(),
+            None => placements(meta, "", &topic)?.remove(0).brokers,
         };
         Ok(CommandKind::DeclareQueue(Box::new(DeclareQueue {
             name,

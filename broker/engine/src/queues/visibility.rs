@@ -1,6 +1,6 @@
 //! No broker routes a message by metadata that lacks a declaration which was answered before. The
-//! declaring broker waits for the others, but only while they may have a lease. A broker that routes has had the
-//! metadata leader's version within [`LEASE`], or asks for it first.
+//! declaring broker waits for the others, but only while they may have a lease. A broker that routes
+//! has had the metadata leader's version within [`LEASE`], or asks for it first.
 
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};

@@ -24,7 +24,7 @@ pub(crate) use command::ToReserve;
 pub use command::{AckOutcome, PullLease, Pulled, Question, Release, Standing, ToPublish, Update};
 pub(crate) use command::{ConsumerCommand, Probe, Running, SeekTo};
 pub use read_ahead::priority;
-pub(crate) use scope::{Resolved, needs_dispatchers};
+pub(crate) use scope::Resolved;
 pub(super) use settle::check_rejections;
 pub use settle::{Settle, SettleRange, Settlement};
 
@@ -44,7 +44,7 @@ use questions::{Outlook, Questions};
 use read_ahead::ReadAhead;
 use reservations::Reservations;
 use results::Results;
-use scope::{Scope, TURN, TURN_MESSAGES, has_limits};
+use scope::{Scope, TURN, TURN_MESSAGES};
 use settle::Sorted;
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
@@ -358,7 +358,7 @@ impl Dispatcher {
 
     /// Returns true if limits, delays or suspect messages need this dispatcher without consumers.
     fn runs_unattended(&self) -> bool {
-        has_limits(&self.scope.spec)
+        self.scope.spec.has_limits()
             || self.scope.dead_letter_exchange().is_some()
             || self.delivery.has_waiting()
             || self.delivery.has_suspects()
@@ -629,7 +629,7 @@ impl Dispatcher {
             self.questions.answer(&mut self.delivery, &mut self.consumers, outlook);
         }
         self.consumers.respond_to_probes(&mut self.delivery, &self.throttle, self.ticked_at);
-        let is_behind = has_limits(&self.scope.spec) && !self.consumers.is_empty();
+        let is_behind = self.scope.spec.has_limits() && !self.consumers.is_empty();
         self.ahead.trim(&self.delivery, self.dead_letters.upcoming(&self.delivery), is_behind);
         // a consumer may have credit left after the last message that was ready for it
         let is_drained = outgoing > 0

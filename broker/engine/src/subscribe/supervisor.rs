@@ -2,7 +2,7 @@
 //! of subscriptions that are not used, and the review of stored filters.
 
 use super::Subscriptions;
-use super::dispatcher::{ConsumerCommand, Resolved, needs_dispatchers};
+use super::dispatcher::{ConsumerCommand, Resolved};
 use super::positions::partitions;
 use crate::auth::access::Needs;
 use crate::engine::Engine;
@@ -75,15 +75,16 @@ impl Subscriptions {
             clock::pause(INTERVAL).await;
             let (before, generation) =
                 std::mem::replace(&mut seen, (view.metadata(), access.generation()));
-            self.wake(&before, before.differing_from(&seen.0));
+            let (former, present) = seen.0.changed_since(&before);
+            self.wake(&before, former);
             if generation == seen.1 {
-                self.wake(&seen.0, seen.0.differing_from(&before));
+                self.wake(&seen.0, present);
             } else {
                 self.wake(&seen.0, seen.0.subscriptions.values());
             }
             let Ok(meta) = view.recent_metadata() else { continue };
             let mut starts = Vec::new();
-            for found in meta.supervised().filter(|s| needs_dispatchers(s)) {
+            for found in meta.supervised().filter(|s| s.needs_dispatchers()) {
                 for group in partitions(&meta, found) {
                     let subscription = SubscriptionId(found.id);
                     if view.serves(group)

@@ -115,7 +115,7 @@ proptest! {
             prop_assert_eq!(&visible(&state), &expected);
             let groups: usize = state.topics.values().map(|topic| topic.groups.len()).sum();
             prop_assert_eq!(state.groups.len(), 1 + groups, "a group has no topic");
-            indexed = indexed.after(state.clone().into());
+            indexed = indexed.after(state.clone().into()).0;
             for topic in state.topics.values() {
                 prop_assert!(topic.staged.is_none() || open != 0);
                 prop_assert_eq!(topic.owner_uid == "uid", owned.contains(&topic.name));

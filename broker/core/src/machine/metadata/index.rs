@@ -71,16 +71,21 @@ struct Index {
 
 impl Index {
     /// Changes the index of `old` to that of `new`. It visits only what differs between the two.
-    fn update(&mut self, old: &MetadataState, new: &MetadataState, matches: Matches<'_>) {
-        let (deleted, created) = replaced(&old.topics, &new.topics, |t| t.id);
-        let (left, joined) = replaced(&old.subscriptions, &new.subscriptions, |s| {
-            (s.id, s.topic_id, &s.spec.topic, s.spec.backlog_quota)
-        });
-        let (former, present) = replaced(&old.subscriptions, &new.subscriptions, |s| s);
+    fn update(
+        &mut self,
+        (old, new): (&MetadataState, &MetadataState),
+        subscriptions: &Changes<'_, Subscription>,
+        matches: Matches<'_>,
+    ) {
+        let (deleted, created) = Changes::of(&old.topics, &new.topics).replaced(|t| t.id);
+        let (left, joined) =
+            subscriptions.replaced(|s| (s.id, s.topic_id, &s.spec.topic, s.spec.backlog_quota));
+        let (former, present) = subscriptions.all();
         former.into_iter().for_each(|s| drop(self.supervised.remove(&s.id)));
         let present = present.into_iter().filter(|s| is_supervised(s));
         self.supervised.extend(present.map(|s| (s.id, Arc::new(s.clone()))));
-        let (removed, added) = replaced(&old.groups, &new.groups, |a| (a.topic, &a.replicas));
+        let (removed, added) =
+            Changes::of(&old.groups, &new.groups).replaced(|a| (a.topic, &a.replicas));
         removed.into_iter().filter(|a| !a.is_volatile).for_each(|a| self.loads.count(a, -1));
         added.into_iter().filter(|a| !a.is_volatile).for_each(|a| self.loads.count(a, 1));
         left.into_iter().for_each(|s| self.set_subscription(s, false));
@@ -157,48 +162,69 @@ impl Index {
     }
 }
 
-fn is_supervised(Subscription { spec, queue, .. }: &Subscription) -> bool {
-    spec.message_ttl_ms > 0
-        || spec.backlog_quota.is_some()
+fn is_supervised(subscription: &Subscription) -> bool {
+    let spec = &subscription.spec;
+    subscription.needs_dispatchers()
         || spec.expire_after_ms > 0
         || spec.group.is_some()
         || !spec.filter.is_empty()
-        || queue.as_ref().is_some_and(|queue| queue.dead_letters.is_some())
 }
 
-/// The values that only `old` has, and those that only `new` has. Values with the same key and the
-/// same `identity` count as one.
-fn replaced<'a, K: Ord, V: PartialEq, I: PartialEq>(
-    old: &'a OrdMap<K, V>,
-    new: &'a OrdMap<K, V>,
-    identity: impl Fn(&'a V) -> I,
-) -> (Vec<&'a V>, Vec<&'a V>) {
-    let mut removed = Vec::new();
-    let mut added = Vec::new();
-    for change in old.diff(new) {
-        match change {
-            DiffItem::Add(_, value) => added.push(value),
-            DiffItem::Remove(_, value) => removed.push(value),
-            DiffItem::Update { old: (_, old), new: (_, new) } if identity(old) != identity(new) => {
-                removed.push(old);
-                added.push(new);
-            }
-            DiffItem::Update { .. } => {}
-        }
+/// The old and the new value of each key at which two maps differ.
+struct Changes<'a, V>(Vec<(Option<&'a V>, Option<&'a V>)>);
+
+impl<'a, V: PartialEq> Changes<'a, V> {
+    fn of<K: Ord>(old: &'a OrdMap<K, V>, new: &'a OrdMap<K, V>) -> Self {
+        let pair = |change| match change {
+            DiffItem::Add(_, value) => (None, Some(value)),
+            DiffItem::Remove(_, value) => (Some(value), None),
+            DiffItem::Update { old: (_, old), new: (_, new) } => (Some(old), Some(new)),
+        };
+        Self(old.diff(new).map(pair).collect())
     }
-    (removed, added)
+
+    /// The old values, and the new ones.
+    fn all(&self) -> (Vec<&'a V>, Vec<&'a V>) {
+        self.selected(|_, _| true)
+    }
+
+    /// The same without the values that have kept their `identity`.
+    fn replaced<I: PartialEq>(&self, identity: impl Fn(&'a V) -> I) -> (Vec<&'a V>, Vec<&'a V>) {
+        self.selected(|old, new| identity(old) != identity(new))
+    }
+
+    fn selected(&self, differ: impl Fn(&'a V, &'a V) -> bool) -> (Vec<&'a V>, Vec<&'a V>) {
+        let (mut removed, mut added) = (Vec::new(), Vec::new());
+        for &(old, new) in &self.0 {
+            if old.zip(new).is_none_or(|(old, new)| differ(old, new)) {
+                removed.extend(old);
+                added.extend(new);
+            }
+        }
+        (removed, added)
+    }
 }
 
 impl Metadata {
-    /// Adds the index to a later state. Known patterns and topics are not matched again.
-    pub fn after(&self, state: Arc<MetadataState>) -> Self {
+    /// Adds the index to a later state. Known patterns and topics are not matched again. Also
+    /// returns the partitions of the subscriptions that have begun or ceased to read them.
+    pub fn after(&self, state: Arc<MetadataState>) -> (Self, BTreeSet<RaftGroupId>) {
         self.after_with(state, &mut |pattern, topic| topic.matches(pattern))
     }
 
-    fn after_with(&self, state: Arc<MetadataState>, matches: Matches<'_>) -> Self {
+    fn after_with(
+        &self,
+        state: Arc<MetadataState>,
+        matches: Matches<'_>,
+    ) -> (Self, BTreeSet<RaftGroupId>) {
+        let subscriptions = Changes::of(&self.subscriptions, &state.subscriptions);
         let mut index = self.index.clone();
-        index.update(&self.state, &state, matches);
-        Self { state, index }
+        index.update((&self.state, &state), &subscriptions, matches);
+        let after = Self { state: state.clone(), index };
+        let (left, joined) = subscriptions.replaced(|s| (s.id, s.topic_id, &s.spec.topic));
+        let left = left.into_iter().flat_map(|s| self.groups_read_by(s));
+        let groups = left.chain(joined.into_iter().flat_map(|s| after.groups_read_by(s))).collect();
+        (after, groups)
     }
 
     /// The state without its index.
@@ -235,15 +261,6 @@ impl Metadata {
                 .is_some_and(|a| self.subscriptions_of(TopicId(a.topic)).any(refuses))
     }
 
-    /// Partitions of the subscriptions that have begun or ceased to read them since `before`.
-    pub(crate) fn groups_with_other_readers(&self, before: &Self) -> BTreeSet<RaftGroupId> {
-        let (left, joined) = replaced(&before.subscriptions, &self.subscriptions, |s| {
-            (s.id, s.topic_id, &s.spec.topic)
-        });
-        let left = left.into_iter().flat_map(|s| before.groups_read_by(s));
-        left.chain(joined.into_iter().flat_map(|s| self.groups_read_by(s))).collect()
-    }
-
     fn groups_read_by<'a>(
         &'a self,
         subscription: &'a Subscription,
@@ -260,9 +277,13 @@ impl Metadata {
         self.index.supervised.values().map(|s| &**s)
     }
 
-    /// The subscriptions that `other` lacks, or has with another spec.
-    pub fn differing_from<'a>(&'a self, other: &'a Self) -> Vec<&'a Subscription> {
-        replaced(&self.subscriptions, &other.subscriptions, |s| (s.id, &s.spec)).0
+    /// The subscriptions that were deleted or have got another spec since `before`, as they were.
+    /// The second list has the new and the changed ones, as they are.
+    pub fn changed_since<'a>(
+        &'a self,
+        before: &'a Self,
+    ) -> (Vec<&'a Subscription>, Vec<&'a Subscription>) {
+        Changes::of(&before.subscriptions, &self.subscriptions).replaced(|s| (s.id, &s.spec))
     }
 
     /// All active brokers with their loads of stored replicas, without visiting these.
@@ -309,7 +330,7 @@ impl Deref for Metadata {
 
 impl From<MetadataState> for Metadata {
     fn from(state: MetadataState) -> Self {
-        Self::default().after(state.into())
+        Self::default().after(state.into()).0
     }
 }
 
@@ -346,10 +367,11 @@ mod tests {
     ) -> Metadata {
         let mut state = MetadataState::clone(metadata);
         let _ = state.apply(&kind.into()); // refused or not
-        metadata.after_with(state.into(), &mut |pattern, topic| {
+        let mut counted = |pattern: &str, topic: &Topic| {
             matches.push((pattern.to_owned(), topic.name.clone()));
             topic.matches(pattern)
-        })
+        };
+        metadata.after_with(state.into(), &mut counted).0
     }
 
     /// Command that creates the topic for scheduled messages, if the topic exists.
@@ -421,7 +443,7 @@ mod tests {
                 // A broker may apply many commands at once.
                 earlier.push(anew);
                 for other in &earlier {
-                    assert_eq!(other.after(metadata.state.clone()).index, metadata.index);
+                    assert_eq!(other.after(metadata.state.clone()).0.index, metadata.index);
                 }
             }
         }

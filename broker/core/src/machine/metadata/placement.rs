@@ -115,14 +115,14 @@ pub fn check_drain(meta: &MetadataState, broker: u64) -> Result<(), PlacementErr
 
 /// Chooses brokers for the partitions that a topic lacks. The replicas that its existing partitions
 /// lack, and those of its scheduled messages, are placed later (see [`super::plan`]), but must
-/// fit, too.
+/// fit, too. `brokers` are the [`candidates`].
 pub fn place_topic(
     meta: &MetadataState,
+    mut brokers: Vec<Candidate>,
     name: &str,
     partitions: u32,
     replicas: u32,
 ) -> Result<Vec<Vec<BrokerId>>, PlacementError> {
-    let mut brokers = candidates(meta);
     let topic = meta.topics.get(name);
     let schedule = topic.and_then(|t| meta.schedule_of(t));
     let groups = topic.into_iter().chain(schedule).flat_map(|t| &t.groups);
@@ -286,8 +286,11 @@ mod tests {
     fn a_broker_gets_a_limited_number_of_replicas_also_by_changes_of_a_topic() {
         let mut meta = super::super::tests::formed(3);
         let too_many = Err(PlacementError::TooManyReplicas);
-        assert_eq!(place_topic(&meta, "default/t", REPLICAS_MAX + 1, 3), too_many);
-        let placed = place_topic(&meta, "default/t", REPLICAS_MAX, 2).unwrap();
+        let place_topic = |meta: &MetadataState, partitions, replicas| {
+            place_topic(meta, candidates(meta), "default/t", partitions, replicas)
+        };
+        assert_eq!(place_topic(&meta, REPLICAS_MAX + 1, 3), too_many);
+        let placed = place_topic(&meta, REPLICAS_MAX, 2).unwrap();
         let placements =
             placed.iter().map(|p| Placement { brokers: p.iter().map(|b| b.0).collect() }).collect();
         let spec = TopicSpec { partitions: REPLICAS_MAX, replicas: 2, ..Default::default() };
@@ -296,10 +299,10 @@ mod tests {
         meta.apply(&CommandKind::ApplyTopic(topic).into()).unwrap();
         // One third of the capacity is left: for half as many partitions of two replicas.
         let more = REPLICAS_MAX / 2;
-        assert!(place_topic(&meta, "default/t", REPLICAS_MAX + more, 2).is_ok());
-        assert_eq!(place_topic(&meta, "default/t", REPLICAS_MAX + more + 1, 2), too_many);
-        assert_eq!(place_topic(&meta, "default/t", REPLICAS_MAX, 3), Ok(Vec::new()));
-        assert_eq!(place_topic(&meta, "default/t", REPLICAS_MAX + 1, 3), too_many);
+        assert!(place_topic(&meta, REPLICAS_MAX + more, 2).is_ok());
+        assert_eq!(place_topic(&meta, REPLICAS_MAX + more + 1, 2), too_many);
+        assert_eq!(place_topic(&meta, REPLICAS_MAX, 3), Ok(Vec::new()));
+        assert_eq!(place_topic(&meta, REPLICAS_MAX + 1, 3), too_many);
     }
 
     proptest! {

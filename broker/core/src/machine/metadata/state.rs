@@ -152,6 +152,11 @@ impl Topic {
 }
 
 impl SubscriptionSpec {
+    /// Returns true if it limits the age or the number of its messages.
+    pub fn has_limits(&self) -> bool {
+        self.message_ttl_ms > 0 || self.backlog_quota.is_some()
+    }
+
     /// Returns true if the subscription reads a topic.
     pub fn reads(&self, topic: &Topic) -> bool {
         if !pattern::is_pattern(&self.topic) {
@@ -204,6 +209,12 @@ impl Subscription {
     /// For a temporary queue, its owner.
     pub fn owner(&self) -> Option<Owner> {
         self.queue.as_ref()?.owner
+    }
+
+    /// Returns true if its dispatchers must run without consumers. Any message of a queue may
+    /// expire, and its dead letter is expected in time.
+    pub fn needs_dispatchers(&self) -> bool {
+        self.spec.has_limits() || self.queue.as_ref().is_some_and(|q| q.dead_letters.is_some())
     }
 
     /// For a snapshot, the name by which users know it; otherwise empty.

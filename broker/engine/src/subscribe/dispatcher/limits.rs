@@ -2,7 +2,7 @@
 //! publishes is a matter of the core, which knows the proposed end of the log.
 
 use super::acks::AckWriter;
-use super::scope::{Scope, has_limits};
+use super::scope::Scope;
 use crate::error::Error;
 use crate::runtime::view::PartitionReader;
 use weir_core::delivery::{Bound, Cause, Delivery, SCANNED_MAX};
@@ -42,19 +42,19 @@ impl Limits {
         has_consumers: bool,
         partition: &PartitionReader,
     ) -> Result<bool, Error> {
-        if !has_limits(&scope.spec) && !delivery.has_expiring() {
+        if !scope.spec.has_limits() && !delivery.has_expiring() {
             return Ok(false);
         }
         let mut end = partition.tail.stable_offset();
         if !std::mem::replace(&mut self.is_current, true) && end != self.measured_end {
             self.measure(scope, end).await?;
         }
-        if !has_consumers && has_limits(&scope.spec) {
+        if !has_consumers && scope.spec.has_limits() {
             end = self.measured_end;
         }
         let before = (self.scan_end, delivery.scan_capacity());
         delivery.expire(scope.engine.view.stamp_ms());
-        if has_limits(&scope.spec) {
+        if scope.spec.has_limits() {
             acks.skip_removed(scope, delivery, partition.tail.start_offset());
             let excess_end = self.drop_oldest(scope, delivery, acks, partition, end);
             // the messages of a queue expire at its head, which is always read

@@ -18,9 +18,7 @@ use weir_core::entry::Reservation;
 use weir_core::features::LEVEL_REACH;
 use weir_core::hash::mix;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
-use weir_core::machine::metadata::state::{
-    DeadLetterExchange, Queue, Subscription, SubscriptionSpec,
-};
+use weir_core::machine::metadata::state::{DeadLetterExchange, Queue, SubscriptionSpec};
 use weir_records::Record;
 
 /// Limit of one read from the log and of one response, in bytes.
@@ -74,17 +72,6 @@ fn lease_base(group: RaftGroupId, subscription: SubscriptionId, term: u64) -> u6
     static STARTED: AtomicU64 = AtomicU64::new(0);
     let parts = [group.0, subscription.0, term, STARTED.fetch_add(1, Ordering::Relaxed)];
     parts.into_iter().fold(0, |base, part| mix(base ^ part))
-}
-
-/// Returns true if a subscription limits the age or the number of its messages.
-pub(super) fn has_limits(spec: &SubscriptionSpec) -> bool {
-    spec.message_ttl_ms > 0 || spec.backlog_quota.is_some()
-}
-
-/// Returns true if the dispatchers of a subscription must run without consumers. Any message of a
-/// queue may expire, and its dead letter is expected in time.
-pub(crate) fn needs_dispatchers(of: &Subscription) -> bool {
-    has_limits(&of.spec) || of.queue.as_ref().is_some_and(|queue| queue.dead_letters.is_some())
 }
 
 impl Scope {

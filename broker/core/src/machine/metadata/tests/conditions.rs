@@ -74,7 +74,7 @@ proptest! {
                 (4, _) => model = None,
                 _ => {}
             }
-            indexed = indexed.after(state.clone().into());
+            indexed = indexed.after(state.clone().into()).0;
             let found = state.subscriptions.get("default/s");
             let reads = found.map(|found| indexed.topics_of(&found.spec).count() == 1);
             prop_assert_eq!(reads, model.map(|m| m.1));

@@ -159,7 +159,7 @@ async fn print_resources(
     output: Output,
 ) -> anyhow::Result<()> {
     for v1::Exchange { name, .. } in exchanges.extract_if(.., |exchange| exchange.predefined) {
-        output.note(format_args!("exchange {name} is predefined, and has no resource"));
+        output.note(format_args!("exchange {name} is predefined, and has no resource; `weir exchange describe` shows its bindings"));
     }
     let names = Vec::from_iter(exchanges.iter().map(|exchange| exchange.name.clone()));
     let all = client.bindings(&names).await?;

@@ -167,7 +167,6 @@ impl Node {
         }
         self.volatile.may_create |= self.guard.is_start_recorded(&meta);
         self.recheck_all |= meta.restores != before.restores;
-
         self.rechecks.extend(changed.iter().chain(&with_other_readers));
         for id in &changed {
             if let Some(assignment) = meta.assignment(*id) {

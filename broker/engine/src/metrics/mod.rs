@@ -91,7 +91,7 @@ table! {
             ["subscription", "topic", "partition"],
         /// Scheduled messages that are due and that their topic refuses; they are retained
         pub scheduled_refused: IntCounter = "weir_scheduled_refused_total",
-        /// Messages that an exchange has routed to no queue; they are dropped or returned
+        /// Published messages that an exchange has routed to no queue; they are dropped or returned
         pub unroutable: IntCounter = "weir_unroutable_messages_total",
         /// Push deliveries by outcome: taken, refused, later
         pub pushed: IntCounterVec = "weir_push_requests_total" ["subscription", "outcome"],

@@ -14,7 +14,6 @@ use weir_core::ids::BrokerId;
 use weir_core::limits::fields::REPLICAS;
 use weir_core::machine::metadata::command::{CommandKind, DeclareQueue};
 use weir_core::machine::metadata::index::Metadata;
-
 use weir_core::machine::metadata::state::{
     Owner, Phase, Queue, Subscription, SubscriptionSpec, TopicSpec,
 };

@@ -77,7 +77,12 @@ pub(crate) async fn serve(server: &Shared, Accepted { stream, connection, stop }
 async fn say_goodbye(end: End, mut input: Input, output: &Output) {
     match end {
         End::Lost => {}
-        End::Asked => output.send(0, ConnectionCloseOk {}),
+        End::Asked => {
+            output.send(0, ConnectionCloseOk {});
+            // the client closes first; amqp091-go would report an earlier end as an error
+            input.discard().await;
+            return output.finish().await;
+        }
         End::Refused(why) => {
             let text = why.reply_text();
             let (class_id, method_id) = why.method;

@@ -152,7 +152,7 @@ impl Topic {
 }
 
 impl SubscriptionSpec {
-    /// Returns true if it limits the age or the number of its messages.
+    /// Returns true if it limits the age of its messages, or its backlog.
     pub fn has_limits(&self) -> bool {
         self.message_ttl_ms > 0 || self.backlog_quota.is_some()
     }

@@ -88,8 +88,8 @@ impl Channel {
         let to = route(client, message)?;
         let delay_ms = if to.route().delays { message.delay_ms } else { 0 };
         let at_ms = now_ms.saturating_add(delay_ms);
-        if delay_ms > 0 {
-            weir_rpc::bounds::deliver_at(at_ms, now_ms)?; // also without a queue
+        if delay_ms > 0 && weir_rpc::bounds::deliver_at(at_ms, now_ms).is_err() {
+            return refuse(format!("x-delay is {delay_ms} ms, and may be ten years at most"));
         }
         message.complete(body, now_ms, delay_ms);
         if to.route().targets.is_empty() {

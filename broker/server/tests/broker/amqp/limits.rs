@@ -1,6 +1,7 @@
 //! Clients that do not read, that claim too much, or that fill a temporary queue.
 
 use super::{code, connect, single, store};
+use std::time::Duration;
 use weir_amqp_client::methods::*;
 use weir_amqp_client::{
     ContentHeader, Frame, Method, Payload, Properties, Table, Value, short, table,
@@ -128,5 +129,16 @@ async fn an_unroutable_message_is_counted_and_its_delay_is_checked() {
     assert!(publish(1_000).await.unwrap());
     assert_eq!(broker.metric("weir_unroutable_messages_total").await, 1.0);
     assert_eq!(code(publish(1 << 50).await), 406);
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_says_goodbye_closes_its_socket_first() {
+    let broker = single().await;
+    let mut client = connect(&broker.running).await;
+    client.call(ConnectionClose::default()).await.unwrap();
+    let end = tokio::time::timeout(Duration::from_millis(20), client.receive()).await;
+    assert!(end.is_err(), "{end:?}");
+    assert_eq!(code(client.next().await), weir_amqp_client::LOST, "not without a limit");
     broker.running.stop().await;
 }

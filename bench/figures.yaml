@@ -53,16 +53,16 @@ disk:
   - the brokers' p99, divided by that of one sync | 194 (28.2 to 204)
   - the brokers' p99, divided by that of the files | 0.61 (0.05 to 0.78)
 embedded:
-  commit: d27d10d1
-  machine: 2 cores, 24 GiB, a disk with 185 µs and 291 MB/s
-  command: make bench WHAT=embedded ROUNDS=3 SCALE=0.4
+  commit: b8ab2129 with changes
+  machine: 2 cores, 24 GiB, a disk with 300 µs and 291 MB/s
+  command: make bench WHAT=embedded ROUNDS=5 SCALE=0.3
   table:
   - measurement | Weir | libzmq | median of ratios
-  - start and first message, ms | 13.1 | 1.26 | 10.4 (8.26 to 10.9)
-  - memory of the idle process, MiB | 21.3 | 5.38 | 4.00 (3.91 to 4.04)
-  - the same without the program's files, MiB | 3.77 | 0.52 | 7.31 (7.22 to 7.43)
-  - one message at a time, p50 µs | 102 | 16.8 | 5.69 (5.69 to 9.72)
-  - pipelined, messages/s | 239,508 | 939,600 | 0.25 (0.13 to 0.29)
+  - start and first message, ms | 11.6 | 0.85 | 15.4 (11.7 to 17.8)
+  - memory of the idle process, MiB | 20.8 | 5.43 | 3.85 (3.73 to 4.01)
+  - the same without the program's files, MiB | 3.78 | 0.52 | 7.29 (7.22 to 7.38)
+  - one message at a time, p50 µs | 69.2 | 10.7 | 6.47 (5.48 to 7.43)
+  - pipelined, messages/s | 559,820 | 1,973,688 | 0.28 (0.26 to 0.69)
 idle:
   commit: f8dd897e
   machine: 2 cores, 24 GiB, a disk with 186 µs and 857 MB/s

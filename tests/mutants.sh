@@ -18,6 +18,7 @@ if [ "$check" != --check ]; then
     --include='/deps/*.'{rlib,rmeta,so,d} --exclude '/deps/*' "$ordinary"/debug/{deps,build,.fingerprint} "$CARGO_TARGET_DIR/debug"
   rsync --recursive --links --perms --checksum --delete --exclude=/.git --exclude=/target --filter=':- .gitignore' ./ "$CARGO_TARGET_DIR/tree"
   cd "$CARGO_TARGET_DIR/tree"
+  cargo fetch --quiet --locked # nextest needs the crates of all features
   : > .config/nextest.toml # its timeouts would count a slow machine as a failure
   log=$CARGO_TARGET_DIR/log
 fi

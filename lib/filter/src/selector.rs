@@ -50,9 +50,30 @@ fn property<'a>(record: &'a Record, name: &str) -> Value<'a> {
         "JMSExpiration" => header("weir-expires-ms").or(Some(b"0")),
         "JMSMessageID" => header("message-id"),
         "JMSCorrelationID" => header("weir-correlation-id"),
+        "JMSType" => header("weir-type").or_else(|| header(name)),
+        "JMSDeliveryMode" => match header("weir-delivery-mode") {
+            Some(b"1") => Some(&b"NON_PERSISTENT"[..]),
+            _ => Some(&b"PERSISTENT"[..]),
+        },
         _ => header(name),
     };
-    text.filter(|text| text.len() <= VALUE_BYTES_MAX).map_or(Value::Null, Value::Untyped)
+    let Some(text) = text.filter(|text| text.len() <= VALUE_BYTES_MAX) else { return Value::Null };
+    let untyped = Value::Untyped(text);
+    match header("weir-types").and_then(|types| type_of(record, types, name)) {
+        Some(b'S') => Value::Text(text),
+        Some(b't') => untyped.truth().map_or(untyped, Value::Truth),
+        Some(tag) if b"bBsuIilLfd".contains(&tag) => {
+            untyped.number().map_or(untyped, Value::Number)
+        }
+        _ => untyped,
+    }
+}
+
+/// The type of a header, of which `types` has one for each that is not named `weir-…`.
+fn type_of(record: &Record, types: &[u8], name: &str) -> Option<u8> {
+    let open = headers(record).filter(|(other, _)| !other.starts_with("weir-"));
+    let mut typed = open.zip(types.iter().rev());
+    typed.find(|((other, _), _)| other == name).map(|(_, tag)| *tag)
 }
 
 #[cfg(test)]
@@ -70,5 +91,16 @@ mod tests {
         assert!(selector.selects(&record) && !selector.is_costly(&record));
         record.headers.push(("n".into(), Some(vec![b'x'; 10_000].into())));
         assert!(!selector.selects(&record) && selector.is_costly(&record));
+    }
+
+    #[test]
+    fn a_header_with_a_type_is_not_converted() {
+        let headers = [("text", "2"), ("weir-type", "car"), ("n", "2"), ("weir-types", "SI")];
+        let headers = headers.map(|(name, value)| (name.into(), Some(value.into()))).into();
+        let record = Record { headers, ..Default::default() };
+        let selects = |text| Selector::parse(text).unwrap().unwrap().selects(&record);
+        assert!(selects("text = '2' AND n = 2 AND JMSType = 'car'"));
+        assert!(selects("JMSDeliveryMode = 'PERSISTENT'"));
+        assert!(!selects("text = 2") && !selects("n = '2'"));
     }
 }

@@ -32,6 +32,7 @@ impl Delivery {
         });
         self.parked = Parked::default();
         self.scan_end = 0;
+        self.forget_verdicts();
         self.window.rewind(self.cursor.position());
     }
 

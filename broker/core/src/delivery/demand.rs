@@ -24,7 +24,8 @@ impl Delivery {
         }
         let reclaimed = self.reclaim_end.saturating_sub(self.next()).min(self.window_capacity());
         let head = u64::from(self.keeps_head && !self.has_ready()).min(self.window_capacity());
-        self.wants_for_consumers().max(self.wants_for_scan()).max(reclaimed).max(head)
+        let selected = self.wants_for_selectors().min(self.window_capacity());
+        self.wants_for_consumers().max(self.wants_for_scan()).max(reclaimed).max(head).max(selected)
     }
 
     /// The bound that is reached, if a consumer therefore has no message.
@@ -35,7 +36,7 @@ impl Delivery {
         if self.window_capacity() > 0 && !self.parked.is_full() {
             return None;
         }
-        let is_idle = self.consumers.in_turn().any(|(_, consumer)| !self.has_ready_for(consumer));
+        let is_idle = self.consumers.in_turn().any(|(id, one)| !self.has_ready_for(id, one));
         is_idle.then_some(Stall::Waiting)
     }
 
@@ -63,8 +64,8 @@ impl Delivery {
 
     /// Returns true if a consumer may be asking for messages, and none is ready for it.
     fn has_starved_consumer(&self) -> bool {
-        self.consumers.in_turn().any(|(_, consumer)| {
-            (consumer.capacity() > 0 || self.probes > 0) && !self.has_ready_for(consumer)
+        self.consumers.in_turn().any(|(id, consumer)| {
+            (consumer.capacity() > 0 || self.probes > 0) && !self.has_ready_for(id, consumer)
         })
     }
 }

@@ -58,13 +58,22 @@ impl Delivery {
         self.free_leases() > 0
             && !consumer.is_at_limit()
             && !self.is_rereading()
-            && self.has_ready_for(consumer)
+            && self.has_ready_for(id, consumer)
     }
 
     /// As [`Self::is_ready_for`], regardless of any limits.
-    pub(super) fn has_ready_for(&self, consumer: &AttachedConsumer) -> bool {
+    pub(super) fn has_ready_for(&self, id: ConsumerId, consumer: &AttachedConsumer) -> bool {
         let has_first = |(lane, ticket): &(u64, u64)| self.lanes.has_first(*lane, *ticket);
-        if self.is_shared() { self.has_ready() } else { consumer.lanes.iter().any(has_first) }
+        match self.pool.choices.get(&id) {
+            Some(choice) => choice.ready() > 0,
+            None if self.is_shared() => self.has_ready(),
+            None => consumer.lanes.iter().any(has_first),
+        }
+    }
+
+    /// Number of messages that can be leased to a consumer now.
+    pub(super) fn capacity_of(&self, id: ConsumerId) -> u64 {
+        self.consumers.get(id).map_or(0, AttachedConsumer::capacity).min(self.free_leases())
     }
 
     /// The messages that a consumer holds.
@@ -78,13 +87,15 @@ impl Delivery {
         let mut round = VecDeque::new();
         while out.len() < max && self.free_leases() > 0 && self.has_ready() {
             if round.is_empty() {
-                let able = || self.consumers.in_turn().filter(|(_, one)| one.capacity() > 0);
+                let is_able =
+                    |id, one: &AttachedConsumer| one.capacity() > 0 && self.has_ready_for(id, one);
+                let able = || self.consumers.in_turn().filter(move |(id, one)| is_able(*id, one));
                 let highest = able().map(|(_, one)| one.precedence.rank).max();
                 let first = able().filter(|(_, one)| Some(one.precedence.rank) == highest);
                 round.extend(first.map(|(id, _)| id));
             }
             let Some(id) = round.pop_front() else { break };
-            let Some(offset) = self.pool.take() else { break };
+            let Some(offset) = self.pool.take(id) else { continue };
             out.push(self.lease(id, offset, now_ms));
             if self.consumers.get(id).is_some_and(|consumer| consumer.capacity() > 0) {
                 round.push_back(id);
@@ -343,6 +354,9 @@ impl Delivery {
                 self.parked.note_drained(slot.lane);
             }
             State::Finished => {}
+        }
+        if state == State::Finished {
+            self.pool.forget(offset);
         }
         self.window.set_state(offset, state);
     }

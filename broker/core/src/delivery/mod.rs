@@ -22,6 +22,7 @@ mod pool;
 mod queue;
 mod removal;
 mod reserved;
+mod selective;
 mod window;
 
 pub use consumers::{ConsumerId, ExclusiveConflict, Lease, Outstanding, Precedence, Sharing};
@@ -31,6 +32,7 @@ pub use policy::{
 };
 pub use queue::Purged;
 pub use removal::{Bound, SCANNED_MAX};
+pub use selective::{SELECTIVE_MAX, SelectorRefusal};
 pub use window::NEVER;
 
 use crate::machine::partition::cursor::{Cursor, Failed, OffsetRange, Rejected};
@@ -233,6 +235,7 @@ impl Delivery {
 
     fn remove(&mut self, id: ConsumerId, how: Return) {
         let Some(consumer) = self.consumers.remove(id) else { return };
+        self.pool.choices.remove(&id);
         let is_held = |slot: &Slot| slot.is_leased_to(id);
         match (consumer.lease, how) {
             (Lease::Lasting { .. }, _) => {}

@@ -1,51 +1,127 @@
 //! Pool of the ready messages in [`Mode::Shared`](super::Mode::Shared). They are delivered by
-//! priority and then by age.
+//! priority and then by age. A consumer with a selector has a pool of its own, with the ready
+//! messages that it wants.
 
+use super::consumers::ConsumerId;
 use super::policy::OLDEST_EVERY;
+use roaring::RoaringTreemap;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Ready messages without an order of delivery.
+/// Messages in the order of their delivery.
 #[derive(Debug)]
-pub(super) struct Pool {
+struct Ranking {
     /// Rank and offset of each message.
     by_rank: BTreeSet<(u8, u64)>,
     /// Rank of each message by its offset. Only maintained if the policy has priorities.
     by_age: Option<BTreeMap<u64, u8>>,
-    /// Number of calls of [`Self::take`].
-    taken: u64,
+    /// Number of calls of [`Self::choose`].
+    chosen: u64,
 }
 
-impl Pool {
-    pub(super) fn new(priorities: bool) -> Self {
-        Self { by_rank: BTreeSet::new(), by_age: priorities.then(BTreeMap::new), taken: 0 }
+impl Ranking {
+    fn new(priorities: bool) -> Self {
+        Self { by_rank: BTreeSet::new(), by_age: priorities.then(BTreeMap::new), chosen: 0 }
     }
 
-    pub(super) fn set_priorities(&mut self, priorities: bool) {
+    fn set_priorities(&mut self, priorities: bool) {
         let by_age = || self.by_rank.iter().map(|(rank, offset)| (*offset, *rank)).collect();
         self.by_age = priorities.then(by_age);
     }
 
-    pub(super) fn insert(&mut self, rank: u8, offset: u64) {
+    fn insert(&mut self, rank: u8, offset: u64) {
         self.by_rank.insert((rank, offset));
         if let Some(by_age) = &mut self.by_age {
             by_age.insert(offset, rank);
         }
     }
 
-    pub(super) fn remove(&mut self, rank: u8, offset: u64) {
+    fn remove(&mut self, rank: u8, offset: u64) {
         self.by_rank.remove(&(rank, offset));
         if let Some(by_age) = &mut self.by_age {
             by_age.remove(&offset);
         }
     }
 
-    /// Removes the message that is delivered next, and returns its offset.
-    pub(super) fn take(&mut self) -> Option<u64> {
-        self.taken += 1;
-        let by_age = self.by_age.as_ref().filter(|_| self.taken.is_multiple_of(OLDEST_EVERY));
+    /// Rank and offset of the message that is delivered next.
+    fn choose(&mut self) -> Option<(u8, u64)> {
+        self.chosen += 1;
+        let by_age = self.by_age.as_ref().filter(|_| self.chosen.is_multiple_of(OLDEST_EVERY));
         let oldest =
             by_age.and_then(BTreeMap::first_key_value).map(|(offset, rank)| (*rank, *offset));
-        let (rank, offset) = oldest.or_else(|| self.by_rank.first().copied())?;
+        oldest.or_else(|| self.by_rank.first().copied())
+    }
+}
+
+/// What is known about the selector of one consumer.
+#[derive(Debug)]
+pub(super) struct Choice {
+    /// Offset from which messages are not judged yet.
+    pub(super) unjudged_from: u64,
+    /// The messages that it selects and that are not finished, in any state.
+    wanted: RoaringTreemap,
+    ready: Ranking,
+}
+
+impl Choice {
+    fn new(priorities: bool) -> Self {
+        Self { unjudged_from: 0, wanted: RoaringTreemap::new(), ready: Ranking::new(priorities) }
+    }
+
+    /// Number of the ready messages that it selects.
+    pub(super) fn ready(&self) -> u64 {
+        self.ready.by_rank.len() as u64
+    }
+
+    /// Adds a selected message, with its rank if it is ready.
+    pub(super) fn want(&mut self, offset: u64, ready_rank: Option<u8>) {
+        self.wanted.insert(offset);
+        ready_rank.into_iter().for_each(|rank| self.ready.insert(rank, offset));
+    }
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct Pool {
+    all: Ranking,
+    pub(super) choices: BTreeMap<ConsumerId, Choice>,
+}
+
+impl Pool {
+    pub(super) fn new(priorities: bool) -> Self {
+        Self { all: Ranking::new(priorities), choices: BTreeMap::new() }
+    }
+
+    pub(super) fn set_priorities(&mut self, priorities: bool) {
+        self.all.set_priorities(priorities);
+        self.choices.values_mut().for_each(|choice| choice.ready.set_priorities(priorities));
+    }
+
+    /// Gives a consumer a choice in which nothing is judged.
+    pub(super) fn begin_choice(&mut self, id: ConsumerId) {
+        self.choices.insert(id, Choice::new(self.all.by_age.is_some()));
+    }
+
+    pub(super) fn insert(&mut self, rank: u8, offset: u64) {
+        self.all.insert(rank, offset);
+        for choice in self.choices.values_mut().filter(|choice| choice.wanted.contains(offset)) {
+            choice.ready.insert(rank, offset);
+        }
+    }
+
+    pub(super) fn remove(&mut self, rank: u8, offset: u64) {
+        self.all.remove(rank, offset);
+        self.choices.values_mut().for_each(|choice| choice.ready.remove(rank, offset));
+    }
+
+    /// Forgets who has selected a finished message.
+    pub(super) fn forget(&mut self, offset: u64) {
+        self.choices.values_mut().for_each(|choice| _ = choice.wanted.remove(offset));
+    }
+
+    /// Removes the message that a consumer receives next, and returns its offset.
+    pub(super) fn take(&mut self, id: ConsumerId) -> Option<u64> {
+        let own = self.choices.get_mut(&id).map(|choice| &mut choice.ready);
+        let (rank, offset) = own.unwrap_or(&mut self.all).choose()?;
         self.remove(rank, offset);
         Some(offset)
     }

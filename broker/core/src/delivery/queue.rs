@@ -1,5 +1,5 @@
-//! What the protocols of queues need beyond leases: precedence among consumers, counts, purges, and
-//! leases that outlast their leader.
+//! What the protocols of queues need beyond leases: precedence among consumers, counts, purges,
+//! browsing, and leases that outlast their leader.
 
 use super::Delivery;
 use super::consumers::{ConsumerId, ExclusiveConflict, Precedence, Sharing};
@@ -54,9 +54,17 @@ impl Delivery {
         self.lanes.reassign(&mut self.consumers);
     }
 
-    /// Returns true if a consumer has credit left.
-    pub fn has_credit(&self, id: ConsumerId) -> bool {
-        self.consumers.get(id).is_some_and(|consumer| consumer.credit > 0)
+    /// Returns true if a consumer with credit may still receive one of the messages before `end`.
+    pub fn may_receive(&self, id: ConsumerId, end: u64) -> bool {
+        let may_come = self.is_ready_for(id)
+            || self.unjudged(id).is_some()
+            || self.next() < end && self.wants() > 0;
+        self.consumers.get(id).is_some_and(|one| one.credit > 0 && !one.is_at_limit()) && may_come
+    }
+
+    /// For a browser: the first offsets within a range that are not acknowledged.
+    pub fn first_pending(&self, within: OffsetRange) -> Option<OffsetRange> {
+        self.cursor.pending(within).next()
     }
 
     /// Number of the consumers that are not cancelled.

@@ -17,6 +17,7 @@ mod read_ahead;
 mod reservations;
 mod results;
 mod scope;
+mod selectors;
 mod settle;
 mod unreadable;
 
@@ -45,6 +46,7 @@ use read_ahead::ReadAhead;
 use reservations::Reservations;
 use results::Results;
 use scope::{Scope, TURN, TURN_MESSAGES};
+use selectors::Selectors;
 use settle::Sorted;
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
@@ -85,6 +87,7 @@ pub(super) struct Dispatcher {
     unreadable: Unreadable,
     limits: Limits,
     questions: Questions,
+    selectors: Selectors,
     throttle: Throttle,
     filters: Filters,
     /// time of the last call of `on_tick`
@@ -139,6 +142,7 @@ impl Dispatcher {
         }
         let dispatcher = Self {
             questions: Questions::new(earlier.term != scope.term && scope.inherits(&delivery)),
+            selectors: Selectors::default(),
             turns: [0; 2],
             delivered_end: earlier.delivered_end,
             consumers: Consumers::new(running.clone()),
@@ -486,6 +490,11 @@ impl Dispatcher {
         if self.consumers.out(id).is_none() {
             return;
         }
+        if !update.selector.is_empty()
+            && let Err(failure) = self.selectors.add(&mut self.delivery, id, &update.selector)
+        {
+            return self.consumers.evict(&mut self.delivery, id, failure);
+        }
         if let Some(lease) = update.lease {
             self.delivery.set_lease(id, lease);
         }
@@ -613,11 +622,14 @@ impl Dispatcher {
             return Ok((false, 0));
         }
         let first = delivery.next();
-        let more = ahead.fill(scope, delivery, acks, unreadable, at).await?;
+        let mut more = ahead.fill(scope, delivery, acks, unreadable, at).await?;
         let end = at.tail.stable_offset();
         let is_asked = !self.questions.is_idle();
         let is_held = is_asked && self.questions.reclaim(scope, delivery, end);
         let scans = limits.apply(scope, delivery, acks, !consumers.is_empty(), at).await?;
+        if !self.selectors.is_empty() {
+            more |= Box::pin(self.selectors.judge(scope, delivery, ahead, at)).await?;
+        }
         let lacks_head = !delivery.has_ready() && delivery.next() < end && delivery.wants() > 0;
         // the messages that were just read have expired
         let reads_on = lacks_head && delivery.next() > first;
@@ -633,8 +645,8 @@ impl Dispatcher {
         self.ahead.trim(&self.delivery, self.dead_letters.upcoming(&self.delivery), is_behind);
         // a consumer may have credit left after the last message that was ready for it
         let is_drained = outgoing > 0
-            && self.delivery.next() < at.tail.stable_offset()
-            && self.delivery.wants() > 0;
+            && (!self.selectors.is_empty()
+                || self.delivery.next() < at.tail.stable_offset() && self.delivery.wants() > 0);
         Ok(((more || scans || reads_on || is_drained) && !self.ahead.awaits_permit(), outgoing))
     }
 

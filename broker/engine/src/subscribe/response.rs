@@ -95,6 +95,8 @@ pub struct Counts {
     pub consumers: u64,
     /// Messages that the question has purged.
     pub purged: u64,
+    /// For a browser, the first unacknowledged messages, if there are any.
+    pub pending: Option<OffsetRange>,
 }
 
 /// A response to a consumer with a stream.

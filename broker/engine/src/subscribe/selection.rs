@@ -14,8 +14,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 use weir_core::ids::RaftGroupId;
 use weir_core::machine::metadata::state::SubscriptionSpec;
-use weir_filter::routing::is_routed_to;
 use weir_records::Record;
+
+pub use weir_filter::routing::is_routed_to;
 
 /// Messages between two checks of the time limit.
 const BETWEEN: usize = 16;

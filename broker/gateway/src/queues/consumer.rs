@@ -1,7 +1,7 @@
 //! A consumer of a queue. A task passes its messages to a listener, and deletes a queue that is
 //! declared to end with its last consumer.
 
-use super::getter::{Getter, attach};
+use super::getter::{ConsumerSpec, Getter, attach};
 use crate::gateway::Gateway;
 use crate::receive::{Credit, CreditSetter, Ledger, Receiver};
 use crate::received::{Received, ReceivedMessage};
@@ -11,7 +11,6 @@ use tokio::task::JoinHandle;
 use weir_engine::error::Error;
 use weir_engine::memory::budget::{Answers, Held};
 use weir_engine::queues::FoundQueue;
-use weir_engine::subscribe::Standing;
 
 /// Takes the messages of a consumer.
 pub trait Sink: Send + 'static {
@@ -23,15 +22,6 @@ pub trait Sink: Send + 'static {
 
     /// Learns that the consumer has ended without being asked to.
     fn fail(&mut self, error: Error);
-}
-
-/// A consumer to attach.
-#[derive(Clone, Copy, Debug)]
-pub struct ConsumerSpec {
-    /// Its standing among the others.
-    pub standing: Standing,
-    /// Limit of its unsettled messages.
-    pub credit: Credit,
 }
 
 /// Why a consumer leaves.
@@ -60,12 +50,12 @@ impl Consumer {
     pub async fn open<S: Sink>(
         gateway: &Gateway,
         queue: FoundQueue,
-        ConsumerSpec { standing, credit }: ConsumerSpec,
+        spec: ConsumerSpec,
         answers: &Answers,
         sink: impl FnOnce(Arc<Ledger>) -> S,
     ) -> Result<Self, Error> {
         let counted = gateway.broker().quotas().count_stream(&queue.session)?;
-        let receiver = attach(gateway, &queue, standing, credit, answers).await?;
+        let receiver = attach(gateway, &queue, spec, answers).await?;
         let ledger = receiver.ledger().clone();
         let credit = receiver.credit_setter();
         let sink = sink(ledger.clone());
@@ -97,6 +87,19 @@ impl Consumer {
     /// Changes the limit of its unsettled messages.
     pub fn set_credit(&self, credit: Credit) {
         self.credit.set(credit);
+    }
+
+    /// Changes that limit from another task.
+    pub fn credit_setter(&self) -> CreditSetter {
+        self.credit.clone()
+    }
+
+    /// Waits until the sink has all messages that are ready for the consumer, within its credit, or
+    /// until a leader has not answered in time.
+    pub async fn drain(&self) {
+        if !self.has_ended() {
+            let _ = self.ledger.drain().await;
+        }
     }
 
     /// Waits until its settlements have their effect, or cannot have one.

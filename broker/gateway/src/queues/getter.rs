@@ -4,27 +4,43 @@ use crate::gateway::Gateway;
 use crate::receive::{Credit, Ledger, OfQueue, ReceiveSpec, Receiver};
 use crate::received::Received;
 use std::sync::Arc;
-use weir_engine::error::Error;
+use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::Answers;
-use weir_engine::model::Lease;
+use weir_engine::model::{Lease, Mode, OffsetRange};
 use weir_engine::queues::FoundQueue;
 use weir_engine::subscribe::response::Counts;
+use weir_engine::subscribe::selector::Selector;
 use weir_engine::subscribe::{Question, Standing};
+
+/// A consumer to attach.
+#[derive(Clone, Debug, Default)]
+pub struct ConsumerSpec {
+    /// Its standing among the others.
+    pub standing: Standing,
+    /// Limit of its unsettled messages.
+    pub credit: Credit,
+    /// Unless it is empty, the consumer receives only what it selects.
+    pub selector: String,
+}
 
 /// Attaches to a queue. Its leases last until it leaves, or as long as the queue allows.
 pub(super) async fn attach(
     gateway: &Gateway,
     queue: &FoundQueue,
-    standing: Standing,
-    credit: Credit,
+    ConsumerSpec { standing, credit, selector }: ConsumerSpec,
     answers: &Answers,
 ) -> Result<Receiver, Error> {
     let subscription = &queue.subscription;
+    if Selector::parse(&selector)?.is_some() && subscription.spec.mode() != Mode::Shared {
+        let text = format!("a selector needs the mode shared, which {} lacks", subscription.name);
+        return Err(Error::new(ErrorKind::InvalidMode, text));
+    }
     let max_ms = subscription.queue.as_ref().map_or(0, |queue| queue.consumer_timeout_ms);
     let spec = ReceiveSpec {
         // with an equal name, it would replace the consumer of an exclusive subscription
         consumer: weir_engine::queues::generated_name(),
         credit,
+        selector,
         lease: Some(Lease::WhileAttached { max_ms }),
         queue: Some(OfQueue { subscription_id: subscription.id, standing }),
         ..Default::default()
@@ -48,7 +64,8 @@ impl Getter {
     ) -> Result<Self, Error> {
         let standing = Standing { is_passive: true, ..Standing::default() };
         let credit = Credit { messages: 0, bytes: None };
-        let receiver = attach(gateway, queue, standing, credit, answers).await?;
+        let spec = ConsumerSpec { standing, credit, ..Default::default() };
+        let receiver = attach(gateway, queue, spec, answers).await?;
         Ok(Self { receiver, arrived: Vec::new() })
     }
 
@@ -84,6 +101,17 @@ impl Getter {
         if self.ledger().is_dirty() {
             let _ = self.count(false).await;
         }
+    }
+
+    /// The first unacknowledged messages of a partition from an offset on.
+    pub(super) async fn pending(
+        &mut self,
+        partition: (u64, u32),
+        from: u64,
+    ) -> Result<Option<OffsetRange>, Error> {
+        let ledger = self.ledger().clone();
+        let question = Question { browse_from: Some(from), ..Question::default() };
+        Ok(self.wait(ledger.ask(&[partition], question)).await?.pending)
     }
 
     /// Takes one message. Also returns the number of further ones in its partition.

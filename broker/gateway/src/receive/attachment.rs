@@ -33,6 +33,8 @@ pub struct ReceiveSpec {
     /// If true, the consumer extends each lease before its handler starts. Until then, the end of
     /// the lease does not count as a failed delivery.
     pub confirms_starts: bool,
+    /// Unless it is empty, the consumer receives only what it selects.
+    pub selector: String,
     /// Set for a consumer of a queue, which settles through its [`Ledger`](super::Ledger).
     pub queue: Option<OfQueue>,
 }
@@ -131,6 +133,7 @@ impl Leader {
         standing: Standing,
     ) -> Result<(Requests, Events), Error> {
         let ReceiveSpec { lease, one_per_key, confirms_starts: reports_starts, .. } = *spec;
+        let selector = spec.selector.clone();
         let Self::Remote(peer) = self else {
             let Source { caller, consumer, answers, .. } = &*source;
             let all = &caller.broker().subscriptions;
@@ -138,7 +141,13 @@ impl Leader {
                 .attach_as(standing, &source.permit()?, consumer, Receives::Messages, answers)
                 .await?;
             consumer
-                .update(Update { lease, one_per_key, reports_starts, ..Default::default() })
+                .update(Update {
+                    lease,
+                    one_per_key,
+                    reports_starts,
+                    selector,
+                    ..Default::default()
+                })
                 .await;
             return Ok((Requests::Local(Box::new(consumer)), local_events(source, inlet)));
         };
@@ -152,6 +161,7 @@ impl Leader {
             lease: lease.map(to_wire),
             one_per_key,
             reports_starts,
+            selector,
             ..Default::default()
         };
         let (requests, queued) = mpsc::channel(2);
@@ -167,10 +177,8 @@ fn to_request(Update { settlements, reclaims, cancel, question, .. }: Update) ->
     let mut request = v1::PullRequest {
         reclaims: reclaims.into_iter().map(range).collect(),
         cancel,
-        question: question.map(|Question { number, get, purge }| v1::PullQuestion {
-            number,
-            get,
-            purge,
+        question: question.map(|Question { number, get, purge, drain, browse_from }| {
+            v1::PullQuestion { number, get, purge, drain, browse_from }
         }),
         ..Default::default()
     };
@@ -232,8 +240,17 @@ fn remote_events(source: Arc<Source>, responses: tonic::Streaming<v1::PullRespon
             if let Some(v1::LeaseReport { number, messages, bytes }) = response.report {
                 return Ok(Some(Event::Report(number, [messages, bytes])));
             }
-            if let Some(v1::PullAnswer { number, available, consumers, purged }) = response.answer {
-                return Ok(Some(Event::Answer(Counts { number, available, consumers, purged })));
+            if let Some(answer) = response.answer {
+                let v1::PullAnswer { number, available, consumers, purged, pending } = answer;
+                let pending =
+                    pending.map(|v1::OffsetRange { start, end }| OffsetRange { start, end });
+                return Ok(Some(Event::Answer(Counts {
+                    number,
+                    available,
+                    consumers,
+                    purged,
+                    pending,
+                })));
             }
             if response.messages.is_empty() {
                 return Ok(None);

@@ -119,6 +119,11 @@ impl Ledger {
         self.ask(&keys, Question { purge, ..Question::default() }).await
     }
 
+    /// Waits until all partitions have sent what is ready within the credit.
+    pub(crate) async fn drain(&self) -> Result<(), Error> {
+        self.ask(&self.in_turn(), Question { drain: true, ..Question::default() }).await.map(drop)
+    }
+
     /// The partitions, in the order in which to ask them for a message. It differs with each call.
     pub(crate) fn in_turn(&self) -> Vec<Key> {
         let state = &mut *self.state.lock();
@@ -168,6 +173,7 @@ impl Ledger {
                 available: sum.available + answer.available,
                 consumers: sum.consumers.max(answer.consumers),
                 purged: sum.purged + answer.purged,
+                pending: answer.pending,
             })
         });
         sum.map(Ok)

@@ -51,10 +51,12 @@ enum Item {
 }
 
 /// Changes the credit of a [`Receiver`] that another task has.
-pub(crate) struct CreditSetter(Arc<Shared>);
+#[derive(Clone)]
+pub struct CreditSetter(Arc<Shared>);
 
 impl CreditSetter {
-    pub(crate) fn set(&self, credit: Credit) {
+    /// Leaders apply it before any later settlement in the consumer's [`Ledger`].
+    pub fn set(&self, credit: Credit) {
         self.0.divide_after(|shares| shares.credit = credit);
     }
 }
@@ -312,8 +314,7 @@ impl Shared {
             biased;
             () = self.out.closed() => Error::stopping(),
             error = self.deliver(key, &mut events, turns) => error,
-            error = self.post(key, &requests), if self.spec.queue.is_some() => error,
-            error = self.order(key, &requests) => error,
+            error = self.post(key, &requests) => error,
             error = self.caller.replaced(source.at(), leader), if is_remote => error,
         };
         if !self.out.is_closed() {
@@ -367,28 +368,30 @@ impl Shared {
         }
     }
 
-    /// Sends what the ledger has for a partition. Never returns.
+    /// Sends each change of a partition's share to its leader, and what the ledger has for it. A
+    /// change is sent before the settlements and questions that have followed it.
     async fn post(&self, key: Key, requests: &Requests) -> Error {
-        let (mut first, wake) = self.ledger.attached(key);
-        loop {
-            match first.take().or_else(|| self.ledger.next_update(key)) {
-                Some(update) => Box::pin(requests.post(update)).await,
-                None => wake.notified().await,
-            }
+        let (first, wake) = self.spec.queue.map(|_| self.ledger.attached(key)).unwrap_or_default();
+        if let Some(reclaims) = first {
+            Box::pin(requests.post(reclaims)).await;
         }
-    }
-
-    /// Sends each change of the partition's share to its leader.
-    async fn order(&self, key: Key, requests: &Requests) -> Error {
         let mut shares = self.shares.subscribe();
         let mut last = Order::default();
         loop {
-            let changed = shares.wait_for(|shares| shares.order(key) != last);
-            let Ok(order) = changed.await.map(|shares| shares.order(key)) else {
-                return Error::stopping();
-            };
-            last = order;
-            requests.send(order).await;
+            let update = self.ledger.next_update(key);
+            let order = shares.borrow_and_update().order(key);
+            if std::mem::replace(&mut last, order) != order {
+                requests.send(order).await;
+            }
+            match update {
+                Some(update) => Box::pin(requests.post(update)).await,
+                None => tokio::select! {
+                    () = wake.notified() => {}
+                    changed = shares.changed() => if changed.is_err() {
+                        return Error::stopping();
+                    },
+                },
+            }
         }
     }
 }

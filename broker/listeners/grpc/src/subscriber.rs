@@ -36,11 +36,16 @@ fn update(request: v1::PullRequest) -> Update {
         report: request.report,
         reclaims: request.reclaims.into_iter().map(range).collect(),
         cancel: request.cancel,
-        question: request.question.map(|v1::PullQuestion { number, get, purge }| Question {
-            number,
-            get,
-            purge,
-        }),
+        question: request.question.map(
+            |v1::PullQuestion { number, get, purge, drain, browse_from }| Question {
+                number,
+                get,
+                purge,
+                drain,
+                browse_from,
+            },
+        ),
+        selector: request.selector,
         credit: request.credit_messages.into(),
         outstanding: request
             .outstanding
@@ -90,8 +95,9 @@ fn response(response: engine::Response) -> v1::PullResponse {
             let report = v1::LeaseReport { number, messages: leased.messages, bytes: leased.bytes };
             v1::PullResponse { report: Some(report), ..empty }
         }
-        Content::Answer(engine::Counts { number, available, consumers, purged }) => {
-            let answer = Some(v1::PullAnswer { number, available, consumers, purged });
+        Content::Answer(engine::Counts { number, available, consumers, purged, pending }) => {
+            let pending = pending.map(|OffsetRange { start, end }| v1::OffsetRange { start, end });
+            let answer = Some(v1::PullAnswer { number, available, consumers, purged, pending });
             v1::PullResponse { answer, ..empty }
         }
         Content::PassedOver(ranges) => {

@@ -27,6 +27,7 @@ fn receive_spec(first: &wire::StreamRequest, of: &SubscriptionSpec) -> Result<Re
     let messages = u32::try_from(first.max_outstanding_messages).ok();
     Ok(ReceiveSpec {
         queue: None,
+        selector: String::new(),
         // The parallel streams of a client have one id, and equal names would replace each other.
         consumer: format!("{:.200}-{:x}", first.client_id, RandomState::new().hash_one(())),
         credit: Credit {

@@ -88,7 +88,7 @@ impl Number {
 }
 
 impl<'a> Value<'a> {
-    pub(super) fn truth(self) -> Option<bool> {
+    pub(crate) fn truth(self) -> Option<bool> {
         match self {
             Self::Truth(truth) => Some(truth),
             Self::Untyped(text) if text.eq_ignore_ascii_case(b"true") => Some(true),
@@ -97,7 +97,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    pub(super) fn number(self) -> Option<Number> {
+    pub(crate) fn number(self) -> Option<Number> {
         match self {
             Self::Number(number) => Some(number),
             Self::Untyped(text) => Number::parse(text),

@@ -6,6 +6,7 @@ mod model;
 mod prefetch;
 mod queue;
 mod reserved;
+mod selective;
 mod waiting;
 
 use super::*;

@@ -16,6 +16,10 @@ fn receivers(d: &mut Delivery) -> Vec<ConsumerId> {
     d.grants(0, 100).iter().map(|grant| grant.consumer).collect()
 }
 
+fn has_credit(d: &Delivery, id: ConsumerId) -> bool {
+    d.consumers.get(id).unwrap().credit > 0
+}
+
 fn sharing(sharing: Sharing) -> Precedence {
     Precedence { rank: 0, sharing }
 }
@@ -120,7 +124,7 @@ fn a_get_takes_one_message_before_all_consumers() {
     d.begin_get(2);
     d.begin_get(1);
     assert_eq!(receivers(&mut d), [2, 1, 1], "a subscribed consumer stays as it is");
-    assert_eq!((d.has_credit(2), d.consumer_count()), (false, 1));
+    assert_eq!((has_credit(&d, 2), d.consumer_count()), (false, 1));
     d.cancel(2);
     d.begin_get(2);
     assert_eq!((receivers(&mut d), d.leased_by(2)), (vec![2], 2));
@@ -132,7 +136,7 @@ fn a_get_that_has_ended_takes_no_later_message() {
         let mut d = begin(mode);
         d.attach_passive(1, "a");
         d.begin_get(1);
-        assert_eq!((d.wants(), d.has_credit(1)), (1, true), "{mode:?}");
+        assert_eq!((d.wants(), has_credit(&d, 1)), (1, true), "{mode:?}");
         d.cancel(1);
         d.feed(7, 0);
         assert_eq!(receivers(&mut d), [], "{mode:?}");
@@ -166,7 +170,7 @@ fn held_messages_are_read_without_credit_and_reclaimed_if_they_are_ready() {
     d.ack(range(0, 1));
     d.reclaim_all(2, range(0, 4), 0);
     d.reclaim_all(2, range(5, u64::MAX), 0);
-    assert_eq!((d.leased_by(1), d.leased_by(2), d.has_credit(2)), (1, 3, false));
+    assert_eq!((d.leased_by(1), d.leased_by(2), has_credit(&d, 2)), (1, 3, false));
     d.credit(1, 9);
     assert_eq!(offsets(&d.grants(0, 100), 1), [4]);
 

@@ -64,6 +64,8 @@ pub struct Update {
     pub lease: Option<Lease>,
     /// If true, the consumer holds at most one message of each lane from now on.
     pub one_per_key: bool,
+    /// Unless it is empty, the consumer receives only what it selects. It must precede the credit.
+    pub selector: String,
     /// If true, the consumer reports from now on when its handler starts with a message.
     pub reports_starts: bool,
     /// Messages with which the consumer's handler starts.
@@ -78,7 +80,7 @@ pub struct Update {
     pub question: Option<Question>,
 }
 
-/// Asks for an [`Counts`](crate::subscribe::response::Counts).
+/// Asks for [`Counts`](crate::subscribe::response::Counts).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Question {
     /// The answer repeats it.
@@ -88,6 +90,11 @@ pub struct Question {
     pub get: bool,
     /// If true, all messages that are not leased are acknowledged first.
     pub purge: bool,
+    /// If true, the consumer first receives all that is ready for it within its limits. The answer
+    /// does not wait for acknowledgements.
+    pub drain: bool,
+    /// Offset from which the answer names the first unacknowledged messages.
+    pub browse_from: Option<u64>,
 }
 
 /// The standing of a consumer among the others.
@@ -200,6 +207,7 @@ impl ConsumerCommand {
         match self {
             Self::Update(_, r) => {
                 of(&r.settlements)
+                    + r.selector.len()
                     + RANGE_BYTES * (r.unreadable.len() + r.started.len() + r.reclaims.len())
             }
             Self::SettleRanges { ranges, .. } => of(ranges),

@@ -1,5 +1,5 @@
 //! What the protocols of queues ask of a dispatcher beyond messages: counts, single messages,
-//! purges, and the leases that a consumer had under an earlier leader.
+//! drains, browsing, purges, and the leases that a consumer had under an earlier leader.
 
 use super::acks::{AckWriter, Confirm};
 use super::command::Question;
@@ -114,7 +114,7 @@ impl Questions {
         acks.write(scope, delivery);
         if question.get {
             delivery.begin_get(id);
-        } else if acks.is_writing() {
+        } else if acks.is_writing() && !question.drain {
             let (reply, stored) = oneshot::channel();
             acks.confirm(Confirm::Acks(0, reply));
             open.stored = Some(stored);
@@ -135,10 +135,8 @@ impl Questions {
         let is_holding = self.awaits_reclaims_until.is_some();
         self.open.retain(|id, Open { question, purged, counts_consumers, stored }| {
             stored.take_if(|stored| !matches!(stored.try_recv(), Err(TryRecvError::Empty)));
-            let waits = if question.get {
-                let may_come =
-                    delivery.is_ready_for(*id) || delivery.next() < end && delivery.wants() > 0;
-                delivery.has_credit(*id) && may_come && (may_deliver || is_holding)
+            let waits = if question.get || question.drain {
+                delivery.may_receive(*id, end) && (may_deliver || is_holding)
             } else {
                 !is_head_known || *counts_consumers && is_holding
             };
@@ -153,6 +151,9 @@ impl Questions {
                 available: delivery.available(end),
                 consumers: delivery.consumer_count() as u64,
                 purged: *purged,
+                pending: question
+                    .browse_from
+                    .and_then(|start| delivery.first_pending(OffsetRange { start, end })),
             };
             !consumers.try_send(*id, Response::new(end, Content::Answer(answer)))
         });

@@ -84,6 +84,7 @@ impl Channel {
         let spec = ConsumerSpec {
             standing: Standing { is_passive: false, rank, is_alone: method.exclusive },
             credit: self.consumers.credit(prefetch, method.no_ack),
+            selector: String::new(),
         };
         let mut source = None;
         let outlet = |ledger| {

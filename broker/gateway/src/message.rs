@@ -58,6 +58,57 @@ const BINARY_SUFFIX: &str = "-bin";
 /// Longest value of a trace header that is copied, in bytes. W3C Trace Context asks for 512.
 const TRACE_BYTES_MAX: usize = 512;
 
+/// The name by which a client consumes replies without a queue. With a dot and the address of an
+/// inbox, it is the routing key of a reply.
+pub const REPLY_QUEUE: &str = "amq.rabbitmq.reply-to";
+/// The application property that is the key of the record.
+pub const KEY: &str = "weir-key";
+/// Beginning of the names of the record's headers that are no application properties.
+pub const RESERVED_PREFIX: &str = "weir-";
+/// The type of a header that is a property, although its name lacks that beginning.
+pub const PROPERTY: u8 = b'p';
+
+/// A lifetime of 0 asks for a delivery at once or never. It is long enough for a commit.
+pub fn lifetime_ms(asked_ms: u64) -> u64 {
+    if asked_ms == 0 { 100 } else { asked_ms }
+}
+
+/// The type that a header has unless the record says otherwise.
+pub fn usual_type(name: &str, value: Option<&[u8]>) -> u8 {
+    let is_property = [CONTENT_TYPE, CONTENT_ENCODING, MESSAGE_ID].contains(&name);
+    match value {
+        None => b'V',
+        Some(value) if is_property && value.len() <= u8::MAX.into() => PROPERTY,
+        Some(value) if str::from_utf8(value).is_ok() => b'S',
+        Some(_) => b'x',
+    }
+}
+
+/// Returns the address of the inbox that a routing key or a queue's name stands for.
+pub fn inbox_of(name: &str) -> Option<&str> {
+    let address = name.strip_prefix(REPLY_QUEUE)?.strip_prefix('.')?;
+    is_inbox(address.as_bytes()).then_some(address)
+}
+
+/// Returns true for the address of an inbox.
+pub fn is_inbox(address: &[u8]) -> bool {
+    let Some((broker, [b'/', id @ ..])) = address.split_last_chunk::<33>() else { return false };
+    (1..=20).contains(&broker.len())
+        && broker.iter().all(u8::is_ascii_digit)
+        && id.iter().all(u8::is_ascii_hexdigit)
+}
+
+/// The headers whose names lack the [`RESERVED_PREFIX`], each with the type that [`TYPES`] gives it,
+/// or else with its usual one. A type may not fit its value, because any publisher can forge it.
+pub fn typed_headers(record: &Record) -> impl Iterator<Item = (&str, u8, Option<&[u8]>)> {
+    let open = || record.headers.iter().filter(|(name, _)| !name.starts_with(RESERVED_PREFIX));
+    let types = record.header(TYPES).filter(|types| types.len() == open().count());
+    open().enumerate().map(move |(at, (name, value))| {
+        let value = value.as_deref();
+        (name.as_str(), types.map_or_else(|| usual_type(name, value), |types| types[at]), value)
+    })
+}
+
 /// Reads decimal ms since the epoch. Returns `None` for a number so small that its author has meant
 /// seconds, or a duration.
 pub fn instant_ms(text: &[u8]) -> Option<u64> {

@@ -1,13 +1,12 @@
 //! Publishes and acknowledgements that take effect together. They wait here until their commit,
 //! so a rollback never reaches a coordinator.
 
-use super::publisher::{Destination, Publisher};
+use super::client::QueueClient;
+use super::publisher::Destination;
+use super::transaction_ids::{IDLE_IDS_MAX, Id};
 use crate::ack_id::AckId;
-use crate::gateway::Gateway;
 use crate::links::{PATIENCE, is_passing};
-use parking_lot::Mutex;
-use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use tokio::time::{Instant, sleep};
 use weir_client::follow::{self, BACKOFF_MAX};
 use weir_engine::error::{Error, ErrorKind};
@@ -20,19 +19,6 @@ use weir_engine::transactions::{
 use weir_records::Record;
 use weir_security::Session;
 
-/// Limit of the unused transactional ids of one namespace.
-const IDLE_IDS_MAX: usize = 256;
-
-struct Id {
-    name: TransactionName,
-    /// The epoch and the sequence number of its next transaction; `None` if it needs a new epoch.
-    next: Option<(u64, u64)>,
-}
-
-/// The unused transactional ids of a broker, by namespace.
-#[derive(Default)]
-pub struct TransactionIds(Mutex<HashMap<String, Vec<Id>>>);
-
 /// An open transaction.
 #[derive(Default)]
 pub struct Transaction {
@@ -40,18 +26,16 @@ pub struct Transaction {
     publishes: BTreeMap<(u64, u32), StagedPublish>,
     /// by the ids of the subscription and of the topic, and the partition
     acks: BTreeMap<(u64, u64, u32), StagedAck>,
+    /// with the addresses of their inboxes
+    replies: Vec<(String, Record)>,
     bytes: usize,
     memory: Option<Reservation>,
 }
 
 impl Transaction {
     /// Counts memory that is held until the commit. Fails beyond the limit of a transaction.
-    pub fn hold(
-        &mut self,
-        gateway: &Gateway,
-        session: &Session,
-        bytes: usize,
-    ) -> Result<(), Error> {
+    pub fn hold(&mut self, by: &QueueClient, bytes: usize) -> Result<(), Error> {
+        let QueueClient { gateway, session, .. } = by;
         self.bytes += bytes;
         if self.bytes > STAGED_BYTES_MAX {
             let text =
@@ -63,10 +47,23 @@ impl Transaction {
         Ok(memory.try_grow_to(self.bytes)?)
     }
 
-    /// Adds a copy of a message for each topic. [`Self::hold`] must have counted them.
-    pub fn publish(&mut self, by: &Publisher, to: &Arc<Destination>, record: &Record) {
+    /// Adds a reply, which is passed to its inbox after the commit.
+    pub fn reply(&mut self, by: &QueueClient, inbox: String, reply: Record) -> Result<(), Error> {
+        self.hold(by, weir_records::encoded_bytes_max(&reply))?;
+        self.replies.push((inbox, reply));
+        Ok(())
+    }
+
+    /// Adds a copy of a message for each topic.
+    pub fn publish(
+        &mut self,
+        by: &QueueClient,
+        to: &Destination,
+        record: &Record,
+    ) -> Result<(), Error> {
+        self.hold(by, to.check(record)? * to.route().targets.len())?;
         for target in &to.route().targets {
-            let partition = by.partition(target, record.key.as_deref());
+            let partition = by.publisher.partition(target, record.key.as_deref());
             let staged = self.publishes.entry((target.route.id, partition)).or_insert_with(|| {
                 let topic = target.topic.clone();
                 StagedPublish {
@@ -78,6 +75,7 @@ impl Transaction {
             });
             staged.records.push(record.clone());
         }
+        Ok(())
     }
 
     /// Adds the acknowledgement of a delivery from the subscription with a full name.
@@ -99,13 +97,17 @@ impl Transaction {
 
     /// Commits, and waits until consumers see the effects. What concerns a deleted queue is left
     /// out. After an error of the class `Unavailable`, the outcome is unknown.
-    pub async fn commit(
-        self,
-        gateway: &Gateway,
-        ids: &TransactionIds,
-        session: &Session,
-        namespace: &str,
-    ) -> Result<(), Error> {
+    pub async fn commit(mut self, by: &QueueClient) -> Result<(), Error> {
+        let replies = std::mem::take(&mut self.replies);
+        Box::pin(self.store(by)).await?;
+        for (inbox, reply) in replies {
+            by.reply(inbox, reply).await?;
+        }
+        Ok(())
+    }
+
+    async fn store(self, by: &QueueClient) -> Result<(), Error> {
+        let QueueClient { gateway, transaction_ids: ids, session, namespace, .. } = by;
         let broker = gateway.broker();
         let publishes = self.publishes.into_values().filter(|to| broker.has_topic(to.topic_id));
         let acks = self.acks.into_values().filter(|ack| broker.has_topic(ack.at.topic_id));

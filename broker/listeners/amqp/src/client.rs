@@ -3,14 +3,10 @@
 use crate::codec::Short;
 use crate::errors::{Code, Exception, Result, refuse};
 use crate::output::Output;
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
-use weir_engine::Broker;
-use weir_engine::memory::budget::Answers;
-use weir_engine::queues::{Ownership, Queues};
 use weir_gateway::Gateway;
-use weir_gateway::queues::{Publisher, TransactionIds};
-use weir_rpc::names::Names;
-use weir_security::Session;
+use weir_gateway::queues::{QueueClient, TransactionIds};
 
 /// What all connections share.
 pub(crate) struct Shared {
@@ -30,23 +26,29 @@ pub(crate) struct Capabilities {
 
 /// See the module.
 pub(crate) struct Client {
-    pub(crate) gateway: Gateway,
-    pub(crate) session: Session,
+    pub(crate) common: QueueClient,
     /// The only value that the property `user-id` may have.
     pub(crate) user: String,
     pub(crate) virtual_host: String,
-    pub(crate) namespace: String,
     pub(crate) capabilities: Capabilities,
     pub(crate) output: Arc<Output>,
-    pub(crate) answers: Answers,
-    pub(crate) ownership: Ownership,
-    pub(crate) publisher: Publisher,
-    pub(crate) transaction_ids: Arc<TransactionIds>,
     /// Each consumer has a clone, and so has each message that is incomplete.
     pub(crate) consumers: Arc<()>,
     pub(crate) incomplete: Arc<()>,
-    /// Whether the broker knows all declarations from before the last read.
-    pub(crate) is_caught_up: bool,
+}
+
+impl Deref for Client {
+    type Target = QueueClient;
+
+    fn deref(&self) -> &QueueClient {
+        &self.common
+    }
+}
+
+impl DerefMut for Client {
+    fn deref_mut(&mut self) -> &mut QueueClient {
+        &mut self.common
+    }
 }
 
 /// Returns a name or a routing key as text.
@@ -55,28 +57,6 @@ pub(crate) fn text(name: Short<'_>) -> Result<&str> {
 }
 
 impl Client {
-    pub(crate) fn broker(&self) -> &Broker {
-        self.gateway.broker()
-    }
-
-    pub(crate) fn queues(&self) -> &Queues {
-        &self.broker().queues
-    }
-
-    /// Must precede the lookup of a name.
-    pub(crate) async fn catch_up(&mut self) -> Result {
-        if !self.is_caught_up {
-            self.queues().catch_up().await?;
-            self.is_caught_up = true;
-        }
-        Ok(())
-    }
-
-    /// Returns the full name of a queue or an exchange. That of the default exchange is empty.
-    pub(crate) fn full_name(&self, name: &str) -> Result<String> {
-        Ok(if name.is_empty() { String::new() } else { Names(&self.namespace).foreign(name)? })
-    }
-
     /// Names a queue or an exchange in an error.
     pub(crate) fn describe(&self, kind: &str, name: &str) -> String {
         format!("{kind} '{name}' in vhost '{}'", self.virtual_host)

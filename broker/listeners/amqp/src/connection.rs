@@ -14,7 +14,7 @@ use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
+use tokio::io::AsyncReadExt as _;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use weir_engine::Broker;
@@ -22,14 +22,7 @@ use weir_engine::auth::login::Login;
 use weir_engine::error::Error;
 use weir_engine::memory::budget;
 use weir_gateway::queues::Leaving;
-use weir_net::Accepted;
-
-/// Time within which a connection must be open.
-const OPEN_WITHIN: Duration = Duration::from_secs(10);
-/// Time within which a client must take its answers, once they stop the reading of its requests.
-const READ_WITHIN: Duration = Duration::from_secs(300);
-/// Time for a client to read the last frames, which a reset could overtake.
-const LINGER: Duration = Duration::from_secs(2);
+use weir_net::{Accepted, LINGER, OPEN_WITHIN, record_refusal};
 
 struct Connection {
     client: Client,
@@ -40,13 +33,16 @@ struct Connection {
 }
 
 /// Serves a connection until it ends.
-pub(crate) async fn serve(server: &Shared, Accepted { stream, connection, stop }: Accepted) {
+pub(crate) async fn serve(server: &Shared, Accepted { mut stream, connection, stop }: Accepted) {
+    let mut header = [0; 8];
+    let first = stop.run_until_cancelled(timeout(OPEN_WITHIN, stream.read_exact(&mut header)));
+    let Some(Ok(Ok(_))) = first.await else { return };
     let broker = server.gateway.broker();
     let (from, to) = tokio::io::split(stream);
     let mut input = Input::new(from, broker.budget().client_streams.clone());
     let output = Arc::new(Output::default());
     let talking = async {
-        let opening = Box::pin(handshake::open(server, &connection, &mut input, &output));
+        let opening = Box::pin(handshake::open(server, &connection, header, &mut input, &output));
         let late = || Code::NotAllowed.because("the connection was not opened in time").into();
         let opened = stop.run_until_cancelled(timeout(OPEN_WITHIN, opening)).await;
         let end =
@@ -63,15 +59,7 @@ pub(crate) async fn serve(server: &Shared, Accepted { stream, connection, stop }
         }
         let _ = timeout(LINGER, say_goodbye(end, input, &output)).await;
     };
-    // what a client has sent is handled even if it no longer reads
-    let writing = async {
-        output.write_to(to).await;
-        std::future::pending().await
-    };
-    tokio::select! {
-        () = talking => {}
-        () = writing => {}
-    }
+    output.write_during(to, talking).await;
 }
 
 async fn say_goodbye(end: End, mut input: Input, output: &Output) {
@@ -108,16 +96,8 @@ fn record(broker: &Broker, transport: &budget::Connection, what: &str, why: &Exc
     if why.code == Code::ConnectionForced || why.code == Code::NotFound && why.method != (60, 40) {
         return;
     }
-    broker.metrics().rejected.with_label_values(&[why.reason]).inc();
-    if let Some(left_out) = broker.metrics().log_limiter.admit("amqp", why.code.name()) {
-        let address = transport.origin.peer.map(tracing::field::display);
-        tracing::warn!(
-            address,
-            left_out,
-            "closing an AMQP {what}: {}",
-            why.reply_text().escape_debug()
-        );
-    }
+    let text = format!("closing an AMQP {what}: {}", why.reply_text());
+    record_refusal(broker, transport, why.reason, text);
 }
 
 impl Connection {
@@ -126,14 +106,11 @@ impl Connection {
         let _call = self.transport.calls.begin();
         let output = self.client.output.clone();
         let lost = self.client.ownership.lost();
-        let mut session = self.login.end();
-        let ended = std::future::poll_fn(move |task| {
-            session.guard(task, |_| std::task::Poll::<()>::Pending)
-        });
+        let ended = self.client.logged_out();
         let end = tokio::select! {
             biased;
             () = stop.cancelled() => Error::stopping().into(),
-            Err(why) = ended => why.into(),
+            why = ended => why.into(),
             why = output.fault() => why.into(),
             why = lost => Exception { code: Code::ResourceError, ..why.into() }.into(),
             Err(end) = self.read(input) => end,
@@ -144,8 +121,7 @@ impl Connection {
             _ => Leaving::Lost,
         };
         join_all(self.channels.into_values().flatten().map(|channel| channel.close(how))).await;
-        let queues = self.client.queues().clone();
-        Box::pin(queues.release(self.client.ownership)).await;
+        self.client.common.close().await;
         match (end, output.check()) {
             (End::Asked | End::Lost, Err(why)) => why.into(),
             (end, _) => end,
@@ -157,9 +133,9 @@ impl Connection {
             while let Some(frame) = input.received()? {
                 self.handle(frame).await?;
             }
-            timeout(READ_WITHIN, self.client.output.room_for_answers())
-                .await
-                .map_err(|_| End::Lost)?;
+            if !self.client.output.room_for_answers().await {
+                return Err(End::Lost);
+            }
             let is_incomplete = Arc::strong_count(&self.client.incomplete) > 1;
             let holding = || {
                 self.channels.values().flatten().filter_map(|one| one.holds_memory_since()).min()

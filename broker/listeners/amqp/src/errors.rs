@@ -108,19 +108,6 @@ impl From<Malformed> for Exception {
     }
 }
 
-/// Returns true for an error that says that a queue no longer exists.
-pub(crate) fn is_deletion(error: &Error) -> bool {
-    use ErrorKind::*;
-    matches!(
-        error.kind,
-        UnknownSubscription
-            | UnknownTopic
-            | SubscriptionExpired
-            | SubscriptionRecreated
-            | TopicRecreated
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,18 +6,18 @@ use crate::codec::methods::{ConnectionOpenOk, ConnectionStart, ConnectionStartOk
 use crate::codec::methods::{ConnectionTune, ConnectionTuneOk};
 use crate::codec::{FRAME_BYTES_MIN, Frame, Method, PROTOCOL_HEADER, Payload, Short, Table, Value};
 use crate::errors::{Code, Exception, Result};
-use crate::input::{End, FRAME_MAX, Input};
+use crate::input::{End, Input};
 use crate::output::Output;
 use std::sync::Arc;
 use std::time::Duration;
 use weir_engine::Broker;
 use weir_engine::auth::authenticate::{Credential, read_plain};
 use weir_engine::auth::login::Login;
-use weir_engine::error::Class;
+use weir_engine::error::{Class, ErrorKind};
 use weir_engine::memory::budget::Connection;
-use weir_gateway::queues::Publisher;
-use weir_security::settings::Mechanism;
-use weir_security::{Channel, PrincipalKind};
+use weir_gateway::queues::QueueClient;
+use weir_net::FRAME_MAX;
+use weir_security::PrincipalKind;
 
 /// Limit of the channels of a connection.
 pub(crate) const CHANNELS_MAX: u16 = 2_047;
@@ -55,24 +55,24 @@ async fn next_method(input: &mut Input) -> Result<Option<Method<'_>>, End> {
 pub(crate) async fn open(
     server: &Shared,
     connection: &Arc<Connection>,
+    header: [u8; 8],
     input: &mut Input,
     output: &Arc<Output>,
 ) -> Result<(Client, Arc<Login>), End> {
     let broker = server.gateway.broker();
-    if input.protocol_header().await? != PROTOCOL_HEADER {
+    if header != PROTOCOL_HEADER {
         broker.metrics().rejected.with_label_values(&["AMQP_FRAME"]).inc();
         output.push(None, |out| out.extend(PROTOCOL_HEADER));
         return Err(End::Lost);
     }
-    let mechanisms = mechanisms(broker, connection);
+    let mut mechanisms = broker.authenticator.simple_mechanisms(&connection.origin);
+    mechanisms.insert(1, "AMQPLAIN");
     start(output, &mechanisms);
     let Some(Method::ConnectionStartOk(started)) = next_method(input).await? else {
         return Err(unexpected("connection.start-ok"));
     };
     let capabilities = capabilities(started.client_properties);
     let (login, user) = log_in(broker, connection, &mechanisms, started).await?;
-    let session = login.session.clone();
-    broker.quotas().count_connection(&session, connection)?;
 
     let proposed = ConnectionTune {
         channel_max: CHANNELS_MAX,
@@ -97,48 +97,27 @@ pub(crate) async fn open(
             Some(_) => return Err(unexpected("connection.open")),
         }
     };
-    let namespace = match virtual_host.as_str() {
-        "/" => session.namespace.to_string(),
-        name => weir_proto::names::part(name).map_err(|why| Exception {
-            method,
-            ..Code::NotAllowed.because(format!("a vhost is / or a namespace, and {why}"))
-        })?,
-    };
+    let namespace = Some(virtual_host.as_str()).filter(|name| *name != "/");
+    let Shared { gateway, transaction_ids, .. } = server;
+    let common = QueueClient::open(gateway, transaction_ids, connection, login.clone(), namespace);
+    let common = common.map_err(|error| match error.kind {
+        ErrorKind::InvalidName => {
+            let text = format!("a vhost is / or a namespace, and {}", error.message);
+            Exception { method, ..Code::NotAllowed.because(text) }
+        }
+        _ => error.into(),
+    })?;
     let client = Client {
-        gateway: server.gateway.clone(),
-        publisher: Publisher::new(&server.gateway, &session, &namespace),
-        ownership: broker.queues.open()?,
-        answers: broker.budget().answers(connection.clone()),
+        common,
         output: output.clone(),
-        transaction_ids: server.transaction_ids.clone(),
         consumers: Arc::default(),
         incomplete: Arc::default(),
-        is_caught_up: false,
-        session,
         user,
         virtual_host,
-        namespace,
         capabilities,
     };
     output.send(0, ConnectionOpenOk::default());
     Ok((client, login))
-}
-
-/// The mechanisms of the connection's listener. PLAIN is always among them, because most clients
-/// know no other one.
-fn mechanisms(broker: &Broker, connection: &Connection) -> Vec<&'static str> {
-    let origin = &connection.origin;
-    let settings = broker.settings().borrow();
-    let listener = settings.listener(&origin.listener);
-    let accepts = |mechanism| listener.is_some_and(|l| l.authentication.contains(&mechanism));
-    let has_certificate = matches!(origin.channel, Channel::Tls(Some(_)));
-    let all = [
-        ("PLAIN", true),
-        ("AMQPLAIN", true),
-        ("EXTERNAL", has_certificate && accepts(Mechanism::Certificate)),
-        ("ANONYMOUS", accepts(Mechanism::Anonymous)),
-    ];
-    all.into_iter().filter_map(|(name, is_offered)| is_offered.then_some(name)).collect()
 }
 
 fn start(output: &Output, mechanisms: &[&str]) {
@@ -190,16 +169,6 @@ fn user_and_password<'a>(mechanism: &str, response: &'a [u8]) -> Option<(&'a str
     }
 }
 
-/// A password that has the form of a JSON Web Token is one.
-fn credential<'a>(user: &'a str, password: &'a [u8]) -> Credential<'a> {
-    match str::from_utf8(password).map(str::trim_end) {
-        Ok(token) if token.starts_with("eyJ") && token.split('.').count() == 3 => {
-            Credential::Bearer(token)
-        }
-        _ => Credential::Password(user, password),
-    }
-}
-
 /// Returns the session, and the name by which messages may call their publisher.
 async fn log_in(
     broker: &Broker,
@@ -215,7 +184,7 @@ async fn log_in(
     let (presented, credential) = match pair {
         None => (&[][..], Credential::None),
         Some(None) => (response, Credential::Malformed),
-        Some(Some((user, password))) => (response, credential(user, password)),
+        Some(Some((user, password))) => (response, Credential::of_password(user, password)),
     };
     let login = broker.authenticator.authenticate(connection, presented, credential).await;
     let login = login.map_err(|mut error| {
@@ -242,8 +211,9 @@ pub(crate) async fn update_secret(
 ) -> Result {
     let Some(id) = login.id() else { return Ok(()) };
     let authenticator = &client.broker().authenticator;
-    let new =
-        authenticator.authenticate(connection, secret, credential(&client.user, secret)).await?;
+    let new = authenticator
+        .authenticate(connection, secret, Credential::of_password(&client.user, secret))
+        .await?;
     if authenticator.renew(&new, vec![id.to_owned()])?.is_empty() {
         return Err(Code::NotAllowed.because("the new secret does not continue the session"));
     }
@@ -257,8 +227,7 @@ fn tune(tuned: ConnectionTuneOk, input: &mut Input, output: &Output) -> Result {
         return Err(Code::NotAllowed.because(text));
     }
     let heartbeat = (tuned.heartbeat > 0).then(|| Duration::from_secs(tuned.heartbeat.into()));
-    // a content header cannot be divided, so clients exceed a small limit with it
-    input.tune(FRAME_MAX, heartbeat);
+    input.tune(heartbeat);
     output.tune(frame_max, heartbeat);
     Ok(())
 }

@@ -3,7 +3,7 @@
 //!
 //! | file | owns |
 //! |---|---|
-//! | `input.rs`, `output.rs` | the bytes of a connection, their memory, and heartbeats |
+//! | `input.rs`, `output.rs` | the frames of a connection, and heartbeats |
 //! | `handshake.rs`, `client.rs` | the login, and what all channels know about the client |
 //! | `connection.rs` | the way of a frame to its channel, and the end of a connection |
 //! | `channel/` | the methods of a channel |
@@ -24,12 +24,9 @@ mod output;
 
 use futures::future::BoxFuture;
 use std::sync::Arc;
-use std::time::Duration;
-use weir_gateway::Gateway;
-use weir_net::{Accepted, Lifetime, Listener};
 
-/// Time after which a silent connection is closed, unless it is open. An open one counts as a call.
-const IDLE_MAX: Duration = Duration::from_secs(60);
+use weir_gateway::Gateway;
+use weir_net::{Accepted, IDLE_MAX, Lifetime, Listener};
 
 /// The server of all AMQP listeners of a broker.
 pub struct AmqpServer {

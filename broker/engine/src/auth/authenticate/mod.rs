@@ -48,6 +48,18 @@ pub enum Credential<'a> {
     Malformed,
 }
 
+impl<'a> Credential<'a> {
+    /// For protocols that have only passwords. One that has the form of a JSON Web Token is one.
+    pub fn of_password(user: &'a str, password: &'a [u8]) -> Self {
+        match str::from_utf8(password).map(str::trim_end) {
+            Ok(token) if token.starts_with("eyJ") && token.split('.').count() == 3 => {
+                Self::Bearer(token)
+            }
+            _ => Self::Password(user, password),
+        }
+    }
+}
+
 /// Reads the user and the password in a message of SASL PLAIN (RFC 4616). A client cannot act for
 /// another user.
 pub fn read_plain(message: &[u8]) -> Option<(&str, &[u8])> {
@@ -138,6 +150,21 @@ impl Authenticator {
                     && trust.check_proof(&state.identity, now_ms()).is_ok());
         drop(state);
         is_valid.then_some(login)
+    }
+
+    /// The mechanisms of SASL without a challenge that a connection may use. PLAIN is always the
+    /// first, because most clients know no other one.
+    pub fn simple_mechanisms(&self, origin: &weir_security::Origin) -> Vec<&'static str> {
+        let settings = self.engine.settings.borrow();
+        let listener = settings.listener(&origin.listener);
+        let accepts = |mechanism| listener.is_some_and(|l| l.authentication.contains(&mechanism));
+        let has_certificate = matches!(origin.channel, weir_security::Channel::Tls(Some(_)));
+        let all = [
+            ("PLAIN", true),
+            ("EXTERNAL", has_certificate && accepts(Mechanism::Certificate)),
+            ("ANONYMOUS", accepts(Mechanism::Anonymous)),
+        ];
+        all.into_iter().filter_map(|(name, is_offered)| is_offered.then_some(name)).collect()
     }
 
     /// Verifies a credential, which the listener has read from the bytes `presented`. Fails with

@@ -2,7 +2,7 @@
 //! and direct replies follow the commit.
 
 use super::deliveries::{Unsettled, Verdict};
-use super::replies;
+
 use super::state::Channel;
 use super::transaction::Open;
 use crate::client::Client;
@@ -33,7 +33,7 @@ impl Channel {
     }
 
     pub(super) async fn commit(&mut self, client: &Client) -> Result {
-        let Open { mut staged, settled, replies } = self.end_transaction()?;
+        let Open { mut staged, settled } = self.end_transaction()?;
         let acknowledged = settled.iter().filter(|(_, verdict)| *verdict == Verdict::Ack);
         let mut acknowledged =
             Vec::from_iter(acknowledged.flat_map(|(taken, _)| taken).map(|(_, one)| one));
@@ -41,21 +41,12 @@ impl Channel {
         for Unsettled { source, id } in acknowledged {
             staged.acknowledge(&source.subscription, *id);
         }
-        let committed = staged.commit(
-            &client.gateway,
-            &client.transaction_ids,
-            &client.session,
-            &client.namespace,
-        );
-        Box::pin(committed).await.map_err(|error| match error.kind {
+        staged.commit(client).await.map_err(|error| match error.kind {
             ErrorKind::BacklogFull => Exception { code: Code::PreconditionFailed, ..error.into() },
             _ => error.into(),
         })?;
         for (taken, verdict) in settled {
             self.end_deliveries(&taken, Some(verdict).filter(|verdict| *verdict != Verdict::Ack));
-        }
-        for (inbox, reply) in replies {
-            replies::pass(client, inbox, reply).await?;
         }
         self.consumers.sync().await;
         self.answer(false, TxCommitOk {})

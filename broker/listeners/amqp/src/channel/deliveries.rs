@@ -1,10 +1,9 @@
 //! The messages that a channel has delivered, by their tags, until the client settles them. The
 //! tasks of its consumers share this with the connection.
 
-use super::arguments::is_quorum;
 use crate::codec::methods::{BasicCancel, BasicDeliver, BasicGetOk};
 use crate::codec::{Method, Short};
-use crate::errors::{Exception, Result, is_deletion, refuse};
+use crate::errors::{Exception, Result, refuse};
 use crate::message::{Address, write_message};
 use crate::output::Output;
 use parking_lot::Mutex;
@@ -14,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::Held;
 use weir_engine::queues::FoundQueue;
-use weir_gateway::queues::{Ledger, Sink};
+use weir_gateway::queues::{Ledger, Sink, arguments, is_deletion};
 use weir_gateway::{AckId, ReceivedMessage, Settlement};
 use weir_records::Record;
 
@@ -55,11 +54,7 @@ impl Source {
         tag: Option<Vec<u8>>,
         no_ack: bool,
     ) -> Arc<Self> {
-        let requeue = match queue.declared() {
-            None => Settlement::Nack { delay_ms: None },
-            Some(declared) if is_quorum(declared) => Settlement::Nack { delay_ms: Some(0) },
-            Some(_) => Settlement::Release,
-        };
+        let requeue = arguments::requeue(queue);
         Arc::new(Self {
             ledger,
             subscription: queue.subscription.name.clone(),

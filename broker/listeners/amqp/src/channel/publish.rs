@@ -1,7 +1,7 @@
 //! The way of a complete message to its queues.
 
 use super::partial::Publish;
-use super::replies;
+
 use super::state::Channel;
 use crate::client::Client;
 use crate::codec::methods::{BasicPublish, BasicReturn, ConnectionBlocked, ConnectionUnblocked};
@@ -113,7 +113,7 @@ impl Channel {
             Some(_) if delay_ms > 0 => {
                 return refuse("a transaction cannot have a delayed message");
             }
-            Some(open) => return open.publish(client, &to, record),
+            Some(open) => return Ok(open.staged.publish(client, &to, record)?),
             None if to.route().targets.is_empty() => Copies::default(),
             None if delay_ms > 0 => Box::pin(client.publisher.schedule(to, record, at_ms)).await?,
             None => client.publisher.publish(to, record).await?,
@@ -125,9 +125,9 @@ impl Channel {
     /// Publishes a message whose routing key names an inbox.
     async fn reply(&mut self, client: &Client, inbox: String, reply: Record) -> Result {
         if let Some(open) = &mut self.transaction {
-            return open.reply(client, inbox, reply);
+            return Ok(open.staged.reply(client, inbox, reply)?);
         }
-        replies::pass(client, inbox, reply).await?;
+        client.reply(inbox, reply).await?;
         self.confirms.add(client, Copies::default()).await;
         Ok(())
     }

@@ -7,12 +7,12 @@ use crate::codec::Short;
 use crate::codec::methods::{
     QueueDeclare, QueueDeclareOk, QueueDelete, QueueDeleteOk, QueuePurge, QueuePurgeOk,
 };
-use crate::errors::{Code, Exception, Result, is_deletion, refuse};
+use crate::errors::{Code, Exception, Result, refuse};
 use crate::message::{REPLY_QUEUE, inbox_of};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::queues::{FoundQueue, generated_name};
 use weir_engine::subscribe::response::Counts;
-use weir_gateway::queues::Getter;
+use weir_gateway::queues::{Getter, is_deletion};
 use weir_security::Action;
 
 /// Limit of the attempts to declare a queue that is being deleted.
@@ -38,9 +38,7 @@ pub(super) fn explain(client: &Client, name: &str, error: Error) -> Exception {
 }
 
 async fn find(client: &Client, action: Action, name: &str) -> Result<Option<FoundQueue>> {
-    let full = client.full_name(name)?;
-    let found = client.queues().find(&client.session, &client.ownership, action, &full).await;
-    found.map_err(|error| explain(client, name, error))
+    client.find(action, name).await.map_err(|error| explain(client, name, error))
 }
 
 pub(super) async fn require(client: &Client, action: Action, name: &str) -> Result<FoundQueue> {
@@ -72,7 +70,7 @@ async fn declare(client: &Client, name: &str, declare: &QueueDeclare<'_>) -> Res
         let (queue, is_new) = match find(client, Action::Describe, name).await? {
             Some(queue) => (queue, false),
             None => {
-                let spec = arguments.spec(client, &client.full_name(name)?)?;
+                let spec = arguments.declared.spec(&client.full_name(name)?)?;
                 let created =
                     client.queues().declare(&client.session, &client.ownership, spec).await;
                 (created.map_err(|error| explain(client, name, error))?, true)

@@ -61,11 +61,3 @@ impl Replies {
         let _ = self.task.await;
     }
 }
-
-/// Passes a reply to an inbox. Fails only if the client may not do that.
-pub(super) async fn pass(client: &Client, inbox: String, reply: Record) -> Result {
-    match client.broker().inboxes.reply(&client.session, inbox, reply).await {
-        Err(error) if error.kind == ErrorKind::Denied => Err(error.into()),
-        _ => Ok(()),
-    }
-}

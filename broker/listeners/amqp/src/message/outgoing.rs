@@ -2,7 +2,7 @@
 //! that does not fit its type has its usual one, and one that AMQP cannot express is left out.
 
 use super::values::value_of;
-use super::{KEY, PROPERTY, REPLY_QUEUE, RESERVED_PREFIX, is_inbox, usual_type};
+use super::{KEY, PROPERTY, REPLY_QUEUE, is_inbox, usual_type};
 use crate::codec::{Array, Frame, Method, Payload, Properties, Short, Table, Value, write_content};
 use std::str::FromStr;
 use weir_engine::subscribe::dead_history::{self, Death, HISTORY};
@@ -54,15 +54,15 @@ pub(crate) fn write_message(
             has_history && (name.starts_with("x-first-death-") || name.starts_with("x-last-death-"))
         }
     };
-    let open = || record.headers.iter().filter(|(name, _)| !name.starts_with(RESERVED_PREFIX));
-    let types = record.header(names::TYPES).filter(|types| types.len() == open().count());
+
     let mut properties = reserved_properties(record);
-    for (at, (name, value)) in open().enumerate() {
-        let value = value.as_deref();
+    let mut count = 0;
+    for (name, tag, value) in names::typed_headers(record) {
+        count += 1;
         let usual = usual_type(name, value);
-        let tag = types.map_or(usual, |types| types[at]);
+
         if tag == PROPERTY && usual == PROPERTY {
-            *match name.as_str() {
+            *match name {
                 names::CONTENT_TYPE => &mut properties.content_type,
                 names::CONTENT_ENCODING => &mut properties.content_encoding,
                 _ => &mut properties.message_id,
@@ -85,7 +85,8 @@ pub(crate) fn write_message(
     if failures > 0 {
         put(&mut table, "x-delivery-count", Value::I64(failures.into()));
     }
-    properties.headers = (types.is_some() || !table.is_empty()).then(|| Table::encoded(&table));
+    let has_types = record.header(names::TYPES).is_some_and(|types| types.len() == count);
+    properties.headers = (has_types || !table.is_empty()).then(|| Table::encoded(&table));
 
     let inbox = properties.reply_to.filter(|address| is_inbox(address.bytes()));
     let inbox = inbox.map(|address| [REPLY_QUEUE.as_bytes(), b".", address.bytes()].concat());

@@ -1,0 +1,169 @@
+//! An open connection of a queue protocol, with the names that it uses and the queues that it owns.
+
+use super::arguments::{QueueArguments, full_name};
+use super::publisher::Publisher;
+use super::transaction_ids::TransactionIds;
+use crate::gateway::Gateway;
+use std::sync::Arc;
+use std::task::Poll;
+use weir_engine::Broker;
+use weir_engine::auth::login::Login;
+use weir_engine::error::{Error, ErrorKind};
+use weir_engine::memory::budget::{Answers, Connection};
+use weir_engine::model::Binding;
+use weir_engine::queues::{FoundQueue, Ownership, Queues};
+use weir_records::Record;
+use weir_security::{Action, Session};
+
+/// Returns true for an error that says that a queue no longer exists.
+pub fn is_deletion(error: &Error) -> bool {
+    use ErrorKind::*;
+    matches!(
+        error.kind,
+        UnknownSubscription
+            | UnknownTopic
+            | SubscriptionExpired
+            | SubscriptionRecreated
+            | TopicRecreated
+    )
+}
+
+/// See the module.
+pub struct QueueClient {
+    /// The gateway of its broker.
+    pub gateway: Gateway,
+    /// Its session.
+    pub session: Session,
+    /// The namespace of its names.
+    pub namespace: String,
+    /// Its share of the memory for deliveries.
+    pub answers: Answers,
+    /// Its temporary queues.
+    pub ownership: Ownership,
+    /// Publishes its messages in order.
+    pub publisher: Publisher,
+    /// Whether the broker knows all declarations from before the last read. The listener clears it.
+    pub is_caught_up: bool,
+    pub(super) transaction_ids: Arc<TransactionIds>,
+    login: Arc<Login>,
+}
+
+impl QueueClient {
+    /// Admits a connection whose client has logged in. `namespace` replaces that of the session.
+    pub fn open(
+        gateway: &Gateway,
+        transaction_ids: &Arc<TransactionIds>,
+        connection: &Arc<Connection>,
+        login: Arc<Login>,
+        namespace: Option<&str>,
+    ) -> Result<Self, Error> {
+        let (broker, session) = (gateway.broker(), login.session.clone());
+        let namespace = weir_proto::names::part(namespace.unwrap_or(&session.namespace));
+        let namespace = namespace.map_err(|why| Error::new(ErrorKind::InvalidName, why))?;
+        broker.quotas().count_connection(&session, connection)?;
+        Ok(Self {
+            gateway: gateway.clone(),
+            publisher: Publisher::new(gateway, &session, &namespace),
+            ownership: broker.queues.open()?,
+            answers: broker.budget().answers(connection.clone()),
+            transaction_ids: transaction_ids.clone(),
+            is_caught_up: false,
+            session,
+            namespace,
+            login,
+        })
+    }
+
+    /// Its broker.
+    pub fn broker(&self) -> &Broker {
+        self.gateway.broker()
+    }
+
+    /// The queues of the cluster.
+    pub fn queues(&self) -> &Queues {
+        &self.broker().queues
+    }
+
+    /// Waits until its session ends.
+    pub fn logged_out(&self) -> impl Future<Output = Error> + use<> {
+        let mut session = self.login.end();
+        std::future::poll_fn(move |task| match session.guard(task, |_| Poll::<()>::Pending) {
+            Poll::Ready(Err(why)) => Poll::Ready(why),
+            _ => Poll::Pending,
+        })
+    }
+
+    /// Must precede the lookup of a name.
+    pub async fn catch_up(&mut self) -> Result<(), Error> {
+        if !self.is_caught_up {
+            self.queues().catch_up().await?;
+            self.is_caught_up = true;
+        }
+        Ok(())
+    }
+
+    /// Returns the full name of a queue or an exchange. That of the default exchange is empty.
+    pub fn full_name(&self, name: &str) -> Result<String, Error> {
+        full_name(&self.namespace, name)
+    }
+
+    /// Finds a queue for an action, as [`Queues::find`] does.
+    pub async fn find(&self, action: Action, name: &str) -> Result<Option<FoundQueue>, Error> {
+        self.queues().find(&self.session, &self.ownership, action, &self.full_name(name)?).await
+    }
+
+    /// As [`Self::find`], for a queue that must exist.
+    pub async fn require(&self, action: Action, name: &str) -> Result<FoundQueue, Error> {
+        self.find(action, name).await?.ok_or_else(|| {
+            let text = format!("queue {name} does not exist in namespace {}", self.namespace);
+            Error::new(ErrorKind::UnknownSubscription, text)
+        })
+    }
+
+    /// Creates a queue, unless it exists. `selector` selects the messages that it keeps.
+    pub async fn declare(
+        &self,
+        name: &str,
+        arguments: &QueueArguments,
+        selector: &str,
+    ) -> Result<(), Error> {
+        weir_engine::subscribe::selector::Selector::parse(selector)?;
+        self.broker().quotas().admit_request(&self.session).await?;
+        let mut spec = arguments.spec(&self.full_name(name)?)?;
+        spec.subscription.selector = selector.to_owned();
+        self.queues().declare(&self.session, &self.ownership, spec).await.map(drop)
+    }
+
+    /// Routes the messages of an exchange that match a key to a queue.
+    pub async fn bind(&self, queue: &str, exchange: &str, key: &str) -> Result<(), Error> {
+        let binding = Binding {
+            source: self.full_name(exchange)?,
+            key: key.to_owned(),
+            destination: self.full_name(queue)?,
+            ..Default::default()
+        };
+        self.queues().set_binding(&self.session, &self.ownership, binding, true).await
+    }
+
+    /// Deletes a queue with its messages, if it exists.
+    pub async fn delete(&self, name: &str) -> Result<(), Error> {
+        match self.find(Action::Manage, name).await? {
+            Some(queue) => self.queues().delete(&self.session, &queue).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Passes a reply to an inbox. Fails only if the client may not do that; as in RabbitMQ, a
+    /// reply that does not arrive is dropped.
+    pub async fn reply(&self, inbox: String, reply: Record) -> Result<(), Error> {
+        match self.broker().inboxes.reply(&self.session, inbox, reply).await {
+            Err(error) if error.kind == ErrorKind::Denied => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Deletes its temporary queues.
+    pub async fn close(self) {
+        Box::pin(self.gateway.broker().queues.release(self.ownership)).await;
+    }
+}

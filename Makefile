@@ -62,6 +62,7 @@ system: examples nextest ## run the tests with clusters of broker processes, the
 	$(NEXTEST) --features weir-client/opentelemetry --test opentelemetry
 	./tests/clients/packages/run.sh
 	./tests/clients/amqp/run.sh
+	./tests/clients/activemq/run.sh
 	$(call install,skopeo)
 	./packaging/test.sh
 	ADAPTERS=kcat,franz $(NEXTEST) --test system --run-ignored only $(QUICK_KAFKA)
@@ -112,6 +113,18 @@ rabbitmq-kills: build nextest ## publish and consume over AMQP at three brokers,
 
 rabbitmq-suites: build ## run the integration tests of amqp091-go and kombu against Weir, or AGAINST=rabbitmq; SUITE=name and ONLY=PATTERN select
 	@status=0; for suite in $(or $(SUITE),amqp091 kombu); do ./tests/compat/$$suite/run.sh '$(ONLY)' || status=1; done; exit $$status
+
+activemq-clients: PACKAGES += default-jdk-headless maven
+activemq-clients: build ## test the clients of JMS, AMQP 1.0, STOMP and ZeroMQ with Weir and with the oracles; ONLY=name selects tests
+	AGAINST=weir ./tests/clients/activemq/run.sh -m 'not failover' -k '$(ONLY)'
+	AGAINST=oracles ./tests/clients/activemq/run.sh -m 'not failover' -k '$(ONLY)'
+
+activemq-kills: build ## publish over STOMP and AMQP 1.0 at three brokers, while KILLS (20) leaders are killed
+	KILLS=$(or $(KILLS),20) ./tests/clients/activemq/run.sh -m failover -s
+
+joram: PACKAGES += default-jdk-headless maven
+joram: build ## run the JMS tests of Joram against Weir, or AGAINST=activemq; ONLY=PATTERN selects
+	./tests/compat/joram/run.sh '$(ONLY)'
 
 # Commit of the last release.
 RELEASED := 75e0bd3
@@ -233,7 +246,7 @@ transactions: build ## transfer amounts in transactions for MINUTES (10), while 
 
 # NATS needs Go, too, in a newer version than Debian has.
 bench: PACKAGES += $(if $(filter all systems share kafka-tools rabbitmq-client rocketmq-client,$(WHAT)),default-jdk-headless maven)
-bench: PACKAGES += $(if $(filter all embedded,$(WHAT)),libzmq3-dev)
+bench: PACKAGES += $(if $(filter all embedded zmq-proxy,$(WHAT)),libzmq3-dev)
 bench: build ## run the measurement WHAT, with ROUNDS (5) and SCALE (1); WHAT=all writes the published figures; without WHAT, list them all
 	$(if $(filter all nats,$(WHAT)),@command -v go > /dev/null || { echo "please install Go 1.26 or newer first (https://go.dev)"; exit 1; })
 	cargo build --release --locked --workspace --bin weir-measure --bin weir-bench-embedded

@@ -36,12 +36,28 @@ cluster:
     enabled: false
     # Port of the Kafka listener.
     port: 9092
-  # A listener for RabbitMQ's clients (AMQP 0-9-1), with the security of the gRPC port. With TLS it also accepts the passwords of StreamUsers. Cannot be combined with security.listeners.
+  # A listener for RabbitMQ's clients and JMS (AMQP 0-9-1 and 1.0), with the security of the gRPC port. With TLS it also accepts the passwords of StreamUsers. Cannot be combined with security.listeners.
   amqp:
-    # Add a listener for RabbitMQ's clients.
+    # Add a listener for RabbitMQ's clients and JMS.
     enabled: false
     # Port of the AMQP listener.
     port: 5672
+  # A listener for STOMP, with the security of the AMQP listener. Browsers use the path /ws of cluster.http instead. Cannot be combined with security.listeners.
+  stomp:
+    # Add a listener for STOMP clients.
+    enabled: false
+    # Port of the STOMP listener.
+    port: 61613
+  # A listener for ZeroMQ's sockets, which serves one topic and has no TLS. Cannot be combined with security.listeners, where you can declare several.
+  zmtp:
+    # Add a listener for ZeroMQ's sockets.
+    enabled: false
+    # Port of the ZMTP listener.
+    port: 5555
+    # The topic that it serves; required.
+    topic: ""
+    # Accept the passwords of StreamUsers without TLS; required unless security.mode is Off.
+    allowPlaintextCredentials: false
   # Whether volumes are kept when the StreamCluster is deleted: Retain or Delete.
   deletionPolicy: Retain
   # How an upgrade is finalized, after which brokers cannot return to the previous version: auto (by the operator) or manual. Empty: auto.
@@ -65,7 +81,7 @@ cluster:
 # Security of the cluster `default`. Its brokers and the operator use mutual TLS in every mode.
 security:
   # Enforce: clients need TLS, a credential and a grant. Optional: all are served, and missing grants are logged. "Off": no TLS and no checks.
-  # Empty: Enforce, except that a cluster from a version without security stays open until you set a mode, cluster.apis, cluster.http, cluster.kafka or cluster.amqp.
+  # Empty: Enforce, except that a cluster from a version without security stays open until you set a mode, cluster.apis, or one of the further listeners of cluster.
   mode: ""
   # What ServiceAccounts may do in their own namespace without an AccessPolicy.
   sameNamespace: [Publish, Read, Consume]

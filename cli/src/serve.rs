@@ -98,6 +98,11 @@ pub(crate) async fn run(serve: Serve, output: Output) -> anyhow::Result<()> {
     let secrets =
         serve.secure.then(|| Secrets::prepare(&folder::of_security(&serve), &serve, &list));
     let secrets = secrets.transpose()?;
+    anyhow::ensure!(
+        !(serve.secure && serve.listeners.lack_tls()),
+        "--zmtp: ZeroMQ has no TLS; with --secure, declare its listener in --settings, with \
+         allowPlaintextCredentials"
+    );
     if !serve.secure && serve.listeners.need_tls() {
         secrets::issue_serving(&folder::of_security(&serve), &serve)?;
     }
@@ -402,7 +407,14 @@ async fn print(
                 "client": clients[at], "peer": a.peer.to_string(), "admin": a.admin.to_string(),
                 "metrics": a.metrics.to_string()});
             for protocol in weir_security::settings::Protocol::optional() {
-                json[protocol.row().name] = serde_json::json!(a.of(protocol));
+                json[protocol.row().name] = serde_json::Value::Null;
+            }
+            for (flag, address) in &a.further {
+                let field = &mut json[flag.protocol.row().name];
+                match &flag.topic {
+                    Some(topic) => field[topic] = serde_json::json!(address),
+                    None => *field = serde_json::json!(address),
+                }
             }
             json
         };
@@ -425,7 +437,10 @@ async fn print(
             let id = id(name);
             let pid = pid(at);
             let client = &clients[at];
-            let further = a.further.iter().map(|(of, at)| format!(" {} {at},", of.row().title));
+            let further = a.further.iter().map(|(of, at)| {
+                let topic = of.topic.as_ref().map(|topic| format!("{topic}=")).unwrap_or_default();
+                format!(" {} {topic}{at},", of.protocol.row().title)
+            });
             let further = further.collect::<Vec<_>>().concat();
             format!(
                 "broker {id} ({name}, pid {pid}): clients {client},{further} admin {admin}, \

@@ -193,6 +193,7 @@ fn listener(listener: &Listener) -> Result<settings::Listener, String> {
     let reserved = ["grpc-peer", "grpc-admin", "peer", "admin", "internal", "metrics"];
     require(!reserved.contains(&&**name), listeners::RESERVED_NAME)?;
     require(!authentication.is_empty(), listeners::NO_MECHANISM)?;
+    require(listener.topic.is_some() == (listener.protocol == Protocol::Zmtp), listeners::TOPIC)?;
     let is_encrypted = tls.mode != TlsMode::Off || listener.allow_plaintext_credentials;
     let is_anonymous = authentication.iter().all(|m| *m == Mechanism::Anonymous);
     require(is_encrypted || is_anonymous, listeners::PLAINTEXT)?;
@@ -201,7 +202,7 @@ fn listener(listener: &Listener) -> Result<settings::Listener, String> {
     {
         let by_port = kind.has_port_for_each_broker();
         require(!by_port || port.is_some_and(|port| port <= 65_436), listeners::NO_FIRST_PORT)?;
-        let has_one_address = listener.protocol == Protocol::Amqp && bootstrap_host.is_some();
+        let has_one_address = listener.protocol.row().has_queues && bootstrap_host.is_some();
         require(!hosts.is_empty() || has_one_address, listeners::NO_HOSTS)?;
         let differs = hosts.first().is_none_or(|host| by_port || host.contains(ORDINAL));
         require(differs, listeners::NO_ORDINAL)?;
@@ -215,6 +216,7 @@ fn listener(listener: &Listener) -> Result<settings::Listener, String> {
         protocol: listener.protocol,
         apis: listener.apis.clone(),
         cors: listener.cors.clone(),
+        topic: listener.topic.clone(),
         port: Some(*port as u16),
         tls: tls.mode,
         authentication: authentication.clone(),
@@ -326,6 +328,7 @@ mod tests {
             ("listeners: [{name: a, exposure: {hosts: ['{ordinal}..org']}}]", "not a DNS name"),
             ("listeners: [{name: a, exposure: {bootstrapHost: a.org}}]", listeners::NO_HOSTS),
             ("listeners: [{name: a, protocol: amqp, exposure: {}}]", listeners::NO_HOSTS),
+            ("listeners: [{name: a, protocol: zmtp}]", listeners::TOPIC),
             ("listeners: [{name: a, protocol: amqp}]", listeners::FIRST_IS_NATIVE),
             ("listeners: [{name: a, protocol: http}]", listeners::FIRST_IS_NATIVE),
             ("listeners: [{name: a, apis: [pubsub]}]", listeners::FIRST_IS_NATIVE),

@@ -136,6 +136,29 @@ fn the_amqp_listener_has_the_security_of_the_mode_and_accepts_passwords_with_tls
 
 #[test]
 #[ignore = "needs Helm: make e2e"]
+fn stomp_has_the_security_of_amqp_and_zmtp_has_only_passwords_without_tls() {
+    let zmtp = "cluster.zmtp.enabled=true,cluster.zmtp.topic=jobs";
+    for (security, wanted) in [
+        (
+            "cluster.zmtp.allowPlaintextCredentials=true",
+            ["Required [ServiceAccount, Certificate, Plain] None", "Off [Plain] Some(\"jobs\")"],
+        ),
+        ("security.mode=Off", ["Off [Anonymous] None", "Off [Anonymous] Some(\"jobs\")"]),
+    ] {
+        for text in rendered(&format!("{security},cluster.stomp.enabled=true,{zmtp}"), &[]) {
+            let spec: weir_crds::StreamClusterSpec =
+                serde_json::from_value(cluster(&text)).unwrap();
+            let listeners = spec.settings("weir").unwrap().listeners.split_off(1);
+            let found = listeners
+                .iter()
+                .map(|l| format!("{:?} {:?} {:?}", l.tls, l.authentication, l.topic));
+            assert_eq!(Vec::from_iter(found), wanted);
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs Helm: make e2e"]
 fn secrets_and_workloads_are_granted_only_in_the_listed_namespaces() {
     for text in rendered("secretNamespaces={shop,weir}", &[]) {
         let bound = |kind: &str| -> Vec<_> {

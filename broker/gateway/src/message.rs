@@ -42,6 +42,12 @@ pub const CLUSTER_ID: &str = "weir-cluster-id";
 pub const AMQP_PRIORITY: &str = "weir-amqp-priority";
 /// A byte with the type of each header whose name does not begin with `weir-`, in their order.
 pub const TYPES: &str = "weir-types";
+/// A frame of a message of ZeroMQ before its last one. The header is repeated for each.
+pub const FRAME: &str = "weir-frame";
+/// What only AMQP 1.0 has, in its encoding: the kind of the body, annotations, and some properties.
+pub const AMQP10: &str = "weir-amqp10";
+/// Container that has published the message to a topic of JMS, for subscribers with `noLocal`.
+pub const SENDER: &str = "weir-sender";
 /// Parent span of W3C Trace Context.
 pub const TRACEPARENT: &str = "traceparent";
 /// State of W3C Trace Context.

@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{SetOnce, watch};
 use weir_amqp::AmqpServer;
+use weir_amqp10::Amqp10Server;
 use weir_engine::memory::budget::Budget;
 use weir_engine::metrics::Metrics;
 use weir_engine::{Broker, runtime::exit};
@@ -22,7 +23,9 @@ use weir_peer::service::PeerService;
 use weir_proto::inproc::{self, Registration};
 use weir_proto::v1;
 use weir_security::settings::{DEFAULT_LISTENER, METRICS_LISTENER, Protocol, Settings};
+use weir_stomp::StompServer;
 use weir_tls::dial::Dialer;
+use weir_zmtp::ZmtpServer;
 
 /// A server that is created later in the start.
 type Later<L> = Arc<SetOnce<Arc<L>>>;
@@ -33,6 +36,8 @@ struct Servers {
     web: Later<ApiServer>,
     kafka: Later<KafkaServer>,
     amqp: Later<AmqpServer>,
+    stomp: Later<StompServer>,
+    zmtp: Later<ZmtpServer>,
     peers: Later<GrpcServer>,
     forwarded: ForwardedServices,
     admins: Later<GrpcServer>,
@@ -154,6 +159,8 @@ impl Ports {
             web: for_web,
             kafka,
             amqp,
+            stomp,
+            zmtp,
             admins: for_admins,
             forwarded,
             peers: _,
@@ -161,10 +168,17 @@ impl Ports {
         } = &self.servers;
         forwarded.start(context);
         let _ = self.running.set(Broker::clone(context));
-        let web = ApiServer::new(context.gateway().clone(), clients.clone(), config.deadlines);
+        let (gateway, ids) = (context.gateway(), Arc::default());
+        let for_stomp =
+            StompServer::new(gateway.clone(), Arc::clone(&ids), config.deadlines.ping_after);
+        let web =
+            ApiServer::new(gateway.clone(), clients.clone(), for_stomp.clone(), config.deadlines);
         let _ = for_web.set(web);
         let _ = kafka.set(KafkaServer::new(Broker::clone(context)));
-        let _ = amqp.set(AmqpServer::new(context.gateway().clone()));
+        let amqp10 = Amqp10Server::new(gateway.clone(), Arc::clone(&ids));
+        let _ = amqp.set(AmqpServer::new(gateway.clone(), Arc::clone(&ids), amqp10));
+        let _ = stomp.set(for_stomp);
+        let _ = zmtp.set(ZmtpServer::new(gateway.clone(), ids));
         let _ = for_clients.set(GrpcServer::new(clients, config.deadlines));
         let _ = for_admins.set(GrpcServer::new(admins, config.deadlines));
         Ok(registration)
@@ -184,6 +198,8 @@ fn opener(servers: Servers, limits: Arc<Limits>, of_scrapers: Arc<Limits>) -> Op
             Protocol::Http => serve(socket, port, &servers.web),
             Protocol::Kafka => serve(socket, port, &servers.kafka),
             Protocol::Amqp => serve(socket, port, &servers.amqp),
+            Protocol::Stomp => serve(socket, port, &servers.stomp),
+            Protocol::Zmtp => serve(socket, port, &servers.zmtp),
         }
     })
 }

@@ -94,9 +94,11 @@ template:
 {{- $http := .Values.cluster.http | default dict }}
 {{- $kafka := .Values.cluster.kafka | default dict }}
 {{- $amqp := .Values.cluster.amqp | default dict }}
-{{- if or .Values.cluster.apis $http.enabled $kafka.enabled $amqp.enabled }}
+{{- $stomp := .Values.cluster.stomp | default dict }}
+{{- $zmtp := .Values.cluster.zmtp | default dict }}
+{{- if or .Values.cluster.apis $http.enabled $kafka.enabled $amqp.enabled $stomp.enabled $zmtp.enabled }}
 {{- $security := .Values.security | default dict }}
-{{- if $security.listeners }}{{ fail "cluster.apis, cluster.http, cluster.kafka and cluster.amqp cannot be used with security.listeners; set apis and protocol in that list" }}{{ end }}
+{{- if $security.listeners }}{{ fail "cluster.apis, cluster.http, cluster.kafka, cluster.amqp, cluster.stomp and cluster.zmtp cannot be used with security.listeners; set apis and protocol in that list" }}{{ end }}
 {{- $grpc := include "weir.listenersOfSecurity" . | fromYamlArray | first | default (dict "name" "grpc") }}
 {{- $all := list (merge (dict "apis" (prepend (.Values.cluster.apis | default list) "weir" | uniq)) $grpc) }}
 {{- if $http.enabled }}
@@ -110,12 +112,23 @@ template:
 {{- end }}
 {{- $all = append $all (merge $own $grpc) }}
 {{- end }}
-{{- if $amqp.enabled }}
-{{- $own := dict "name" "amqp" "protocol" "amqp" "port" ($amqp.port | default 5672) }}
+{{- $queues := list }}
+{{- if $amqp.enabled }}{{ $queues = append $queues (dict "name" "amqp" "protocol" "amqp" "port" ($amqp.port | default 5672)) }}{{ end }}
+{{- if $stomp.enabled }}{{ $queues = append $queues (dict "name" "stomp" "protocol" "stomp" "port" ($stomp.port | default 61613)) }}{{ end }}
+{{- range $own := $queues }}
 {{- if ne (toString $security.mode) "Off" }}
 {{- $_ := set $own "authentication" (append ($grpc.authentication | default (list "serviceAccount" "certificate")) "plain") }}
 {{- end }}
 {{- $all = append $all (merge $own $grpc) }}
+{{- end }}
+{{- if $zmtp.enabled }}
+{{- $topic := required "cluster.zmtp.topic must name the topic that the listener serves" $zmtp.topic }}
+{{- $own := dict "name" "zmtp" "protocol" "zmtp" "port" ($zmtp.port | default 5555) "topic" $topic "tls" (dict "mode" "Off") "authentication" (list "anonymous") }}
+{{- if ne (toString $security.mode) "Off" }}
+{{- if not $zmtp.allowPlaintextCredentials }}{{ fail "ZeroMQ has no TLS, so passwords would not be encrypted; set cluster.zmtp.allowPlaintextCredentials if the network is" }}{{ end }}
+{{- $own = merge (dict "authentication" (list "plain") "allowPlaintextCredentials" true) $own }}
+{{- end }}
+{{- $all = append $all $own }}
 {{- end }}
 {{- toYaml $all }}
 {{- else }}{{ include "weir.listenersOfSecurity" . }}

@@ -117,11 +117,11 @@ pub(super) fn addresses(serve: &Serve, end: Instant) -> anyhow::Result<Vec<Addre
         let metrics =
             ports.take("--metrics-listen", metrics, i, &format!("metrics of weir-{i}"))?;
         let mut further = Vec::new();
-        for &(protocol, port) in &serve.listeners.ports.0 {
-            let ProtocolRow { flag, title, .. } = protocol.row();
-            let base = SocketAddr::new(serve.listen.ip(), port);
+        for given in &serve.listeners.ports.0 {
+            let ProtocolRow { flag, title, .. } = given.protocol.row();
+            let base = SocketAddr::new(serve.listen.ip(), given.port);
             let what = format!("{title} clients of weir-{i}");
-            further.push((protocol, ports.take(&format!("--{flag}"), base, i * 10, &what)?));
+            further.push((given.clone(), ports.take(&format!("--{flag}"), base, i * 10, &what)?));
         }
         Ok(Addresses { name: format!("weir-{i}"), client, peer, admin, metrics, further })
     };

@@ -1,8 +1,8 @@
 //! The flags of `weir serve` that add APIs and listeners.
 
-use super::member::Addresses;
+use super::member::{Addresses, PortFlag};
 use crate::args;
-use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use weir_security::settings::{Api, Listener, Mechanism, Protocol, ProtocolRow};
 
 #[derive(Args, Clone)]
@@ -19,12 +19,26 @@ pub(super) struct Flags {
     cors_origin: Vec<String>,
 }
 
-/// The port of the first broker for each protocol whose flag is given.
 #[derive(Clone)]
-pub(super) struct PortFlags(pub(super) Vec<(Protocol, u16)>);
+pub(super) struct PortFlags(pub(super) Vec<PortFlag>);
 
-fn port_flag(ProtocolRow { name, clients, flag, port, .. }: ProtocolRow) -> Arg {
+fn topic_and_port(text: &str) -> Result<PortFlag, String> {
+    let (topic, port) = text.rsplit_once('=').ok_or("use TOPIC=PORT, such as jobs=5555")?;
+    weir_proto::names::full_name(topic)?;
+    let port = port.parse().or(Err("the port must be 0 to 65535"))?;
+    Ok(PortFlag { protocol: Protocol::Zmtp, port, topic: Some(topic.to_owned()) })
+}
+
+fn port_flag(protocol: Protocol) -> Arg {
+    let ProtocolRow { name, clients, flag, port, .. } = protocol.row();
     let mut arg = Arg::new(flag).long(flag).value_name("PORT");
+    if protocol == Protocol::Zmtp {
+        arg = arg.value_name("TOPIC=PORT").action(ArgAction::Append).value_parser(topic_and_port);
+        return arg.help(format!(
+            "A topic, and the port at which the first broker serves it to {clients}, such as \
+             jobs={port}. The first socket creates a memory topic if there is none. Can be repeated"
+        ));
+    }
     let mut usual = format!("such as {port}");
     if flag == name {
         // clap takes only static texts
@@ -39,7 +53,7 @@ fn port_flag(ProtocolRow { name, clients, flag, port, .. }: ProtocolRow) -> Arg 
 
 impl Args for PortFlags {
     fn augment_args(command: Command) -> Command {
-        command.args(Protocol::optional().map(|protocol| port_flag(protocol.row())))
+        command.args(Protocol::optional().map(port_flag))
     }
 
     fn augment_args_for_update(command: Command) -> Command {
@@ -49,8 +63,13 @@ impl Args for PortFlags {
 
 impl FromArgMatches for PortFlags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let given = |of: Protocol| Some((of, *matches.get_one::<u16>(of.row().flag)?));
-        Ok(Self(Protocol::optional().filter_map(given).collect()))
+        let given = |protocol: Protocol| {
+            let port = *matches.get_one::<u16>(protocol.row().flag)?;
+            Some(PortFlag { protocol, port, topic: None })
+        };
+        let single = Protocol::optional().filter(|of| *of != Protocol::Zmtp).filter_map(given);
+        let topics = matches.get_many::<PortFlag>(Protocol::Zmtp.row().flag);
+        Ok(Self(single.chain(topics.into_iter().flatten().cloned()).collect()))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -73,8 +92,13 @@ impl Flags {
         self.apis.contains(&Api::Rocketmq)
     }
 
+    /// Returns true if some clients cannot use TLS.
+    pub(super) fn lack_tls(&self) -> bool {
+        self.ports.0.iter().any(|flag| flag.protocol == Protocol::Zmtp)
+    }
+
     /// Adds the APIs to the first listener, and further listeners with the same security. With
-    /// `adds_basic`, the listeners for HTTP and AMQP also accept passwords as they are: their
+    /// `adds_basic`, the listeners for HTTP and queues also accept passwords as they are: their
     /// clients cannot use SCRAM.
     pub(super) fn apply(
         &self,
@@ -88,11 +112,17 @@ impl Flags {
             main.apis = Api::ALL.into_iter().filter(is_wanted).collect();
         }
         let main = main.clone();
-        for &(protocol, port) in &self.ports.0 {
-            let port_of = |at: &Addresses| Some((at.name.clone(), at.of(protocol)?.port()));
+        for (index, &PortFlag { protocol, port, ref topic }) in self.ports.0.iter().enumerate() {
+            let port_of = |at: &Addresses| Some((at.name.clone(), at.further.get(index)?.1.port()));
+            let name =
+                match self.ports.0[..index].iter().filter(|it| it.protocol == protocol).count() {
+                    0 => protocol.row().name.to_owned(),
+                    earlier => format!("{}-{}", protocol.row().name, earlier + 1),
+                };
             let mut listener = Listener {
-                name: protocol.row().name.to_owned(),
+                name,
                 protocol,
+                topic: topic.clone(),
                 apis: Vec::new(),
                 auto_create_topics: protocol == Protocol::Kafka,
                 port: Some(port),
@@ -102,7 +132,7 @@ impl Flags {
             if protocol == Protocol::Http {
                 listener.cors.origins.clone_from(&self.cors_origin);
             }
-            if matches!(protocol, Protocol::Http | Protocol::Amqp) {
+            if protocol == Protocol::Http || protocol.row().has_queues {
                 listener.authentication.extend(adds_basic.then_some(Mechanism::Plain));
             }
             listeners.push(listener);

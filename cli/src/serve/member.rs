@@ -3,6 +3,16 @@
 use std::net::SocketAddr;
 use weir_security::settings::Protocol;
 
+/// A listener that a flag adds.
+#[derive(Clone)]
+pub(super) struct PortFlag {
+    pub(super) protocol: Protocol,
+    /// That of the first broker.
+    pub(super) port: u16,
+    /// Only for ZMTP.
+    pub(super) topic: Option<String>,
+}
+
 /// Name and addresses of one broker.
 #[derive(Clone)]
 pub(super) struct Addresses {
@@ -11,12 +21,6 @@ pub(super) struct Addresses {
     pub(super) peer: SocketAddr,
     pub(super) admin: SocketAddr,
     pub(super) metrics: SocketAddr,
-    /// Those of the protocols beside gRPC.
-    pub(super) further: Vec<(Protocol, SocketAddr)>,
-}
-
-impl Addresses {
-    pub(super) fn of(&self, protocol: Protocol) -> Option<SocketAddr> {
-        self.further.iter().find(|(own, _)| *own == protocol).map(|(_, at)| *at)
-    }
+    /// Those of the listeners that flags add, in their order.
+    pub(super) further: Vec<(PortFlag, SocketAddr)>,
 }

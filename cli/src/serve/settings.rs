@@ -96,7 +96,7 @@ pub(super) fn write(serve: &Serve, list: &[Addresses]) -> anyhow::Result<()> {
             listener.certificate.get_or_insert_with(secrets::serving);
         }
     }
-    let source = if serve.settings.is_some() { "--settings" } else { "--cors-origin" };
+    let source = if serve.settings.is_some() { "--settings" } else { "--cors-origin or --zmtp" };
     settings.check().map_err(|why| anyhow::anyhow!("{source}: {why}"))?;
     let text = serde_yaml_ng::to_string(&settings)?;
     if std::fs::read_to_string(&path).is_ok_and(|written| written == text) {

@@ -29,7 +29,8 @@ pub(crate) const TWO_SOURCES: &str = "set secretRef or issuerRef, not both";
 pub(crate) const NO_ORDINAL: &str =
     "the first host must contain {ordinal}, because clients connect to each broker";
 pub(crate) const NO_HOSTS: &str =
-    "exposure needs hosts; only with the protocol amqp, bootstrapHost alone is enough";
+    "exposure needs hosts; only with amqp, stomp and zmtp, bootstrapHost alone is enough";
+pub(crate) const TOPIC: &str = "the protocol zmtp needs a topic, and the others have none";
 pub(crate) const NO_FIRST_PORT: &str =
     "NodePort and PortForward need port, the port of the first broker, up to 65436";
 pub(crate) const NO_BOOTSTRAP: &str =
@@ -47,15 +48,16 @@ pub(crate) const NO_BOOTSTRAP: &str =
 #[x_kube(validation = Rule::new("self.protocol == 'http' || !has(self.cors)")
     .message("cors needs the protocol http"))]
 #[x_kube(validation = Rule::new("!has(self.exposure) || has(self.exposure.hosts) || \
-    self.protocol == 'amqp' && has(self.exposure.bootstrapHost)").message(NO_HOSTS))]
+    self.protocol in ['amqp', 'stomp', 'zmtp'] && has(self.exposure.bootstrapHost)").message(NO_HOSTS))]
+#[x_kube(validation = Rule::new("(self.protocol == 'zmtp') == has(self.topic)").message(TOPIC))]
 pub struct Listener {
     /// Name of the listener and of its port in Services.
     #[schemars(length(max = 15), regex(pattern = LABEL_PATTERN))]
     #[x_kube(validation = Rule::new("!(self in ['grpc-peer', 'grpc-admin', 'peer', 'admin', \
         'internal', 'metrics'])").message(RESERVED_NAME))]
     pub name: String,
-    /// Protocol of its clients: `grpc`, `kafka`, `amqp` (AMQP 0-9-1), or `http` for JSON,
-    /// server-sent events, WebSocket and gRPC-Web.
+    /// Protocol of its clients: `grpc`, `kafka`, `amqp` (AMQP 0-9-1 and 1.0), `stomp`, `zmtp`
+    /// (ZeroMQ), or `http` for JSON, server-sent events, WebSocket and gRPC-Web.
     #[serde(default)]
     pub protocol: Protocol,
     /// APIs of a gRPC listener: `weir`, `pubsub` (Google Pub/Sub) and `rocketmq` (RocketMQ 5).
@@ -66,6 +68,10 @@ pub struct Listener {
     /// Web pages that may use an HTTP listener. Default: none.
     #[serde(default, skip_serializing_if = "is_default")]
     pub cors: Cors,
+    /// The topic that a ZMTP listener serves; required there.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 320))]
+    pub topic: Option<String>,
     /// Port of the brokers and of their Services.
     #[serde(default = "client_port")]
     #[schemars(range(min = 1024, max = 65535))]
@@ -99,6 +105,7 @@ impl Default for Listener {
             protocol: Protocol::Grpc,
             apis: Vec::new(),
             cors: Cors::default(),
+            topic: None,
             port: client_port(),
             namespace: None,
             tls: ListenerTls::default(),
@@ -165,8 +172,8 @@ pub struct Exposure {
     #[serde(default, rename = "type")]
     pub kind: ExposureKind,
     /// DNS names in the certificate, such as `b{ordinal}.weir.example.org`. Each broker advertises
-    /// the first one, with its ordinal, and has a Service. A listener of the protocol `amqp` may
-    /// have only `bootstrapHost`, because any broker serves its clients.
+    /// the first one, with its ordinal, and has a Service. A listener of `amqp`, `stomp` or `zmtp`
+    /// may have only `bootstrapHost`, because any broker serves its clients.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(min = 1, max = 4))]
     #[schemars(inner(length(max = 253), regex(pattern = "^([-.a-z0-9]|[{]ordinal[}])+$")))]

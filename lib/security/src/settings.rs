@@ -147,6 +147,9 @@ pub struct Listener {
     /// Whether a Kafka listener creates a topic when a client asks for its metadata.
     #[serde(skip_serializing_if = "is_default")]
     pub auto_create_topics: bool,
+    /// The topic that a ZMTP listener serves; required there.
+    #[serde(skip_serializing_if = "is_default")]
+    pub topic: Option<String>,
     /// Port at the IP address of `--client-listen`; 0 for a free one. Default: the port of
     /// `--client-listen`.
     pub port: Option<u16>,
@@ -183,6 +186,7 @@ impl Listener {
     /// of that version can stay.
     pub fn continues(&self, earlier: &Self) -> bool {
         self.protocol == earlier.protocol
+            && self.topic == earlier.topic
             && Api::ALL.into_iter().all(|api| self.serves(api) || !earlier.serves(api))
             && earlier.cors.origins.iter().all(|origin| self.cors.origins.contains(origin))
     }

@@ -783,6 +783,10 @@ pub struct PullRequest {
     /// Replaces a question that has no answer yet.
     #[prost(message, optional, tag = "72")]
     pub question: ::core::option::Option<PullQuestion>,
+    /// An SQL-92 selector of this consumer alone, in the mode SHARED. Messages that it does not select
+    /// remain for other consumers. It must precede the first credit, and cannot be changed.
+    #[prost(string, tag = "73")]
+    pub selector: ::prost::alloc::string::String,
 }
 /// Limits of the messages that a consumer holds at one time.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -914,6 +918,13 @@ pub struct PullQuestion {
     /// First acknowledges all messages that are not leased. It requires the grant Seek.
     #[prost(bool, tag = "3")]
     pub purge: bool,
+    /// The consumer first receives all that is ready for it within its limits. The answer does not wait
+    /// for acknowledgements.
+    #[prost(bool, tag = "4")]
+    pub drain: bool,
+    /// Asks for `pending`, from this offset on.
+    #[prost(uint64, optional, tag = "5")]
+    pub browse_from: ::core::option::Option<u64>,
 }
 /// The answer to a PullQuestion.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -930,6 +941,9 @@ pub struct PullAnswer {
     /// Messages that the purge has acknowledged.
     #[prost(uint64, tag = "4")]
     pub purged: u64,
+    /// The first messages from `browse_from` on that are not acknowledged; not set if there are none.
+    #[prost(message, optional, tag = "5")]
+    pub pending: ::core::option::Option<OffsetRange>,
 }
 /// The leases of a consumer after one of its requests.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

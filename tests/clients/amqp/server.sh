@@ -20,7 +20,7 @@ import socket, sys
 print(*(each.getsockname()[1] for each in [socket.create_server(("127.0.0.1", 0)) for _ in range(int(sys.argv[1]))]))' "$1"
 }
 
-# Starts RABBITMQ_NODES (1) nodes. AMQP_PORT is that of the first one.
+# Starts RABBITMQ_NODES (1) nodes. AMQP_PORT is that of the first one. With STOMP_PORT, one node serves STOMP there.
 start_rabbitmq() {
   local home=$HOME/.cache/weir/tools/rabbitmq-server-$rabbitmq_version epmd node
   if [ ! -x "$home/bin/rabbitmq-server" ]; then
@@ -28,7 +28,7 @@ start_rabbitmq() {
     micromamba create --quiet --yes --prefix "$home" --override-channels --channel conda-forge \
       "rabbitmq-server=$rabbitmq_version" >&2
   fi
-  echo '[].' >"$work/plugins"
+  echo "[${STOMP_PORT:+rabbitmq_stomp}]." >"$work/plugins"
   # Erlang would start an epmd that listens on every address and outlives it.
   epmd=$(free_ports 1)
   "$home/lib/erlang/bin/epmd" -address 127.0.0.1 -port "$epmd" &
@@ -44,6 +44,7 @@ start_rabbitmq_node() {
   AMQP_PORT=${AMQP_PORT:-$port}
   {
     echo "listeners.tcp.1 = 127.0.0.1:$port"
+    [ -z "${STOMP_PORT:-}" ] || echo "stomp.listeners.tcp.1 = 127.0.0.1:$STOMP_PORT"
     for other in $(seq "$node"); do echo "cluster_formation.classic_config.nodes.$other = oracle-$other@localhost"; done
   } >"$work/rabbitmq-$node.conf"
   # Its schedulers sleep when idle, instead of spinning.

@@ -37,12 +37,15 @@ const IMPORTS: &[(&str, &str)] = &[
     ("http", "engine gateway net records rpc security"),
     ("pubsub", "engine gateway proto records rpc security"),
     ("kafka", "engine net proto records rpc security"),
+    ("amqp10", "engine gateway net records security"),
+    ("stomp", "engine gateway net proto records security"),
+    ("zmtp", "engine gateway net proto records rpc security"),
     ("webhook", "engine security"),
     ("rocketmq", "engine gateway proto records rpc security"),
     (
         "broker",
-        "amqp core engine gateway grpc http kafka net peer proto pubsub rocketmq rpc security \
-         stderr store tls webhook",
+        "amqp amqp10 core engine gateway grpc http kafka net peer proto pubsub rocketmq rpc \
+         security stderr stomp store tls webhook zmtp",
     ),
     ("embed", "client engine gateway grpc net proto security"),
     // the operator and clients know brokers only by their wire protocol

@@ -93,6 +93,8 @@ table! {
         pub scheduled_refused: IntCounter = "weir_scheduled_refused_total",
         /// Published messages that an exchange has routed to no queue; they are dropped or returned
         pub unroutable: IntCounter = "weir_unroutable_messages_total",
+        /// Records that retention has removed before a SUB socket of ZeroMQ received them
+        pub zmtp_skipped: IntCounter = "weir_zmtp_skipped_records_total",
         /// Push deliveries by outcome: taken, refused, later
         pub pushed: IntCounterVec = "weir_push_requests_total" ["subscription", "outcome"],
         /// Damaged data and failed reads, by consequence for the replica, or for the whole store

@@ -94,14 +94,6 @@ impl Consumer {
         self.credit.clone()
     }
 
-    /// Waits until the sink has all messages that are ready for the consumer, within its credit, or
-    /// until a leader has not answered in time.
-    pub async fn drain(&self) {
-        if !self.has_ended() {
-            let _ = self.ledger.drain().await;
-        }
-    }
-
     /// Waits until its settlements have their effect, or cannot have one.
     pub async fn sync(&self) {
         if self.ledger.is_dirty() && !self.has_ended() {

@@ -1,6 +1,7 @@
 //! What the listeners of queue protocols share. A connection is a [`QueueClient`], which declares
 //! through [`Queues`](weir_engine::queues::Queues), and moves messages through the other types.
 
+pub mod address;
 pub mod arguments;
 mod browser;
 mod client;
@@ -12,6 +13,7 @@ mod transaction;
 mod transaction_ids;
 
 pub use crate::receive::{CreditSetter, Ledger};
+pub use address::Address;
 pub use arguments::QueueArguments;
 pub use browser::Browser;
 pub use client::{QueueClient, is_deletion};

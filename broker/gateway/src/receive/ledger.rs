@@ -119,9 +119,10 @@ impl Ledger {
         self.ask(&keys, Question { purge, ..Question::default() }).await
     }
 
-    /// Waits until all partitions have sent what is ready within the credit.
-    pub(crate) async fn drain(&self) -> Result<(), Error> {
-        self.ask(&self.in_turn(), Question { drain: true, ..Question::default() }).await.map(drop)
+    /// Waits until the consumer's sink has all messages that are ready for it within its credit, or
+    /// until a leader has not answered in time.
+    pub async fn drain(&self) {
+        let _ = self.ask(&self.in_turn(), Question { drain: true, ..Question::default() }).await;
     }
 
     /// The partitions, in the order in which to ask them for a message. It differs with each call.

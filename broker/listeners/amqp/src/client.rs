@@ -12,6 +12,8 @@ use weir_gateway::queues::{QueueClient, TransactionIds};
 pub(crate) struct Shared {
     pub(crate) gateway: Gateway,
     pub(crate) transaction_ids: Arc<TransactionIds>,
+    /// The server for AMQP 1.0.
+    pub(crate) successor: Arc<dyn weir_net::Guest>,
 }
 
 /// What a client says about itself.

@@ -22,7 +22,7 @@ use weir_engine::auth::login::Login;
 use weir_engine::error::Error;
 use weir_engine::memory::budget;
 use weir_gateway::queues::Leaving;
-use weir_net::{Accepted, LINGER, OPEN_WITHIN, record_refusal};
+use weir_net::{Accepted, LINGER, OPEN_WITHIN, Passed, record_refusal};
 
 struct Connection {
     client: Client,
@@ -37,6 +37,12 @@ pub(crate) async fn serve(server: &Shared, Accepted { mut stream, connection, st
     let mut header = [0; 8];
     let first = stop.run_until_cancelled(timeout(OPEN_WITHIN, stream.read_exact(&mut header)));
     let Some(Ok(Ok(_))) = first.await else { return };
+    // with SASL or without it
+    if let [b'A', b'M', b'Q', b'P', 0 | 3, 1, 0, 0] = header {
+        let passed =
+            Passed { stream: Box::new(stream), beginning: header.into(), connection, stop };
+        return server.successor.clone().serve(passed).await;
+    }
     let broker = server.gateway.broker();
     let (from, to) = tokio::io::split(stream);
     let mut input = Input::new(from, broker.budget().client_streams.clone());

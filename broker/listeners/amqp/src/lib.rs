@@ -26,7 +26,8 @@ use futures::future::BoxFuture;
 use std::sync::Arc;
 
 use weir_gateway::Gateway;
-use weir_net::{Accepted, IDLE_MAX, Lifetime, Listener};
+use weir_gateway::queues::TransactionIds;
+use weir_net::{Accepted, Guest, IDLE_MAX, Lifetime, Listener};
 
 /// The server of all AMQP listeners of a broker.
 pub struct AmqpServer {
@@ -34,9 +35,13 @@ pub struct AmqpServer {
 }
 
 impl AmqpServer {
-    /// Creates the server of a running broker.
-    pub fn new(gateway: Gateway) -> Arc<Self> {
-        Arc::new(Self { shared: client::Shared { gateway, transaction_ids: Arc::default() } })
+    /// Creates the server of a running broker. `successor` serves the connections of AMQP 1.0.
+    pub fn new(
+        gateway: Gateway,
+        transaction_ids: Arc<TransactionIds>,
+        successor: Arc<dyn Guest>,
+    ) -> Arc<Self> {
+        Arc::new(Self { shared: client::Shared { gateway, transaction_ids, successor } })
     }
 }
 

@@ -24,3 +24,4 @@ pub use output::Output;
 pub use port::{Accepted, Listener, Port, serve};
 pub use socket::Socket;
 pub use transport::{Callers, Transport};
+pub use weir_tls::dial::Stream;

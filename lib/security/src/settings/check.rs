@@ -104,6 +104,12 @@ fn check_protocol(listener: &Listener) -> Result<(), String> {
         "autoCreateTopics: needs the protocol kafka",
     )?;
     require(
+        listener.topic.is_some() == (*protocol == Protocol::Zmtp),
+        "topic: the protocol zmtp needs one, and the others have none",
+    )?;
+    let topic = listener.topic.as_deref().map(weir_pattern::syntax::full_name);
+    topic.transpose().map_err(|why| format!("topic: {why}"))?;
+    require(
         name != DEFAULT_LISTENER || listener.is_native(),
         "name: the listener grpc must have the protocol grpc and the API weir; use another name",
     )?;
@@ -189,6 +195,8 @@ mod tests {
             ("advertise", json!({"b": "host"}), "advertise"),
             ("protocol", json!("http"), ""),
             ("protocol", json!("kafka"), ""),
+            ("protocol", json!("zmtp"), "topic"),
+            ("topic", json!("jobs"), "topic"),
             ("autoCreateTopics", json!(true), "autoCreateTopics"),
             ("apis", json!(["pubsub"]), ""),
             ("cors", json!({"origins": ["http://localhost:3000"]}), "cors"),

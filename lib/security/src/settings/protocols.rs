@@ -25,6 +25,9 @@ pub struct ProtocolRow {
     pub creates_topics: bool,
     /// Whether its listener may be the one whose address the metadata has for each broker.
     pub may_be_main: bool,
+    /// Whether it is a protocol of queues. Any broker serves its clients, which send passwords as
+    /// they are, and it needs feature level 10.
+    pub has_queues: bool,
 }
 
 macro_rules! protocols {
@@ -56,22 +59,39 @@ protocols! {
     Grpc {
         name: "grpc", title: "gRPC", clients: "gRPC clients", flag: "listen", port: 7420,
         alpn: &["h2"], app_protocol: "kubernetes.io/h2c", creates_topics: false, may_be_main: true,
+        has_queues: false,
     }
     /// JSON, server-sent events, WebSocket and gRPC-Web.
     Http {
         name: "http", title: "HTTP", clients: "HTTP clients and browsers", flag: "http-port",
         port: 7423,
         alpn: &["h2", "http/1.1"], app_protocol: "http", creates_topics: false, may_be_main: true,
+        has_queues: false,
     }
     /// The protocol of Apache Kafka.
     Kafka {
         name: "kafka", title: "Kafka", clients: "Kafka's clients", flag: "kafka", port: 9092,
         alpn: &[], app_protocol: "tcp", creates_topics: true, may_be_main: false,
+        has_queues: false,
     }
-    /// AMQP 0-9-1, the protocol of RabbitMQ.
+    /// AMQP 0-9-1, the protocol of RabbitMQ, and AMQP 1.0.
     Amqp {
-        name: "amqp", title: "AMQP", clients: "RabbitMQ's clients", flag: "amqp", port: 5672,
+        name: "amqp", title: "AMQP", clients: "RabbitMQ's clients and JMS", flag: "amqp",
+        port: 5672,
         alpn: &[], app_protocol: "tcp", creates_topics: true, may_be_main: false,
+        has_queues: true,
+    }
+    /// STOMP 1.0 to 1.2.
+    Stomp {
+        name: "stomp", title: "STOMP", clients: "STOMP clients", flag: "stomp", port: 61613,
+        alpn: &[], app_protocol: "tcp", creates_topics: true, may_be_main: false,
+        has_queues: true,
+    }
+    /// ZMTP 3, the protocol of ZeroMQ.
+    Zmtp {
+        name: "zmtp", title: "ZMTP", clients: "ZeroMQ's sockets", flag: "zmtp", port: 5555,
+        alpn: &[], app_protocol: "tcp", creates_topics: false, may_be_main: false,
+        has_queues: true,
     }
 }
 

@@ -113,8 +113,8 @@ impl Plan {
             settings.authorization.namespaces = None;
         }
         if input.feature_level.is_some_and(|level| level < levels::QUEUES) {
-            // likewise; brokers refuse AMQP's connections until then anyway
-            settings.listeners.retain(|listener| listener.protocol != settings::Protocol::Amqp);
+            // likewise; brokers refuse the connections of these protocols until then anyway
+            settings.listeners.retain(|listener| !listener.protocol.row().has_queues);
             settings.quotas.declared.temporary_queues = None;
         }
         settings.client_certificates = self.copy_client_cas(input, &old);

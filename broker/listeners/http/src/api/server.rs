@@ -27,7 +27,7 @@ use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::Connection;
 use weir_engine::metrics::Protocol;
 use weir_gateway::Gateway;
-use weir_net::{Accepted, Deadlines, Lifetime, Listener};
+use weir_net::{Accepted, Deadlines, Guest, Lifetime, Listener, Passed};
 use weir_rpc::names::Names;
 
 /// Limit of the head of a request, in bytes.
@@ -44,6 +44,8 @@ const GRPC_WEB: [&str; 5] = [
     "/weir.v1.Session/WhoAmI",
     "/weir.v1.Session/Renew",
 ];
+const STOMP_PATH: &str = "/ws";
+const STOMP_PROTOCOLS: [&str; 3] = ["v12.stomp", "v11.stomp", "v10.stomp"];
 const PROTOCOL: Protocol = Protocol { name: "http", success: "200" };
 const ROUTES: &str = "unknown path; use /v1/topics/NAME/{messages,events,stream} or \
     /v1/subscriptions/NAME/{pull,ack,nack,extend,socket}";
@@ -112,13 +114,20 @@ fn credential(route: Route, request: &Request) -> Result<Vec<u8>, Error> {
 pub struct ApiServer {
     gateway: Arc<Gateway>,
     grpc: Routes,
+    stomp: Arc<dyn Guest>,
     deadlines: Deadlines,
 }
 
 impl ApiServer {
-    /// Creates the server. `grpc` are the services of `weir.v1` with their authentication.
-    pub fn new(gateway: Gateway, grpc: Routes, deadlines: Deadlines) -> Arc<Self> {
-        Arc::new(Self { gateway: Arc::new(gateway), grpc: grpc.prepare(), deadlines })
+    /// Creates the server. `grpc` are the services of `weir.v1` with their authentication, and
+    /// `stomp` serves the WebSockets at `/ws`.
+    pub fn new(
+        gateway: Gateway,
+        grpc: Routes,
+        stomp: Arc<dyn Guest>,
+        deadlines: Deadlines,
+    ) -> Arc<Self> {
+        Arc::new(Self { gateway: Arc::new(gateway), grpc: grpc.prepare(), stomp, deadlines })
     }
 
     fn builder(&self) -> Builder<TokioExecutor> {
@@ -198,7 +207,8 @@ impl Peer {
         let path = request.uri().path();
         // calls of gRPC-Web count as those of gRPC
         let mut measured = (!path.starts_with("/weir.v1.")).then(|| {
-            let name = route(path).map_or("unknown", |(route, ..)| route.name());
+            let other = if path == STOMP_PATH { "stomp" } else { "unknown" };
+            let name = route(path).map_or(other, |(route, ..)| route.name());
             self.server.gateway.broker().metrics().requests.begin(PROTOCOL, name)
         });
         let mut response = self.respond(request).await;
@@ -222,11 +232,30 @@ impl Peer {
             Err(refusal) => Err(refusal.clone()),
             Ok(_) if request.method() == Method::OPTIONS => Ok(pages::preflight(request.headers())),
             Ok(_) if request.uri().path().starts_with("/weir.v1.") => self.grpc_web(request).await,
+            Ok(_) if request.uri().path() == STOMP_PATH => self.open_stomp(request),
             Ok(_) => self.call(request).await,
         };
         let mut response = response.unwrap_or_else(|error| self.problem(error).response());
         pages::complete(response.headers_mut(), page.unwrap_or_default());
         response
+    }
+
+    /// The client logs in later, with its first frame.
+    fn open_stomp(&self, mut request: Request) -> Result<Response, Error> {
+        let text =
+            "invalid handshake; open a WebSocket over HTTP/1.1 with the sub-protocol v12.stomp";
+        let (response, upgrade) =
+            socket::handshake(&mut request, &STOMP_PROTOCOLS).ok_or_else(|| invalid(text))?;
+        let (stomp, connection, stop) =
+            (self.server.stomp.clone(), self.connection.clone(), self.stop.clone());
+        let serving = async move {
+            let Ok(stream) = upgrade.await.map(TokioIo::new) else { return };
+            stomp
+                .serve(Passed { stream: Box::new(stream), beginning: Vec::new(), connection, stop })
+                .await;
+        };
+        let _ = self.upgrade.try_send(Box::pin(serving)); // a connection is upgraded only once
+        Ok(response)
     }
 
     async fn grpc_web(&self, mut request: Request) -> Result<Response, Error> {

@@ -96,17 +96,23 @@ pub(super) fn token(headers: &HeaderMap) -> Option<&str> {
     listed(headers, SEC_WEBSOCKET_PROTOCOL).find_map(|name| name.strip_prefix("bearer."))
 }
 
-fn handshake(request: &mut Request) -> Option<(Response, OnUpgrade)> {
+/// Accepts a WebSocket with the first of `protocols` that the client offers.
+pub(super) fn handshake(
+    request: &mut Request,
+    protocols: &[&'static str],
+) -> Option<(Response, OnUpgrade)> {
     let upgrade = request.extensions_mut().remove()?;
     let headers = request.headers();
     listed(headers, UPGRADE).find(|name| name.eq_ignore_ascii_case("websocket"))?;
     listed(headers, SEC_WEBSOCKET_VERSION).find(|version| *version == "13")?;
-    listed(headers, SEC_WEBSOCKET_PROTOCOL).find(|name| *name == PROTOCOL)?;
+    let is_offered =
+        |name: &&&str| listed(headers, SEC_WEBSOCKET_PROTOCOL).any(|one| one == **name);
+    let protocol = *protocols.iter().find(is_offered)?;
     let response = Response::builder()
         .status(StatusCode::SWITCHING_PROTOCOLS)
         .header(CONNECTION, "upgrade")
         .header(UPGRADE, "websocket")
-        .header(SEC_WEBSOCKET_PROTOCOL, PROTOCOL)
+        .header(SEC_WEBSOCKET_PROTOCOL, protocol)
         .header(SEC_WEBSOCKET_ACCEPT, derive_accept_key(headers.get(SEC_WEBSOCKET_KEY)?.as_ref()));
     Some((response.body(Body::empty()).ok()?, upgrade))
 }
@@ -120,7 +126,8 @@ impl HttpCall {
         let Options { credit, deadline, consumer, binary: Flag(binary) } = query(request.uri())?;
         let text =
             "invalid handshake; open a WebSocket over HTTP/1.1 with the sub-protocol weir.v1";
-        let (response, upgrade) = handshake(&mut request).ok_or_else(|| invalid(text))?;
+        let (response, upgrade) =
+            handshake(&mut request, &[PROTOCOL]).ok_or_else(|| invalid(text))?;
         let counted = self.broker().quotas().count_stream(self.session())?;
         let open = self.connection.calls.begin();
         let answers = self.answers();

@@ -1,0 +1,233 @@
+//! The destinations that JMS and STOMP name in texts, and the publishing and subscribing to them.
+
+use super::arguments::QueueArguments;
+use super::client::QueueClient;
+use super::publisher::{Copies, Destination};
+use super::transaction::Transaction;
+use crate::message::{EXCHANGE, REPLY_QUEUE, RESERVED_PREFIX, ROUTING_KEY, inbox_of, is_inbox};
+use std::borrow::Cow;
+use std::sync::Arc;
+use weir_engine::error::{Error, ErrorKind};
+use weir_engine::model::Routed;
+use weir_engine::queues::{FoundQueue, GENERATED_PREFIX, generated_name};
+use weir_proto::names::decode;
+use weir_records::Record;
+use weir_security::Action;
+
+/// The exchange whose keys are the topics of JMS and STOMP.
+pub const TOPICS: &str = "amq.topic";
+/// Longest routing key, in bytes.
+const KEY_BYTES_MAX: usize = 255;
+
+/// Where a client sends to, or receives from. Names lack their namespace.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Address {
+    /// A queue, or the inbox that such a name [stands for](inbox_of).
+    Queue {
+        /// Its name.
+        name: String,
+        /// Whether its first use creates it.
+        creates: bool,
+    },
+    /// An exchange.
+    Exchange {
+        /// Its name.
+        name: String,
+        /// The routing key, or the pattern of a subscriber.
+        key: String,
+    },
+}
+
+impl Address {
+    /// A queue that its first use creates, unless a broker has chosen its name.
+    pub fn queue(name: &str) -> Self {
+        Self::Queue { name: name.to_owned(), creates: !name.starts_with("amq.") }
+    }
+
+    fn existing(name: &str) -> Self {
+        Self::Queue { name: name.to_owned(), creates: false }
+    }
+
+    /// A topic of JMS or STOMP.
+    pub fn topic(key: &str) -> Self {
+        Self::Exchange { name: TOPICS.to_owned(), key: key.to_owned() }
+    }
+
+    /// Reads a text that begins with its kind, such as `/queue/jobs` or `topic://prices`.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (kind, rest) = match text.strip_prefix('/') {
+            Some(path) if path.starts_with("amq/queue/") => path.split_at(10),
+            Some(path) => path.split_once('/')?,
+            None => text.split_once("://").filter(|(kind, _)| ["queue", "topic"].contains(kind))?,
+        };
+        let (exchange, key) = rest.split_once('/').unwrap_or((rest, ""));
+        match kind {
+            _ if rest.is_empty() => None,
+            "queue" => Some(Self::queue(rest)),
+            "queues" => Some(Self::queue(&decode(rest))),
+            "amq/queue/" | "reply-queue" => Some(Self::existing(rest)),
+            "topic" => Some(Self::topic(rest)),
+            "exchange" | "exchanges" if exchange.is_empty() => Some(Self::existing(&decode(key))),
+            "exchange" | "exchanges" => {
+                Some(Self::Exchange { name: decode(exchange).into(), key: decode(key).into() })
+            }
+            _ => None,
+        }
+    }
+
+    /// Reads the header [`REPLY_TO`](crate::message::REPLY_TO).
+    pub fn of_reply_to(text: &str) -> Self {
+        Self::parse(text).unwrap_or_else(|| Self::existing(&reply_queue(text)))
+    }
+}
+
+/// Gives the address of an inbox the name of a queue, and returns other texts as they are.
+pub fn reply_queue(reply_to: &str) -> Cow<'_, str> {
+    if is_inbox(reply_to.as_bytes()) {
+        format!("{REPLY_QUEUE}.{reply_to}").into()
+    } else {
+        reply_to.into()
+    }
+}
+
+/// Returns the namespace that the host of a connection names, as `vhost:NAME`.
+pub fn namespace_of(host: &str) -> Option<&str> {
+    host.strip_prefix("vhost:").filter(|name| *name != "/")
+}
+
+impl QueueClient {
+    /// Authorizes publishing to an address. Returns the name of a queue that is to be created first.
+    pub async fn missing_queue<'a>(&mut self, to: &'a Address) -> Result<Option<&'a str>, Error> {
+        let Address::Queue { name, creates: true } = to else { return Ok(None) };
+        let found = self.destination(to, &Record::default()).await?;
+        Ok(found.route().targets.is_empty().then_some(name))
+    }
+
+    /// Authorizes a message, and finds its topics.
+    pub async fn destination(
+        &mut self,
+        to: &Address,
+        record: &Record,
+    ) -> Result<Arc<Destination>, Error> {
+        self.catch_up().await?;
+        let (exchange, key) = match to {
+            Address::Queue { name, .. } => ("", name),
+            Address::Exchange { name, key } => (name.as_str(), key),
+        };
+        if key.len() > KEY_BYTES_MAX {
+            let text = format!("a name or a routing key may have {KEY_BYTES_MAX} bytes");
+            return Err(Error::new(ErrorKind::InvalidName, text));
+        }
+        let mut headers = Vec::new();
+        if !["", TOPICS].contains(&exchange) {
+            let open = record.headers.iter().filter(|(name, _)| !name.starts_with(RESERVED_PREFIX));
+            headers
+                .extend(open.map(|(name, value)| (&**name, value.as_deref().unwrap_or_default())));
+        }
+        let exchange = self.full_name(exchange)?;
+        self.publisher.route(&exchange, Routed { keys: &[key], headers: &headers })
+    }
+
+    /// Publishes a message at `at_ms` since the epoch if that is later, or adds it to a transaction.
+    /// Returns `None` if no queue receives it.
+    pub async fn send(
+        &mut self,
+        to: &Address,
+        mut record: Record,
+        at_ms: u64,
+        transaction: Option<&mut Transaction>,
+    ) -> Result<Option<Copies>, Error> {
+        if let Address::Queue { name, .. } = to
+            && let Some(inbox) = inbox_of(name)
+        {
+            match transaction {
+                Some(open) => open.reply(self, inbox.to_owned(), record)?,
+                None => Box::pin(self.reply(inbox.to_owned(), record)).await?,
+            }
+            return Ok(Some(Copies::default()));
+        }
+        let found = self.destination(to, &record).await?;
+        if found.route().targets.is_empty() {
+            if let Address::Queue { name, creates: true } = to {
+                let text = format!(
+                    "no topic has the name {name}; publish to the topic of that subscription"
+                );
+                return Err(Error::new(ErrorKind::UnknownTopic, text));
+            }
+            self.broker().metrics().unroutable.inc();
+            return Ok(None);
+        }
+        if let Address::Exchange { name, key } = to {
+            record.set_header(ROUTING_KEY, key.clone());
+            record.set_header(EXCHANGE, name.clone());
+        }
+        let is_delayed = at_ms > 0 && at_ms > weir_records::now_ms();
+        match transaction {
+            Some(_) if is_delayed => {
+                Err(Error::new(ErrorKind::Invalid, "a transaction cannot have a delayed message"))
+            }
+            Some(open) => open.publish(self, &found, &record).map(|()| Some(Copies::default())),
+            None if is_delayed => {
+                Box::pin(self.publisher.schedule(found, &record, at_ms)).await.map(Some)
+            }
+            None => self.publisher.publish(found, &record).await.map(Some),
+        }
+    }
+
+    /// Creates a temporary queue, and returns its name.
+    pub async fn declare_temporary(&self, selector: &str) -> Result<String, Error> {
+        let name = generated_name();
+        self.declare(&name, &QueueArguments::temporary(), selector).await.map(|()| name)
+    }
+
+    /// Binds a queue to an exchange, and finds it for consuming. In a pattern of topics, a last word
+    /// `>` stands for `#`. If this fails, a temporary queue is deleted.
+    pub async fn subscribe(
+        &self,
+        queue: &str,
+        exchange: &str,
+        key: &str,
+    ) -> Result<FoundQueue, Error> {
+        let key = match key.strip_suffix('>').filter(|_| exchange == TOPICS) {
+            Some(before) if before.is_empty() || before.ends_with('.') => format!("{before}#"),
+            _ => key.to_owned(),
+        };
+        if let Err(error) = self.bind(queue, exchange, &key).await {
+            if queue.starts_with(GENERATED_PREFIX) {
+                let _ = self.delete(queue).await; // or else with the connection
+            }
+            return Err(error);
+        }
+        self.require(Action::Consume, queue).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_begins_with_its_kind() {
+        let exchange =
+            |name: &str, key: &str| Address::Exchange { name: name.into(), key: key.into() };
+        for (text, address) in [
+            ("/queue/a/b", Some(Address::queue("a/b"))),
+            ("/queues/a%2Fb", Some(Address::queue("a/b"))),
+            ("queue://a", Some(Address::queue("a"))),
+            ("/queue/amq.gen-x", Some(Address::existing("amq.gen-x"))),
+            ("/amq/queue/a", Some(Address::existing("a"))),
+            ("/reply-queue/a", Some(Address::existing("a"))),
+            ("/exchange//a", Some(Address::existing("a"))),
+            ("topic://a.b", Some(exchange(TOPICS, "a.b"))),
+            ("/exchanges/x/k%2F1", Some(exchange("x", "k/1"))),
+            ("/exchange/x", Some(exchange("x", ""))),
+            ("/queue/", None),
+            ("/amq/queue/", None),
+            ("/other/a", None),
+            ("exchange://x", None),
+            ("a", None),
+        ] {
+            assert_eq!(Address::parse(text), address, "{text}");
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! The beginning of a connection: its login, its limits, its namespace and its client id.
+
+use crate::client::{Client, Shared};
+use crate::codec::{
+    Encode, FRAME_BYTES_MIN, Frame, HEADER, HEARTBEAT, Map, SASL_HEADER, Symbols, codes,
+    write_frame,
+};
+use crate::errors::{Fault, ILLEGAL_STATE, INVALID_FIELD, LIMIT_EXCEEDED, Result, mandatory};
+use crate::nodes::escaped;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::ReadHalf;
+use weir_engine::Broker;
+use weir_engine::auth::authenticate::{Credential, read_plain};
+use weir_engine::auth::login::Login;
+use weir_engine::error::{Class, Error, ErrorKind};
+use weir_engine::memory::budget::Connection;
+use weir_gateway::queues::address::namespace_of;
+use weir_gateway::queues::{QueueArguments, QueueClient};
+use weir_net::{FRAME_MAX, LOGIN_FRAME_MAX, Output, Stream, Unread};
+use weir_security::{Action, PrincipalKind};
+
+/// The highest channel of a session.
+pub(crate) const CHANNEL_MAX: u16 = 2_047;
+/// Time after which a client should send an empty frame.
+const IDLE_TIME: Duration = Duration::from_secs(60);
+/// Shortest such time that a client can ask for, ms.
+const IDLE_MS_MIN: u64 = 100;
+const SOLE_CONNECTION: &str = "sole-connection-for-container";
+const CAPABILITIES: [&str; 4] =
+    ["ANONYMOUS-RELAY", "DELAYED_DELIVERY", "SHARED-SUBS", SOLE_CONNECTION];
+
+pub(crate) type Input = weir_net::Input<ReadHalf<Box<dyn Stream>>>;
+
+/// The reason why a connection is no longer read.
+pub(crate) enum End {
+    /// The client has sent `close`.
+    Asked,
+    /// The client cannot be told anything.
+    Lost,
+    /// The refusal was sent already, because the connection was not open.
+    Told(Fault),
+    Refused(Fault),
+}
+
+impl<E: Into<Fault>> From<E> for End {
+    fn from(why: E) -> Self {
+        Self::Refused(why.into())
+    }
+}
+
+pub(crate) fn ended(why: Unread) -> End {
+    match why {
+        Unread::Lost => End::Lost,
+        Unread::Slow => Fault::new(LIMIT_EXCEEDED, Unread::SLOW).into(),
+    }
+}
+
+pub(crate) fn send(output: &Output<Fault>, code: u64, fields: &[&dyn Encode]) {
+    output.push(None, |out| write_frame(0, code, fields, &[], out));
+}
+
+/// Waits for the next frame, which must have a performative.
+async fn expect(input: &mut Input, code: u64) -> Result<Frame<'_>, End> {
+    loop {
+        match Frame::decode(input.unread(), LOGIN_FRAME_MAX)?.map(|(frame, _)| frame.code) {
+            None => input.fill(None).await.map_err(ended)?,
+            Some(None) => drop(input.take(|bytes| Frame::decode(bytes, LOGIN_FRAME_MAX))),
+            Some(Some(found)) if found == code => break,
+            Some(Some(_)) => {
+                return Err(Fault::new(ILLEGAL_STATE, "the connection is not open").into());
+            }
+        }
+    }
+    input.take(|bytes| Frame::decode(bytes, LOGIN_FRAME_MAX))?.ok_or(End::Lost)
+}
+
+/// Returns the login, and the name by which messages may call their publisher.
+async fn log_in(
+    broker: &Broker,
+    on: &Connection,
+    input: &mut Input,
+    output: &Output<Fault>,
+) -> Result<(Arc<Login>, String), End> {
+    let named = |login: Arc<Login>, user: Option<&str>| {
+        let name = user.unwrap_or(&login.session.principal.name).to_owned();
+        (login, name)
+    };
+    if input.exactly().await.map_err(ended)? == HEADER {
+        let login = broker.authenticator.authenticate(on, &[], Credential::None).await;
+        // the header of SASL tells the client what it lacks
+        output.push(None, |out| out.extend(if login.is_ok() { HEADER } else { SASL_HEADER }));
+        return login.map(|login| named(login, None)).map_err(|why| End::Told(why.into()));
+    }
+    let offered = broker.authenticator.simple_mechanisms(&on.origin);
+    output.push(None, |out| out.extend(SASL_HEADER));
+    send(output, codes::SASL_MECHANISMS, &[&Symbols(&offered)]);
+    let fields = expect(input, codes::SASL_INIT)
+        .await
+        .map_err(|end| if let End::Refused(why) = end { End::Told(why) } else { end })?
+        .fields;
+    let (mechanism, response) =
+        (fields[0].text().unwrap_or_default(), fields[1].binary().unwrap_or_default());
+    let pair = read_plain(response).filter(|_| mechanism == "PLAIN");
+    let (presented, credential) = match pair {
+        Some((user, password)) => (response, Credential::of_password(user, password)),
+        None if mechanism != "PLAIN" && offered.contains(&mechanism) => (&[][..], Credential::None),
+        None => (response, Credential::Malformed),
+    };
+    let login =
+        broker.authenticator.authenticate(on, presented, credential).await.map_err(|why| {
+            let code: u8 = if why.kind.class() == Class::Unauthenticated { 1 } else { 4 }; // auth, sys-temp
+            send(output, codes::SASL_OUTCOME, &[&code]);
+            End::Told(why.into())
+        })?;
+    let is_named = matches!(credential, Credential::Password(..))
+        || login.session.principal.kind == PrincipalKind::Anonymous;
+    let found = named(login, pair.filter(|_| is_named).map(|(user, _)| user));
+    send(output, codes::SASL_OUTCOME, &[&0_u8]);
+    output.push(None, |out| out.extend(HEADER));
+    if input.exactly().await.map_err(ended)? == HEADER { Ok(found) } else { Err(End::Lost) }
+}
+
+/// Leads a connection from its first byte to `open`.
+pub(crate) async fn open(
+    server: &Shared,
+    on: &Arc<Connection>,
+    input: &mut Input,
+    output: &Arc<Output<Fault>>,
+) -> Result<Client, End> {
+    let (login, user) = log_in(server.gateway.broker(), on, input, output).await?;
+    let admitted = async {
+        let fields = expect(input, codes::OPEN).await?.fields;
+        let container = mandatory(fields[0].text(), "container-id")?.to_owned();
+        let namespace = fields[1].text().and_then(namespace_of);
+        let mut common =
+            QueueClient::open(&server.gateway, &server.transaction_ids, on, login, namespace)?;
+        // Qpid JMS begins the ids that it generates so
+        if fields[8].has_symbol(SOLE_CONNECTION) && !container.starts_with("ID:") {
+            claim(&mut common, &container).await?;
+        }
+        if let Some(ms @ 1..) = fields[4].integer::<u64>() {
+            output.set_heartbeat(Duration::from_millis(ms.max(IDLE_MS_MIN)), HEARTBEAT);
+        }
+        let frame_max = fields[2].integer().unwrap_or(u32::MAX).clamp(FRAME_BYTES_MIN, FRAME_MAX);
+        let (transactions, links, incomplete) = Default::default();
+        Ok(Client {
+            common,
+            user,
+            container,
+            output: output.clone(),
+            frame_max,
+            transactions,
+            links,
+            incomplete,
+        })
+    };
+    let admitted: Result<Client, End> = admitted.await;
+    let properties = Map(&[
+        ("product", &"Weir"),
+        ("version", &env!("CARGO_PKG_VERSION")),
+        ("amqp:connection-establishment-failed", &true),
+    ]);
+    let properties = Map(&properties.0[..if admitted.is_ok() { 2 } else { 3 }]);
+    let (id, idle_ms) = (server.gateway.broker().cluster_id(), IDLE_TIME.as_millis() as u32);
+    send(
+        output,
+        codes::OPEN,
+        &[
+            &&*id,
+            &(),
+            &FRAME_MAX,
+            &CHANNEL_MAX,
+            &idle_ms,
+            &(),
+            &(),
+            &Symbols(&CAPABILITIES),
+            &(),
+            &properties,
+        ],
+    );
+    input.open(Some(IDLE_TIME));
+    admitted
+}
+
+/// Takes a client id as the name of a temporary queue. Without the grant for that, it is not unique.
+async fn claim(client: &mut QueueClient, id: &str) -> Result {
+    let name = format!("jms.{}", escaped(id));
+    client.catch_up().await?;
+    let claimed = async {
+        if client.find(Action::Describe, &name).await?.is_none() {
+            client.declare(&name, &QueueArguments::temporary(), "").await?;
+        }
+        Ok::<_, Error>(())
+    };
+    match claimed.await {
+        Err(error) if error.kind == ErrorKind::Locked => {
+            let text = format!("another connection has the client id {id}");
+            Err(Fault { field: Some("container-id"), ..Fault::new(INVALID_FIELD, text) })
+        }
+        Err(error) if error.kind != ErrorKind::Denied => Err(error.into()),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,319 @@
+//! A link on which the client sends: messages, or the requests of a transaction.
+
+use crate::client::Client;
+use crate::codec::{Binary, Described, Encode, Fields, Frame, Item, List, Symbols, codes};
+use crate::errors::{Fault, INVALID_FIELD, NOT_FOUND, NOT_IMPLEMENTED, Result, mandatory};
+use crate::message::{Message, read_message};
+use crate::nodes::{self, Tied};
+use crate::outbox::Outbox;
+use crate::terminus::{Terminus, address};
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::Instant;
+use weir_engine::error::{Error, ErrorKind};
+use weir_engine::queues::generated_name;
+use weir_gateway::message::{SENDER, inbox_of};
+use weir_gateway::queues::{Address, Confirmations, Copies, Report};
+use weir_net::Body;
+use weir_records::Record;
+
+/// The credit of a link. It is renewed when half of it is used.
+const CREDIT: u32 = 1_000;
+const ACCEPTED: Described<List<'_>> = Described(codes::ACCEPTED, List(&[]));
+
+/// Settles the deliveries of the client from one id to another.
+fn dispose(outbox: &Outbox, (first, last): (u32, u32), state: &dyn Encode) {
+    outbox.send(codes::DISPOSITION, &[&true, &first, &last, &true, state]);
+}
+
+fn reject(outbox: &Outbox, id: u32, why: &Fault) {
+    dispose(outbox, (id, id), &Described(codes::REJECTED, List(&[why])));
+}
+
+/// Tells the client the outcomes of its messages. Those that it has settled itself have no id.
+struct Outcomes {
+    outbox: Arc<Outbox>,
+    /// The first and the last of some consecutive deliveries that are stored.
+    stored: Option<(u32, u32)>,
+}
+
+impl Report<Option<u32>> for Outcomes {
+    fn report(&mut self, id: Option<u32>, outcome: Result<(), Error>) {
+        match (id, outcome, &mut self.stored) {
+            (Some(id), Ok(()), Some((_, last))) if id == last.wrapping_add(1) => *last = id,
+            (Some(id), Ok(()), _) => {
+                self.flush();
+                self.stored = Some((id, id));
+            }
+            (Some(id), Err(error), _) => reject(&self.outbox, id, &error.into()),
+            // the declaration of a full queue asks for that
+            (None, Ok(()) | Err(Error { kind: ErrorKind::BacklogFull, .. }), _) => {}
+            (None, Err(error), _) => {
+                let text = format!("a settled message may be lost: {}", error.message);
+                self.outbox.output.fail(Fault { text, ..error.into() });
+            }
+        }
+    }
+
+    fn flush(&mut self) {
+        self.stored.take().into_iter().for_each(|ids| dispose(&self.outbox, ids, &ACCEPTED));
+    }
+}
+
+enum Target {
+    Node(Address),
+    /// Each message has its own address.
+    Relay,
+    Coordinator,
+}
+
+/// What the transfers of one message have said.
+#[derive(Default)]
+struct Delivery {
+    id: u32,
+    is_settled: bool,
+    transaction: Option<Vec<u8>>,
+}
+
+/// See the module.
+pub(crate) struct Incoming {
+    handle: u32,
+    target: Target,
+    delivery_count: u32,
+    credit: u32,
+    /// A message that is incomplete.
+    partial: Option<Box<(Delivery, Body, Arc<()>)>>,
+    pub(crate) tied: Option<Tied>,
+}
+
+fn missing(name: &str) -> Fault {
+    Fault::new(NOT_FOUND, format!("queue {name} does not exist"))
+}
+
+impl Incoming {
+    /// Opens the link that an `attach` asks for. Also returns the target that answers it.
+    pub(crate) async fn open(
+        client: &mut Client,
+        handle: u32,
+        attach: &Fields<'_>,
+    ) -> Result<(Self, Vec<u8>)> {
+        let asked = Terminus::of(attach[6])
+            .ok_or_else(|| Fault::new(INVALID_FIELD, "the link has no target"))?;
+        let (mut tied, mut answer) = (None, Vec::new());
+        let target = if asked.is_coordinator() {
+            let offered = Symbols(&[
+                "amqp:local-transactions",
+                "amqp:multi-txns-per-ssn",
+                "amqp:multi-ssns-per-txn",
+            ]);
+            Described(codes::COORDINATOR, List(&[&offered])).encode(&mut answer);
+            Target::Coordinator
+        } else if asked.is_dynamic() {
+            // a temporary topic is a key that nobody can guess
+            let name = if asked.is_topic() {
+                generated_name()
+            } else {
+                client.common.declare_temporary("").await?
+            };
+            answer = asked.answer(Some(&name));
+            tied = (!asked.is_topic()).then(|| Tied::Temporary(name.clone()));
+            Target::Node(address(&name, asked.is_topic())?)
+        } else if let Some(text) = asked.name().filter(|text| !text.is_empty()) {
+            let to = address(text, asked.is_topic())?;
+            prepare(client, &to).await?;
+            match &to {
+                Address::Queue { name, .. } if inbox_of(name).is_some() => {}
+                Address::Queue { name, .. }
+                    if client
+                        .common
+                        .destination(&to, &Record::default())
+                        .await?
+                        .route()
+                        .targets
+                        .is_empty() =>
+                {
+                    return Err(missing(name));
+                }
+                _ => drop(client.common.destination(&to, &Record::default()).await?),
+            }
+            answer = asked.answer(None);
+            Target::Node(to)
+        } else {
+            answer = asked.answer(None);
+            Target::Relay
+        };
+        let delivery_count = attach[9].integer().unwrap_or(0);
+        Ok((Self { handle, target, delivery_count, credit: 0, partial: None, tied }, answer))
+    }
+
+    pub(crate) fn holds_memory_since(&self) -> Option<Instant> {
+        self.partial.as_ref()?.1.holds_memory_since()
+    }
+
+    /// Renews the credit of the client.
+    pub(crate) fn grant(&mut self, outbox: &Outbox) {
+        self.credit = CREDIT;
+        outbox.send_flow(Some([self.handle, self.delivery_count, CREDIT]));
+    }
+
+    /// Takes a transfer. An error ends the link.
+    pub(crate) async fn transfer(
+        &mut self,
+        client: &mut Client,
+        (outbox, pending): (&Arc<Outbox>, &mut Confirmations<Option<u32>>),
+        Frame { fields, payload, .. }: &Frame<'_>,
+    ) -> Result {
+        let mut partial = self.partial.take();
+        let mut first = Delivery::default();
+        if partial.is_none() {
+            first.id = mandatory(fields[1].integer(), "delivery-id")?;
+            if fields[3].integer::<u32>().is_some_and(|format| format != 0) || fields[8].is_true() {
+                return Err(Fault::new(
+                    NOT_IMPLEMENTED,
+                    "other message formats and resumed deliveries are not offered",
+                ));
+            }
+            self.delivery_count = self.delivery_count.wrapping_add(1);
+            self.credit = self.credit.saturating_sub(1);
+            if self.credit <= CREDIT / 2 {
+                self.grant(outbox);
+            }
+        }
+        if fields[9].is_true() {
+            return Ok(()); // aborted
+        }
+        let delivery = partial.as_mut().map_or(&mut first, |partial| &mut partial.0);
+        delivery.is_settled |= fields[4].is_true();
+        if let Some((codes::TRANSACTIONAL, state)) = fields[7].composite() {
+            // longer ids are unknown, too
+            let id = mandatory(state[0].binary(), "txn-id")?;
+            delivery.transaction = Some(id[..id.len().min(32)].to_vec());
+        }
+        let has_more = fields[5].is_true();
+        if partial.is_none() && !has_more {
+            return self.complete(client, (outbox, pending), &first, payload).await;
+        }
+        let mut partial = partial
+            .unwrap_or_else(|| Box::new((first, Body::default(), client.incomplete.clone())));
+        partial.1.extend(payload, client.common.broker(), &client.common.session).await?;
+        if has_more {
+            self.partial = Some(partial);
+            return Ok(());
+        }
+        Box::pin(self.complete(client, (outbox, pending), &partial.0, partial.1.bytes())).await
+    }
+
+    async fn complete(
+        &self,
+        client: &mut Client,
+        (outbox, pending): (&Arc<Outbox>, &mut Confirmations<Option<u32>>),
+        &Delivery { id, is_settled, ref transaction }: &Delivery,
+        bytes: &[u8],
+    ) -> Result {
+        let outcome = match &self.target {
+            Target::Coordinator => {
+                pending.sync().await;
+                Box::pin(self.coordinate(client, outbox, id, bytes)).await
+            }
+            _ => match (self.publish(client, transaction.as_deref(), bytes).await, transaction) {
+                (Ok(copies), None) => {
+                    let outcomes = || Outcomes { outbox: outbox.clone(), stored: None };
+                    pending
+                        .add(
+                            &client.common.gateway,
+                            ((!is_settled).then_some(id), copies),
+                            outcomes,
+                        )
+                        .await;
+                    Ok(())
+                }
+                (Ok(_), Some(_)) if is_settled => Ok(()),
+                (Ok(_), Some(of)) => {
+                    dispose(
+                        outbox,
+                        (id, id),
+                        &Described(codes::TRANSACTIONAL, List(&[&Binary(of), &ACCEPTED])),
+                    );
+                    Ok(())
+                }
+                (Err(why), of) => {
+                    if let Some(open) = of.as_ref().and_then(|id| client.transactions.get(id).ok())
+                    {
+                        open.doomed.get_or_insert_with(|| why.clone());
+                    }
+                    Err(why)
+                }
+            },
+        };
+        let Err(why) = outcome else { return Ok(()) };
+        client.common.broker().metrics().rejected.with_label_values(&[why.reason]).inc();
+        if is_settled {
+            return Err(why);
+        }
+        reject(outbox, id, &why);
+        Ok(())
+    }
+
+    async fn publish(
+        &self,
+        client: &mut Client,
+        transaction: Option<&[u8]>,
+        bytes: &[u8],
+    ) -> Result<Copies> {
+        let Message { mut record, to, is_to_topic, at_ms } = read_message(bytes, &client.user)?;
+        let to = match &self.target {
+            Target::Node(to) => Cow::Borrowed(to),
+            _ => Cow::Owned(address(to.unwrap_or_default(), is_to_topic)?),
+        };
+        prepare(client, &to).await?;
+        if let Address::Exchange { .. } = *to {
+            record.set_header(SENDER, client.container.clone());
+        }
+        let open = transaction.map(|id| client.transactions.get(id)).transpose()?;
+        match (
+            client.common.send(&to, record, at_ms, open.map(|open| &mut open.staged)).await?,
+            &*to,
+        ) {
+            (None, Address::Queue { name, .. }) => Err(missing(name)),
+            (copies, _) => Ok(copies.unwrap_or_default()),
+        }
+    }
+
+    /// Handles `declare` or `discharge`, and answers it unless it fails.
+    async fn coordinate(
+        &self,
+        client: &mut Client,
+        outbox: &Outbox,
+        id: u32,
+        mut bytes: &[u8],
+    ) -> Result {
+        let request = loop {
+            let section;
+            (section, bytes) = Item::decode(bytes)?;
+            if let Some((codes::VALUE, request)) = section.described() {
+                break request.composite();
+            }
+        };
+        match request {
+            Some((codes::DECLARE, fields)) if fields[0].is_null() => {
+                let declared = client.transactions.declare((outbox.channel, self.handle))?;
+                dispose(outbox, (id, id), &Described(codes::DECLARED, List(&[&Binary(&declared)])));
+            }
+            Some((codes::DISCHARGE, fields)) => {
+                let of = mandatory(fields[0].binary(), "txn-id")?;
+                client.transactions.discharge(&client.common, of, fields[1].is_true()).await?;
+                dispose(outbox, (id, id), &ACCEPTED);
+            }
+            _ => return Err(Fault::new(NOT_IMPLEMENTED, "only local transactions are offered")),
+        }
+        Ok(())
+    }
+}
+
+/// Creates a queue at its first use.
+async fn prepare(client: &mut Client, to: &Address) -> Result {
+    match client.common.missing_queue(to).await? {
+        Some(name) => Box::pin(nodes::declare(&client.common, name)).await,
+        None => Ok(()),
+    }
+}

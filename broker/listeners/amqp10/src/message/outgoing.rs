@@ -1,0 +1,95 @@
+//! From a record of any protocol to the sections of a message. No record makes this fail: what does
+//! not fit its place is left out, or is sent as plain bytes.
+
+use super::incoming::is_body;
+use super::values::{Typed, untyped};
+use super::{body, extra};
+use crate::codec::{
+    Binary, Described, Encode, Item, List, Scalar, Symbol, Timestamp, codes, write_map,
+};
+use weir_gateway::message::{self as names, PROPERTY, typed_headers, usual_type};
+use weir_gateway::queues::address::{TOPICS, reply_queue};
+use weir_records::Record;
+
+/// Appends the sections of a record. `failures` is the number of its failed deliveries.
+pub fn write_message(record: &Record, failures: u32, is_first: bool, out: &mut Vec<u8>) {
+    let bytes = |name| record.header(name).map(|value| &value[..]);
+    let text = |name| str::from_utf8(bytes(name)?).ok();
+    let extras = bytes(names::AMQP10).and_then(Item::whole).unwrap_or_default().fields();
+    let priority: Option<u8> =
+        text(names::AMQP_PRIORITY).or(text(names::PRIORITY)).and_then(|it| it.parse().ok());
+    let expiry =
+        bytes(names::EXPIRES_MS).and_then(names::instant_ms).and_then(|ms| ms.try_into().ok());
+    let ttl = extras[extra::TTL].integer::<u32>().filter(|_| expiry.is_some());
+    let is_durable = text(names::DELIVERY_MODE) != Some("1");
+    Described(codes::MESSAGE_HEADER, List(&[&is_durable, &priority, &ttl, &is_first, &failures]))
+        .encode(out);
+    if extras[extra::ANNOTATIONS].is_map() {
+        Described(codes::MESSAGE_ANNOTATIONS, extras[extra::ANNOTATIONS]).encode(out);
+    }
+
+    let is_property = |(name, tag, value): &(&str, u8, Option<&[u8]>)| {
+        *tag == PROPERTY && (usual_type(name, *value) == PROPERTY || *name == names::MESSAGE_ID)
+    };
+    let property =
+        |wanted| typed_headers(record).filter(is_property).find(|(name, ..)| *name == wanted)?.2;
+    let symbol =
+        |name| str::from_utf8(property(name)?).ok().filter(|text| text.is_ascii()).map(Symbol);
+    let id = |at: usize, stored| match extras[at].scalar() {
+        Some(typed @ (Scalar::ULong(_) | Scalar::Uuid(_) | Scalar::Binary(_))) => Some(typed),
+        _ => Option::map(stored, untyped),
+    };
+    let is_own = bytes(names::AMQP10).is_some();
+    let topic =
+        text(names::ROUTING_KEY).filter(|_| !is_own && text(names::EXCHANGE) == Some(TOPICS));
+    let created = if is_own {
+        extras[extra::CREATION_TIME].integer()
+    } else {
+        Some(record.timestamp_ms).filter(|ms| *ms > 0)
+    };
+    let properties: [&dyn Encode; 13] = [
+        &id(extra::MESSAGE_ID, property(names::MESSAGE_ID)),
+        &bytes(names::USER_ID).map(Binary),
+        &extras[extra::TO].text().or(topic),
+        &text(names::TYPE),
+        &text(names::REPLY_TO).map(|address| {
+            let mut encoded = Vec::new();
+            reply_queue(address).encode(&mut encoded);
+            encoded
+        }),
+        &id(extra::CORRELATION_ID, bytes(names::CORRELATION_ID)),
+        &symbol(names::CONTENT_TYPE),
+        &symbol(names::CONTENT_ENCODING),
+        &expiry.map(Timestamp),
+        &created.map(Timestamp),
+        &record.key.as_deref().and_then(|key| str::from_utf8(key).ok()),
+        &extras[extra::GROUP_SEQUENCE].integer::<u32>(),
+        &extras[extra::REPLY_TO_GROUP].text(),
+    ];
+    Described(codes::PROPERTIES, List(&properties)).encode(out);
+
+    // a key that is no text cannot be a group id
+    let key = record
+        .key
+        .as_deref()
+        .filter(|key| str::from_utf8(key).is_err())
+        .map(|key| (names::KEY, b'x', Some(key)));
+    let mut application =
+        typed_headers(record).filter(|header| !is_property(header)).chain(key).peekable();
+    if application.peek().is_some() {
+        let mut map = Vec::new();
+        write_map(application.map(|(name, tag, value)| (name, Typed(tag, value))), &mut map);
+        Described(codes::APPLICATION_PROPERTIES, map).encode(out);
+    }
+
+    let value = record.value.as_deref().unwrap_or_default();
+    match extras[extra::BODY].integer().unwrap_or(body::DATA) {
+        body::STRING => Described(codes::VALUE, untyped(value)).encode(out),
+        body::BINARY => Described(codes::VALUE, Binary(value)).encode(out),
+        body::SECTIONS if is_body(value) => out.extend_from_slice(value),
+        _ => Described(codes::DATA, Binary(value)).encode(out),
+    }
+    if extras[extra::FOOTER].is_map() {
+        Described(codes::FOOTER, extras[extra::FOOTER]).encode(out);
+    }
+}

@@ -1,0 +1,387 @@
+//! The frames of a session to the client, and its deliveries until the client settles them. The
+//! tasks of its consumers share this with the connection.
+//!
+//! A leader limits the messages that a consumer holds, and a client limits those that it still
+//! receives. So the leader's window is the sum of both, and shrinks before each settlement.
+
+use crate::codec::{Binary, Encode, codes, write_frame};
+use crate::errors::{Fault, LIMIT_EXCEEDED};
+use crate::message::write_message;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use weir_engine::memory::budget::Held;
+use weir_gateway::queues::{CreditSetter, Ledger};
+use weir_gateway::{AckId, Credit, ReceivedMessage, Settlement};
+use weir_net::Output;
+use weir_records::Record;
+
+/// The broker's windows of a session, in frames. Each `flow` renews them.
+pub(crate) const WINDOW: u32 = i32::MAX as u32;
+/// Limit of the messages that one link holds.
+const HELD_MAX: u32 = u16::MAX as u32;
+/// Size of a transfer without its payload, in bytes, at most.
+const TRANSFER_BYTES: usize = 64;
+/// Limit of the frames other than transfers that wait for the client's window.
+const DEFERRED_MAX: usize = 10_000;
+
+/// The consumer behind a link.
+pub(crate) struct Feed {
+    pub(crate) handle: u32,
+    pub(crate) ledger: Arc<Ledger>,
+    /// Full name of the subscription.
+    pub(crate) subscription: String,
+    pub(crate) credit: OnceLock<CreditSetter>,
+    pub(crate) is_ending: AtomicBool,
+}
+
+/// A link on which the broker sends.
+#[derive(Default)]
+struct Flow {
+    /// `None` for a browser.
+    feed: Option<Arc<Feed>>,
+    is_presettled: bool,
+    credit: u32,
+    delivery_count: u32,
+    /// Messages that were sent and are not settled.
+    held: u32,
+    /// Whether the leader must send nothing, although credit is left.
+    is_draining: bool,
+    /// What the leader was last told.
+    window: u32,
+    /// Messages that have arrived beyond the credit.
+    waiting: VecDeque<(ReceivedMessage, Arc<Held>)>,
+}
+
+impl Flow {
+    fn update_window(&mut self) {
+        let window =
+            self.held.saturating_add(if self.is_draining { 0 } else { self.credit }).min(HELD_MAX);
+        let setter = self.feed.as_ref().and_then(|feed| feed.credit.get());
+        if let Some(setter) =
+            setter.filter(|_| std::mem::replace(&mut self.window, window) != window)
+        {
+            setter.set(Credit { messages: window, bytes: None });
+        }
+    }
+}
+
+/// The transfer frames of a session, within the client's window.
+#[derive(Default)]
+struct Wire {
+    next_incoming_id: u32,
+    /// The id of the next transfer that is sent.
+    next_outgoing_id: u32,
+    window: u32,
+    next_delivery_id: u64,
+    /// Frames that wait for the window, in order. Transfers are marked.
+    backlog: VecDeque<(Vec<u8>, bool, Option<Arc<Held>>)>,
+    deferred: usize,
+}
+
+#[derive(Default)]
+struct State {
+    wire: Wire,
+    /// The links for which the broker has not sent `detach`.
+    attached: HashSet<u32>,
+    flows: HashMap<u32, Flow>,
+    unsettled: BTreeMap<u64, (Arc<Feed>, AckId)>,
+}
+
+/// See the module. Frames are sent under its lock, so that their ids ascend.
+pub(crate) struct Outbox {
+    pub(crate) channel: u16,
+    pub(crate) output: Arc<Output<Fault>>,
+    frame_max: usize,
+    state: Mutex<State>,
+}
+
+impl Outbox {
+    /// Begins with the client's next transfer id and its window.
+    pub(crate) fn new(
+        channel: u16,
+        output: Arc<Output<Fault>>,
+        frame_max: u32,
+        (next_incoming_id, window): (u32, u32),
+    ) -> Self {
+        let state = State {
+            wire: Wire { next_incoming_id, window, ..Wire::default() },
+            ..State::default()
+        };
+        Self { channel, output, frame_max: frame_max as usize, state: Mutex::new(state) }
+    }
+
+    /// Sends a frame that need not follow the transfers.
+    pub(crate) fn send(&self, code: u64, fields: &[&dyn Encode]) {
+        self.output.push(None, |out| write_frame(self.channel, code, fields, &[], out));
+    }
+
+    /// Sends a frame behind all transfers.
+    fn send_in_order(&self, wire: &mut Wire, code: u64, fields: &[&dyn Encode]) {
+        if wire.backlog.is_empty() {
+            return self.send(code, fields);
+        }
+        wire.deferred += 1;
+        if wire.deferred > DEFERRED_MAX {
+            return self
+                .output
+                .fail(Fault::new(LIMIT_EXCEEDED, "the window of a session stays closed"));
+        }
+        let mut frame = Vec::new();
+        write_frame(self.channel, code, fields, &[], &mut frame);
+        wire.backlog.push_back((frame, false, None));
+    }
+
+    /// Counts a transfer frame of the client.
+    pub(crate) fn count_incoming(&self) {
+        let wire = &mut self.state.lock().wire;
+        wire.next_incoming_id = wire.next_incoming_id.wrapping_add(1);
+    }
+
+    /// Sends the state of the session, with the delivery count and the credit of a link on which
+    /// the broker receives.
+    pub(crate) fn send_flow(&self, link: Option<[u32; 3]>) {
+        let wire = &self.state.lock().wire;
+        let [handle, count, credit] = link.map_or([None; 3], |link| link.map(Some));
+        self.send(
+            codes::FLOW,
+            &[
+                &wire.next_incoming_id,
+                &WINDOW,
+                &wire.next_outgoing_id,
+                &WINDOW,
+                &handle,
+                &count,
+                &credit,
+            ],
+        );
+    }
+
+    /// Applies the client's window, which begins at a transfer id.
+    pub(crate) fn set_window(&self, from: u32, size: u32) {
+        let wire = &mut self.state.lock().wire;
+        wire.window = size.saturating_sub(wire.next_outgoing_id.wrapping_sub(from));
+        while let Some((frame, is_transfer, _held)) =
+            wire.backlog.pop_front_if(|(_, is_transfer, _)| !*is_transfer || wire.window > 0)
+        {
+            wire.window -= u32::from(is_transfer);
+            wire.next_outgoing_id = wire.next_outgoing_id.wrapping_add(is_transfer.into());
+            wire.deferred -= usize::from(!is_transfer);
+            self.output.append(None, frame);
+        }
+    }
+
+    /// Answers an `attach`.
+    pub(crate) fn attach(&self, handle: u32, fields: &[&dyn Encode]) {
+        let State { wire, attached, .. } = &mut *self.state.lock();
+        attached.insert(handle);
+        self.send_in_order(wire, codes::ATTACH, fields);
+    }
+
+    /// Returns false once the broker has sent `detach`.
+    pub(crate) fn is_attached(&self, handle: u32) -> bool {
+        self.state.lock().attached.contains(&handle)
+    }
+
+    /// Sends `detach`, unless that was done.
+    pub(crate) fn detach(&self, handle: u32, is_closed: bool, why: Option<&Fault>) {
+        let State { wire, attached, .. } = &mut *self.state.lock();
+        if attached.remove(&handle) {
+            self.send_in_order(wire, codes::DETACH, &[&handle, &is_closed, &why]);
+        }
+    }
+
+    /// Begins to send on a link, without credit.
+    pub(crate) fn open_flow(&self, handle: u32, feed: Option<Arc<Feed>>, is_presettled: bool) {
+        self.state.lock().flows.insert(handle, Flow { feed, is_presettled, ..Flow::default() });
+    }
+
+    /// Sends nothing further on a link. Its messages stay in their ledger until that is closed.
+    pub(crate) fn close_flow(&self, handle: u32) {
+        let state = &mut *self.state.lock();
+        if let Some(feed) = state.flows.remove(&handle).and_then(|flow| flow.feed) {
+            feed.is_ending.store(true, Ordering::Release);
+            state.unsettled.retain(|_, (of, _)| !Arc::ptr_eq(of, &feed));
+            self.output.wake();
+        }
+    }
+
+    /// Applies credit that the client has given when it had received `count` deliveries.
+    pub(crate) fn set_credit(&self, handle: u32, count: u32, credit: u32) {
+        let state = &mut *self.state.lock();
+        if let Some(flow) = state.flows.get_mut(&handle) {
+            flow.credit = credit.saturating_sub(flow.delivery_count.wrapping_sub(count));
+            self.output.append(None, self.send_waiting(state, handle));
+        }
+    }
+
+    pub(crate) fn credit(&self, handle: u32) -> u32 {
+        self.state.lock().flows.get(&handle).map_or(0, |flow| flow.credit)
+    }
+
+    /// Returns true while frames wait for the client's window.
+    pub(crate) fn is_backed_up(&self) -> bool {
+        !self.state.lock().wire.backlog.is_empty()
+    }
+
+    /// Makes the leader send nothing more. The credit remains for messages that are on their way.
+    pub(crate) fn begin_drain(&self, handle: u32) {
+        if let Some(flow) = self.state.lock().flows.get_mut(&handle) {
+            flow.is_draining = true;
+            flow.update_window();
+        }
+    }
+
+    /// Sends the state of a link, with `drains` after using up its credit.
+    pub(crate) fn report_flow(&self, handle: u32, drains: bool) {
+        let State { wire, flows, .. } = &mut *self.state.lock();
+        let Some(flow) = flows.get_mut(&handle) else { return };
+        if drains {
+            flow.delivery_count =
+                flow.delivery_count.wrapping_add(std::mem::take(&mut flow.credit));
+            flow.is_draining = false;
+            flow.update_window();
+        }
+        let (incoming, waiting) =
+            (wire.next_incoming_id, (wire.backlog.len() - wire.deferred) as u32);
+        let outgoing = wire.next_outgoing_id.wrapping_add(waiting);
+        self.send_in_order(
+            wire,
+            codes::FLOW,
+            &[
+                &incoming,
+                &WINDOW,
+                &outgoing,
+                &WINDOW,
+                &handle,
+                &flow.delivery_count,
+                &flow.credit,
+                &(),
+                &drains,
+            ],
+        );
+    }
+
+    /// Sends the messages of a consumer, as far as its link has credit.
+    pub(crate) fn deliver(&self, feed: &Feed, messages: Vec<ReceivedMessage>, held: Held) {
+        let state = &mut *self.state.lock();
+        let is_open = !feed.is_ending.load(Ordering::Acquire) && !self.output.has_ended();
+        let Some(flow) = state.flows.get_mut(&feed.handle).filter(|_| is_open) else { return };
+        let held = Arc::new(held);
+        flow.waiting.extend(messages.into_iter().map(|message| (message, held.clone())));
+        let frames = self.send_waiting(state, feed.handle);
+        self.output.append(Arc::into_inner(held), frames);
+    }
+
+    /// Returns the frames that can be sent at once.
+    fn send_waiting(
+        &self,
+        State { wire, flows, unsettled, .. }: &mut State,
+        handle: u32,
+    ) -> Vec<u8> {
+        let (mut frames, mut bytes, mut settled) = (Vec::new(), Vec::new(), Vec::new());
+        let Some((feed, flow)) =
+            flows.get_mut(&handle).and_then(|flow| Some((flow.feed.clone()?, flow)))
+        else {
+            return frames;
+        };
+        while let Some((message, held)) = flow.waiting.pop_front_if(|_| flow.credit > 0) {
+            bytes.clear();
+            write_message(
+                &message.record,
+                message.delivery_attempt.saturating_sub(1),
+                !message.is_redelivered,
+                &mut bytes,
+            );
+            let id = self.transfer(wire, (handle, flow), &bytes, Some(&held), &mut frames);
+            if flow.is_presettled {
+                settled.push(message.ack_id);
+            } else {
+                flow.held += 1;
+                unsettled.insert(id, (feed.clone(), message.ack_id));
+            }
+        }
+        flow.update_window();
+        feed.ledger.settle(settled, &Settlement::Ack);
+        frames
+    }
+
+    /// Sends a message to a browser.
+    pub(crate) fn show(&self, handle: u32, record: &Record, held: Option<Held>) {
+        let State { wire, flows, .. } = &mut *self.state.lock();
+        let Some(flow) = flows.get_mut(&handle) else { return };
+        let (mut frames, mut bytes, held) = (Vec::new(), Vec::new(), held.map(Arc::new));
+        write_message(record, 0, false, &mut bytes);
+        self.transfer(wire, (handle, flow), &bytes, held.as_ref(), &mut frames);
+        self.output.append(held.and_then(Arc::into_inner), frames);
+    }
+
+    /// Divides a message into frames, for `out` or for the backlog. Returns its delivery id.
+    fn transfer(
+        &self,
+        wire: &mut Wire,
+        (handle, flow): (u32, &mut Flow),
+        message: &[u8],
+        held: Option<&Arc<Held>>,
+        out: &mut Vec<u8>,
+    ) -> u64 {
+        let id = wire.next_delivery_id;
+        wire.next_delivery_id += 1;
+        flow.credit -= 1;
+        flow.delivery_count = flow.delivery_count.wrapping_add(1);
+        let tag = id.to_be_bytes();
+        let mut parts = message.chunks(self.frame_max - TRANSFER_BYTES).peekable();
+        while let Some(part) = parts.next() {
+            let fields: [&dyn Encode; 6] = [
+                &handle,
+                &(id as u32),
+                &Binary(&tag),
+                &0_u32,
+                &flow.is_presettled,
+                &parts.peek().is_some(),
+            ];
+            if wire.window > 0 && wire.backlog.is_empty() {
+                wire.window -= 1;
+                wire.next_outgoing_id = wire.next_outgoing_id.wrapping_add(1);
+                write_frame(self.channel, codes::TRANSFER, &fields, part, out);
+            } else {
+                let mut frame = Vec::new();
+                write_frame(self.channel, codes::TRANSFER, &fields, part, &mut frame);
+                wire.backlog.push_back((frame, true, held.cloned()));
+            }
+        }
+        id
+    }
+
+    /// Takes the unsettled deliveries from one id to another. Their links still hold them.
+    pub(crate) fn take(&self, first: u32, last: u32) -> Vec<(Arc<Feed>, AckId)> {
+        let State { wire, unsettled, .. } = &mut *self.state.lock();
+        // ids have 32 bits, and begin again
+        let before = u64::from((wire.next_delivery_id as u32).wrapping_sub(first));
+        let Some(start) = wire.next_delivery_id.checked_sub(before) else { return Vec::new() };
+        let range = start..=start + u64::from(last.wrapping_sub(first));
+        unsettled.extract_if(range, |_, _| true).map(|(_, delivery)| delivery).collect()
+    }
+
+    /// Notes that a link no longer holds some taken deliveries. Returns its credit.
+    pub(crate) fn release(&self, feed: &Feed, count: usize) -> u32 {
+        let flows = &mut self.state.lock().flows;
+        let Some(flow) =
+            flows.get_mut(&feed.handle).filter(|_| !feed.is_ending.load(Ordering::Acquire))
+        else {
+            return u32::MAX;
+        };
+        flow.held -= count as u32;
+        flow.update_window();
+        flow.credit
+    }
+
+    /// Ends taken deliveries.
+    pub(crate) fn settle(&self, taken: &[(Arc<Feed>, AckId)], how: &Settlement) {
+        for same in taken.chunk_by(|(a, _), (b, _)| Arc::ptr_eq(a, b)) {
+            self.release(&same[0].0, same.len());
+            same[0].0.ledger.settle(same.iter().map(|(_, id)| *id), how);
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Messages as records. The headers that are properties in other protocols have their names there,
+//! and all others keep their own.
+
+use crate::codec::{Encoder, Head};
+use crate::wire::{Refusal, Result};
+use bytes::Bytes;
+use std::borrow::Cow;
+use weir_gateway::message::{self as names, RESERVED_PREFIX};
+use weir_gateway::queues::address::{TOPICS, reply_queue};
+use weir_gateway::queues::arguments::KNOWN;
+use weir_records::Record;
+
+/// Names in STOMP and in a record of the headers that pass unchanged.
+const PROPERTIES: [(&str, &str); 6] = [
+    ("amqp-message-id", names::MESSAGE_ID),
+    ("correlation-id", names::CORRELATION_ID),
+    ("expiration", names::EXPIRATION),
+    ("timestamp", names::TIMESTAMP),
+    ("type", names::TYPE),
+    ("app-id", names::APP_ID),
+];
+/// The headers that belong to a frame, and not to its message.
+const OF_FRAME: [&str; 8] = [
+    "destination",
+    "content-length",
+    "receipt",
+    "transaction",
+    "subscription",
+    "ack",
+    "redelivered",
+    "message-id",
+];
+/// The headers that the listener reads, or that describe a queue.
+const CONSUMED: [&str; 4] = ["reply-to", "durable", "auto-delete", "AMQ_SCHEDULED_DELAY"];
+
+/// Reads a header that must be a natural number.
+pub(crate) fn number(head: &Head, name: &str) -> Result<Option<u64>> {
+    let read = |text: &str| {
+        let number = text.trim().parse().ok().filter(|number| *number < 1 << 53);
+        number.ok_or_else(|| Refusal::new("Invalid header", format!("{name} must be a number")))
+    };
+    head.get(name).map(read).transpose()
+}
+
+/// Returns the record of a SEND, and the time of its publication in ms since the epoch, or 0.
+pub(crate) fn record(head: &Head, body: Vec<u8>, reply_to: Option<&str>) -> Result<(Record, u64)> {
+    let now_ms = weir_records::now_ms();
+    let delay_ms = number(head, "x-delay")?.or(number(head, "AMQ_SCHEDULED_DELAY")?).unwrap_or(0);
+    let mut record =
+        Record { value: Some(body.into()), timestamp_ms: now_ms as i64, ..Default::default() };
+    let mut add = |name: &str, value: &str| {
+        record.headers.push((name.to_owned(), Some(Bytes::copy_from_slice(value.as_bytes()))));
+    };
+    for (name, value) in &head.headers {
+        let refuse = |why| Err(Refusal::new("Invalid header", format!("{name} {why}")));
+        match name.as_str() {
+            "message-id" => return refuse("is not allowed in SEND; use amqp-message-id"),
+            "persistent" => add(names::DELIVERY_MODE, if value == "true" { "2" } else { "1" }),
+            "priority" => {
+                add(names::PRIORITY, &number(head, name)?.unwrap_or(0).min(9).to_string())
+            }
+            names::KEY | "JMSXGroupID" => record.key = Some(value.clone().into()),
+            name if name.starts_with(RESERVED_PREFIX) => return refuse("has a reserved prefix"),
+            "expires" => {}
+            name if OF_FRAME.contains(&name) || CONSUMED.contains(&name) => {}
+            name if KNOWN.iter().any(|(argument, _)| *argument == name) => {}
+            name => add(
+                PROPERTIES.iter().find(|(own, _)| *own == name).map_or(name, |(_, stored)| stored),
+                value,
+            ),
+        }
+    }
+    reply_to.into_iter().for_each(|address| add(names::REPLY_TO, address));
+    let ends = [
+        number(head, "expiration")?.map(|ms| now_ms + delay_ms + names::lifetime_ms(ms)),
+        number(head, "expires")?.filter(|ms| *ms > 0),
+    ];
+    ends.into_iter()
+        .flatten()
+        .min()
+        .into_iter()
+        .for_each(|ms| add(names::EXPIRES_MS, &ms.to_string()));
+    Ok((record, if delay_ms > 0 { now_ms + delay_ms } else { 0 }))
+}
+
+fn text<'a>(record: &'a Record, name: &str) -> Option<&'a str> {
+    str::from_utf8(record.header(name)?).ok()
+}
+
+/// The destination to which a record was published; `None` for its queue.
+pub(crate) fn origin(record: &Record) -> Option<String> {
+    let key = text(record, names::ROUTING_KEY).unwrap_or_default();
+    match text(record, names::EXCHANGE).filter(|name| !name.is_empty())? {
+        TOPICS => Some(format!("/topic/{key}")),
+        exchange if key.is_empty() => Some(format!("/exchange/{exchange}")),
+        exchange => Some(format!("/exchange/{exchange}/{key}")),
+    }
+}
+
+/// Adds the headers of a record of any protocol. Those that are no text are left out.
+pub(crate) fn write_headers(record: &Record, frame: &mut Encoder<'_>) {
+    if let Some(key) = record.key.as_deref().and_then(|key| str::from_utf8(key).ok()) {
+        frame.header(names::KEY, key);
+    }
+    for (name, value) in &record.headers {
+        let Ok(value) = str::from_utf8(value.as_deref().unwrap_or_default()) else { continue };
+        match name.as_str() {
+            names::DELIVERY_MODE => {
+                frame.header("persistent", if value == "2" { "true" } else { "false" })
+            }
+            names::PRIORITY => frame.header("priority", value),
+            names::EXPIRES_MS => frame.header("expires", value),
+            names::REPLY_TO => {
+                let is_destination = value.starts_with('/');
+                let address = if is_destination {
+                    Cow::from(value)
+                } else {
+                    format!("/reply-queue/{}", reply_queue(value)).into()
+                };
+                frame.header("reply-to", &address);
+            }
+            name => match PROPERTIES.iter().find(|(_, stored)| *stored == name) {
+                Some((own, _)) => frame.header(own, value),
+                None if name.starts_with(RESERVED_PREFIX) || OF_FRAME.contains(&name) => {}
+                None => frame.header(name, value),
+            },
+        }
+    }
+}

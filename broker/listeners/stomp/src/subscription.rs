@@ -1,0 +1,191 @@
+//! A subscription, and its messages until the client settles them. The task of its consumer shares
+//! them with the connection.
+
+use crate::codec::Version;
+use crate::message;
+use crate::wire::{Refusal, Wire};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use weir_engine::error::Error;
+use weir_engine::memory::budget::Held;
+use weir_engine::queues::FoundQueue;
+use weir_gateway::queues::{
+    Consumer, ConsumerSpec, Leaving, Ledger, QueueClient, Sink, arguments, is_deletion,
+};
+use weir_gateway::{AckId, ReceivedMessage, Settlement};
+
+/// When a message counts as acknowledged.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AckMode {
+    /// As it is sent.
+    Auto,
+    /// With its own ACK or that of a later message.
+    Client,
+    /// With its own ACK.
+    Individual,
+}
+
+/// What a SUBSCRIBE says about its messages.
+pub(crate) struct Terms {
+    /// Its number in the connection, which the ids of its messages contain.
+    pub(crate) number: u64,
+    /// The client's name for it.
+    pub(crate) id: String,
+    /// The destination of the messages that have passed no exchange.
+    pub(crate) destination: String,
+    pub(crate) mode: AckMode,
+}
+
+struct Deliveries {
+    terms: Terms,
+    wire: Arc<Wire>,
+    ledger: Arc<Ledger>,
+    /// The number of the last message, and the unsettled ones by their numbers.
+    unsettled: Mutex<(u64, BTreeMap<u64, AckId>)>,
+    is_ending: AtomicBool,
+}
+
+/// Returns the numbers of the subscription and of the message in the id of a delivery.
+pub(crate) fn parse_id(id: &str) -> Option<(u64, u64)> {
+    let (_, numbers) = id.split_once('@')?;
+    let (subscription, message) = numbers.split_once('-')?;
+    subscription.parse().ok().zip(message.parse().ok())
+}
+
+struct Outlet(Arc<Deliveries>);
+
+impl Sink for Outlet {
+    async fn ready(&self) {
+        self.0.wire.output.room_for_deliveries(|| self.0.is_ending.load(Ordering::Acquire)).await;
+    }
+
+    fn deliver(&mut self, messages: Vec<ReceivedMessage>, held: Held) {
+        let Deliveries { terms, wire, ledger, unsettled, is_ending } = &*self.0;
+        let (last, unsettled) = &mut *unsettled.lock();
+        if is_ending.load(Ordering::Acquire) || wire.output.has_ended() {
+            return; // they stay in the ledger until it is closed
+        }
+        let mut frames = Vec::new();
+        for ReceivedMessage { ack_id, record, is_redelivered, .. } in &messages {
+            *last += 1;
+            // its place in the log makes it unique among all connections
+            let AckId { topic_id, partition, offset, .. } = ack_id;
+            let id = format!("{topic_id}-{partition}-{offset}@{}-{last}", terms.number);
+            let headers = |frame: &mut crate::codec::Encoder<'_>| {
+                frame.header("subscription", &terms.id);
+                frame.header(
+                    "destination",
+                    message::origin(record).as_deref().unwrap_or(&terms.destination),
+                );
+                frame.header("message-id", &id);
+                frame.header("redelivered", if *is_redelivered { "true" } else { "false" });
+                if terms.mode != AckMode::Auto && wire.version() == Version::V12 {
+                    frame.header("ack", &id);
+                }
+                message::write_headers(record, frame);
+            };
+            wire.encode(
+                &mut frames,
+                "MESSAGE",
+                headers,
+                Some(record.value.as_deref().unwrap_or_default()),
+            );
+            if terms.mode != AckMode::Auto {
+                unsettled.insert(*last, *ack_id);
+            }
+        }
+        wire.output.append(Some(held), frames);
+        if terms.mode == AckMode::Auto {
+            ledger.settle(messages.iter().map(|message| message.ack_id), &Settlement::Ack);
+        }
+    }
+
+    fn fail(&mut self, error: Error) {
+        let Deliveries { terms, wire, is_ending, .. } = &*self.0;
+        if is_ending.load(Ordering::Acquire) {
+            return;
+        }
+        wire.output.fail(if is_deletion(&error) {
+            let detail = format!("the queue of subscription {} was deleted", terms.id);
+            Refusal { summary: "Server cancelled subscription", detail, ..error.into() }
+        } else {
+            error.into()
+        });
+    }
+}
+
+/// See the module.
+pub(crate) struct Subscription {
+    pub(crate) consumer: Consumer,
+    pub(crate) queue: FoundQueue,
+    /// Whether the queue was created for it alone, and ends with it.
+    pub(crate) owns_queue: bool,
+    deliveries: Arc<Deliveries>,
+}
+
+impl Subscription {
+    pub(crate) async fn open(
+        client: &QueueClient,
+        wire: &Arc<Wire>,
+        queue: FoundQueue,
+        spec: ConsumerSpec,
+        terms: Terms,
+    ) -> Result<Self, Error> {
+        let mut shared = None;
+        let outlet = |ledger| {
+            let (unsettled, is_ending) = Default::default();
+            Outlet(
+                shared
+                    .insert(Arc::new(Deliveries {
+                        terms,
+                        wire: wire.clone(),
+                        ledger,
+                        unsettled,
+                        is_ending,
+                    }))
+                    .clone(),
+            )
+        };
+        let consumer =
+            Consumer::open(&client.gateway, queue.clone(), spec, &client.answers, outlet).await?;
+        let deliveries = shared.expect("a consumer has its sink");
+        Ok(Self { consumer, queue, owns_queue: false, deliveries })
+    }
+
+    pub(crate) fn id(&self) -> &str {
+        &self.deliveries.terms.id
+    }
+
+    /// Takes the deliveries that the ACK or NACK of a message settles; none if it is settled.
+    pub(crate) fn take(&self, number: u64) -> Vec<AckId> {
+        let (_, unsettled) = &mut *self.deliveries.unsettled.lock();
+        let Some(last) = unsettled.remove(&number) else { return Vec::new() };
+        let is_cumulative = self.deliveries.terms.mode == AckMode::Client;
+        let earlier = || {
+            Some(
+                unsettled
+                    .first_entry()
+                    .filter(|first| is_cumulative && *first.key() < number)?
+                    .remove(),
+            )
+        };
+        std::iter::from_fn(earlier).chain([last]).collect()
+    }
+
+    /// How a NACK settles.
+    pub(crate) fn refusal(&self, requeues: bool) -> Settlement {
+        if requeues { arguments::requeue(&self.queue) } else { Settlement::reject("") }
+    }
+
+    /// Completes the settlements, and returns the other messages to their queue.
+    pub(crate) async fn close(self, how: Leaving) {
+        let Deliveries { unsettled, is_ending, wire, .. } = &*self.deliveries;
+        is_ending.store(true, Ordering::Release);
+        drop(unsettled.lock()); // no further message is being sent
+        wire.output.wake();
+        self.consumer.sync().await;
+        let _ = self.consumer.close(how).await;
+    }
+}

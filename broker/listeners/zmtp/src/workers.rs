@@ -1,0 +1,148 @@
+//! Peers that consume the subscription of the topic's name. A message to PULL is acknowledged as it
+//! is sent. REP holds one request, which its reply acknowledges.
+
+use crate::codec::write_frame;
+use crate::message;
+use crate::peer::{End, Peer, Sent};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use weir_engine::error::{Error, ErrorKind};
+use weir_engine::memory::budget::Held;
+use weir_gateway::message::{CORRELATION_ID, REPLY_TO};
+use weir_gateway::queues::{Address, Consumer, ConsumerSpec, Leaving, Ledger, QueueClient, Sink};
+use weir_gateway::{AckId, Credit, ReceivedMessage, Settlement};
+use weir_net::Output;
+use weir_security::Action;
+
+/// Messages on their way to a PULL peer, as in libzmq's high-water mark.
+const PULL_CREDIT: u32 = 1_000;
+
+/// What the reply to a request needs.
+struct Request {
+    id: AckId,
+    reply_to: Option<Address>,
+    correlation_id: Option<Bytes>,
+}
+
+/// What the consumer's task shares with the connection.
+struct State {
+    output: Arc<Output<Error>>,
+    /// `None` for PULL. REP has one of each partition at most, and answers them in order.
+    requests: Option<Mutex<VecDeque<Request>>>,
+    is_ending: AtomicBool,
+}
+
+struct Outlet(Arc<State>, Arc<Ledger>);
+
+impl Sink for Outlet {
+    async fn ready(&self) {
+        self.0.output.room_for_deliveries(|| self.0.is_ending.load(Ordering::Acquire)).await;
+    }
+
+    fn deliver(&mut self, messages: Vec<ReceivedMessage>, held: Held) {
+        let State { output, requests, is_ending } = &*self.0;
+        let ids = messages.iter().map(|message| message.ack_id);
+        if is_ending.load(Ordering::Acquire) || output.has_ended() {
+            return self.1.settle(ids, &Settlement::Release);
+        }
+        let mut frames = Vec::new();
+        for ReceivedMessage { ack_id, record, .. } in &messages {
+            if let Some(requests) = requests {
+                let reply_to = record.header(REPLY_TO).and_then(|text| str::from_utf8(text).ok());
+                // a copy, so that it keeps no batch in memory
+                let correlation_id =
+                    record.header(CORRELATION_ID).map(|id| Bytes::copy_from_slice(id));
+                requests.lock().push_back(Request {
+                    id: *ack_id,
+                    reply_to: reply_to.map(Address::of_reply_to),
+                    correlation_id,
+                });
+                write_frame(b"", true, &mut frames);
+            }
+            message::write(record, &mut frames);
+        }
+        output.append(Some(held), frames);
+        if requests.is_none() {
+            self.1.settle(ids, &Settlement::Ack);
+        }
+    }
+
+    fn fail(&mut self, error: Error) {
+        self.0.output.fail(error);
+    }
+}
+
+/// See the module.
+pub(crate) struct Worker {
+    consumer: Consumer,
+    state: Arc<State>,
+}
+
+impl Worker {
+    /// Attaches without credit, because messages must follow the handshake.
+    pub(crate) async fn open(
+        client: &QueueClient,
+        output: &Arc<Output<Error>>,
+        topic: &str,
+        replies: bool,
+    ) -> Result<Self, Error> {
+        let queue = client
+            .queues()
+            .find(&client.session, &client.ownership, Action::Consume, topic)
+            .await?;
+        let queue = queue.ok_or_else(|| {
+            let text = format!(
+                "PULL and REP need a subscription with the name of the topic {topic}; create one"
+            );
+            Error::new(ErrorKind::UnknownSubscription, text)
+        })?;
+        let state = Arc::new(State {
+            output: output.clone(),
+            requests: replies.then(Mutex::default),
+            is_ending: AtomicBool::new(false),
+        });
+        let spec =
+            ConsumerSpec { credit: Credit { messages: 0, bytes: None }, ..Default::default() };
+        let outlet = |ledger| Outlet(state.clone(), ledger);
+        Ok(Self {
+            consumer: Consumer::open(&client.gateway, queue, spec, &client.answers, outlet).await?,
+            state,
+        })
+    }
+
+    pub(crate) async fn serve(
+        &self,
+        client: &mut QueueClient,
+        peer: &mut Peer,
+    ) -> Result<Infallible, End> {
+        let messages = if self.state.requests.is_some() { 1 } else { PULL_CREDIT };
+        self.consumer.set_credit(Credit { messages, bytes: None });
+        loop {
+            let Sent::Message(mut frames, _memory) = peer.next(client).await? else { continue };
+            let request =
+                self.state.requests.as_ref().and_then(|requests| requests.lock().pop_front());
+            let Some(Request { id, reply_to, correlation_id }) = request else { continue };
+            message::take_envelope(&mut frames);
+            let mut reply = message::record(frames, weir_records::now_ms());
+            correlation_id.into_iter().for_each(|id| reply.set_header(CORRELATION_ID, id));
+            if let Some(to) = reply_to {
+                client.is_caught_up = false;
+                let copies = Box::pin(client.send(&to, reply, 0, None)).await?;
+                copies.unwrap_or_default().wait(&client.gateway).await?;
+            }
+            self.consumer.ledger().settle([id], &Settlement::Ack);
+        }
+    }
+
+    /// Completes the acknowledgements. A request without a reply goes to another worker.
+    pub(crate) async fn close(self, how: Leaving) {
+        self.state.is_ending.store(true, Ordering::Release);
+        self.state.output.wake();
+        self.consumer.sync().await;
+        let _ = self.consumer.close(how).await;
+    }
+}

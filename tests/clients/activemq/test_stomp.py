@@ -1,0 +1,326 @@
+"""STOMP, with stomp.py and with plain sockets. The oracle is RabbitMQ's plugin."""
+
+import queue
+import socket
+
+import pika
+import pytest
+import stomp
+from servers import PATIENCE, port_of, unique
+
+
+class Client(stomp.ConnectionListener):
+    def __init__(self, port, version="1.2", **options):
+        kind = {
+            "1.0": stomp.Connection10,
+            "1.1": stomp.Connection11,
+            "1.2": stomp.Connection12,
+        }[version]
+        options |= {} if version == "1.0" else {"vhost": "/"}
+        self.messages, self.answers = queue.Queue(), queue.Queue()
+        self.connection = kind([("127.0.0.1", port)], auto_decode=False, **options)
+        self.connection.set_listener("", self)
+        self.connection.connect("guest", "guest", wait=True)
+
+    def on_message(self, frame):
+        self.messages.put(frame)
+
+    def on_receipt(self, frame):
+        self.answers.put(frame)
+
+    on_error = on_receipt
+
+    def call(self, command, body="", **headers):
+        """Sends a frame, and returns its RECEIPT or ERROR. `_` in the name of a header stands for `-`."""
+        headers = {name.replace("_", "-"): value for name, value in headers.items()}
+        if body:
+            headers["content-length"] = len(
+                body if isinstance(body, bytes) else body.encode()
+            )
+        self.connection.send_frame(command, headers | {"receipt": unique()}, body)
+        return self.answers.get(timeout=PATIENCE)
+
+    def do(self, command, body="", **headers):
+        answer = self.call(command, body, **headers)
+        assert answer.cmd == "RECEIPT", (answer.headers, answer.body)
+
+    def send(self, destination, *bodies, **headers):
+        for body in bodies:
+            self.do("SEND", body, destination=destination, **headers)
+
+    def subscribe(self, destination, **headers):
+        self.do("SUBSCRIBE", destination=destination, **{"id": destination} | headers)
+
+    def next(self):
+        return self.messages.get(timeout=PATIENCE)
+
+    def bodies(self, count):
+        return [self.next().body.decode() for _ in range(count)]
+
+
+@pytest.fixture
+def connect(stomp_port):
+    clients = []
+
+    def connect(*arguments, **options):
+        clients.append(Client(stomp_port, *arguments, **options))
+        return clients[-1]
+
+    yield connect
+    for client in clients:
+        client.connection.transport.disconnect_socket()
+
+
+@pytest.fixture
+def jobs():
+    return f"/queue/{unique()}"
+
+
+@pytest.mark.parametrize("version", ["1.0", "1.1", "1.2"])
+def test_a_queue_keeps_bodies_and_headers_until_they_are_acknowledged(
+    connect, jobs, version
+):
+    sender, first = connect(), connect(version)
+    headers = {
+        "content_type": "a/b",
+        "correlation_id": "c",
+        "priority": "7",
+        "persistent": "true",
+        "own": "ü",
+    }
+    sender.send(jobs, b"\0\xff", **headers)
+    sender.send(jobs, "second")
+    first.subscribe(jobs, ack="client")
+    message = first.next()
+    assert (
+        message.body,
+        message.headers["destination"],
+        message.headers["redelivered"],
+    ) == (b"\0\xff", jobs, "false")
+    assert {
+        name: message.headers[name.replace("_", "-")] for name in headers
+    } == headers
+    assert first.next().body == b"second"
+    named = (
+        {"id": message.headers.get("ack")}
+        if version == "1.2"
+        else {"message_id": message.headers["message-id"]}
+    )
+    first.do("ACK", **named, subscription=jobs)
+    first.do("DISCONNECT")
+    sender.subscribe(jobs)
+    again = sender.next()
+    assert (again.body, again.headers["redelivered"]) == (b"second", "true")
+
+
+def test_headers_are_escaped_and_large_bodies_pass(connect, jobs):
+    client = connect()
+    client.subscribe(jobs)
+    # stomp.py escapes only values
+    client.connection.send(jobs, b"x" * 3_000_000, headers={r"a\cb": "line\nend\\"})
+    message = client.next()
+    assert (message.headers["a:b"], message.body) == ("line\nend\\", b"x" * 3_000_000)
+
+
+@pytest.mark.parametrize(
+    ("mode", "left"), [("client", ["3"]), ("client-individual", ["1", "3"])]
+)
+def test_an_acknowledgement_is_cumulative_or_individual(connect, jobs, mode, left):
+    client = connect()
+    client.send(jobs, "1", "2", "3")
+    client.subscribe(jobs, ack=mode)
+    client.do("ACK", id=[client.next() for _ in range(3)][1].headers["ack"])
+    client.do("DISCONNECT")
+    other = connect()
+    other.send(jobs, "end")
+    other.subscribe(jobs)
+    assert other.bodies(len(left) + 1) == [*left, "end"]
+
+
+def test_nack_requeues_or_makes_a_dead_letter_within_the_prefetch(connect, jobs):
+    client, dead = connect(), unique()
+    arguments = {"x_dead_letter_exchange": "", "x_dead_letter_routing_key": dead}
+    client.subscribe(f"/queue/{dead}")
+    client.subscribe(jobs, ack="client-individual", prefetch_count=1, **arguments)
+    client.send(jobs, "1", "2", **arguments)
+    client.do("NACK", id=client.next().headers["ack"])
+    again = client.next()
+    assert again.body == b"1"
+    client.do("NACK", id=again.headers["ack"], requeue="false")
+    found = {
+        (message.headers["subscription"], message.body)
+        for message in (client.next(), client.next())
+    }
+    assert found == {(f"/queue/{dead}", b"1"), (jobs, b"2")}
+
+
+def test_each_subscriber_of_a_topic_receives_what_matches_its_pattern(connect):
+    name, one, every = unique(), connect(), connect()
+    one.subscribe(f"/topic/{name}.a")
+    every.subscribe(f"/exchange/amq.topic/{name}.*")
+    one.send(f"/topic/{name}.b", "b")
+    one.send(f"/topic/{name}.a", "a")
+    assert one.bodies(1) == ["a"]
+    assert [every.next().headers["destination"] for _ in range(2)] == [
+        f"/topic/{name}.b",
+        f"/topic/{name}.a",
+    ]
+
+
+def test_a_durable_subscriber_receives_what_it_has_missed_until_it_unsubscribes(
+    connect,
+):
+    topic, terms = (
+        f"/topic/{unique()}",
+        {"id": "mine", "durable": "true", "auto_delete": "false"},
+    )
+    first, second = connect(), connect()
+    first.subscribe(topic, **terms)
+    first.do("DISCONNECT")
+    second.send(topic, "missed")
+    second.subscribe(topic, **terms)
+    assert second.bodies(1) == ["missed"]
+    second.do("UNSUBSCRIBE", **terms)
+    second.send(topic, "dropped")
+    second.subscribe(topic, **terms)
+    second.send(topic, "new")
+    assert second.bodies(1) == ["new"]
+
+
+def test_replies_arrive_at_a_temporary_queue(connect, jobs):
+    requester, responder = connect(), connect()
+    responder.subscribe(jobs)
+    requester.send(jobs, "question", reply_to="/temp-queue/mine")
+    reply_to = responder.next().headers["reply-to"]
+    assert reply_to.startswith("/reply-queue/")
+    responder.send(reply_to, "answer")
+    reply = requester.next()
+    assert (reply.body, reply.headers["subscription"]) == (
+        b"answer",
+        "/temp-queue/mine",
+    )
+
+
+def test_a_transaction_has_its_effects_only_with_its_commit(connect, jobs):
+    client, results = connect(), f"/queue/{unique()}"
+    client.send(jobs, "job")
+    client.subscribe(jobs, ack="client")
+    job = client.next().headers["ack"]
+    for end in ("ABORT", "COMMIT"):
+        client.connection.begin(end)
+        client.connection.ack(job, transaction=end)
+        client.connection.send(results, end, transaction=end)
+        client.do(end, transaction=end)
+    client.do("DISCONNECT")
+    other = connect()
+    other.send(jobs, "end")
+    other.subscribe(results)
+    assert other.bodies(1) == ["COMMIT"]
+    other.subscribe(jobs)
+    assert other.bodies(1) == ["end"]
+
+
+@pytest.mark.differs("RabbitMQ has no selectors and no `expires`")
+def test_a_selector_leaves_other_messages_in_their_queue_and_expired_ones_are_not_delivered(
+    connect, jobs
+):
+    client, topic = connect(), f"/topic/{unique()}"
+    client.send(jobs, "expired", n=2, expires=1_700_000_000_000)
+    for n in "123":
+        client.send(jobs, n, n=n)
+    client.subscribe(jobs, id="even", selector="n = 2")
+    assert client.bodies(1) == ["2"]
+    client.subscribe(jobs, id="all")
+    assert client.bodies(2) == ["1", "3"]
+    client.subscribe(topic, selector="n > 1")
+    for n in "12":
+        client.send(topic, n, n=n)
+    assert client.bodies(1) == ["2"]
+    assert (
+        client.call("SUBSCRIBE", destination=jobs, id="bad", selector="n =").cmd
+        == "ERROR"
+    )
+
+
+@pytest.mark.parametrize(
+    ("command", "headers", "summary"),
+    [
+        ("SEND", {"destination": "/nowhere/x"}, "Unknown destination"),
+        ("SEND", {"destination": "/queue/q", "transaction": "none"}, "Bad transaction"),
+        ("COMMIT", {"transaction": "none"}, "Bad transaction"),
+        ("SEND", {"destination": "/exchange/none/k"}, "not_found"),
+        ("SUBSCRIBE", {"destination": "/amq/queue/none", "id": "1"}, "not_found"),
+        ("SEND", {"destination": "/queue/q", "message-id": "1"}, "Invalid header"),
+        ("ACK", {"id": "nothing"}, "Invalid header"),
+        ("UNSUBSCRIBE", {"id": "none"}, "No subscription found"),
+    ],
+)
+def test_refusals(connect, command, headers, summary):
+    answer = connect().call(command, **headers)
+    assert (answer.cmd, answer.headers["message"]) == ("ERROR", summary)
+
+
+def exchange(port, sent, until):
+    with socket.create_connection(("127.0.0.1", port), PATIENCE) as connection:
+        connection.sendall(sent)
+        received = b""
+        while until not in received and (part := connection.recv(4096)):
+            received += part
+        return received
+
+
+CONNECT = b"CONNECT\naccept-version:1.2\nhost:/\nlogin:guest\npasscode:guest\n"
+
+
+def test_heart_beats_are_sent_and_expected(stomp_port):
+    assert exchange(
+        stomp_port, CONNECT + b"heart-beat:0,500\n\n\0", b"\0\n\n\n"
+    ).endswith(b"\0\n\n\n")
+    assert b"heart-beat:0,1000" in exchange(
+        stomp_port, CONNECT + b"heart-beat:500,0\n\n\0", b"the end"
+    )
+
+
+@pytest.mark.differs(
+    "RabbitMQ closes the connection without an ERROR for some of these"
+)
+@pytest.mark.parametrize(
+    "sent",
+    [
+        b"SEND\ndestination:/queue/q\n\n\0",
+        b"CONNECT\naccept-version:9\n\n\0",
+        CONNECT + b"\n\0SEND\nno colon\n\n\0",
+        CONNECT + b"\n\0SEND\na:" + b"x" * 70_000,
+        CONNECT
+        + b"\n\0SEND\ndestination:/queue/q\ncontent-length:99999999999\n\n"
+        + b"x" * 17_000_000,
+    ],
+    ids=["no login", "version", "header", "long head", "long body"],
+)
+def test_a_bad_frame_gets_an_error_and_ends_its_connection(stomp_port, sent):
+    assert b"ERROR\nmessage:" in exchange(stomp_port, sent, b"the end")
+
+
+@pytest.mark.differs("it needs the port for AMQP 0-9-1")
+def test_a_client_of_rabbitmq_declares_the_same_queue_and_gets_a_direct_reply(
+    broker, connect
+):
+    name, responder = unique(), connect()
+    responder.subscribe(f"/queue/{name}")
+    with pika.BlockingConnection(
+        pika.ConnectionParameters("127.0.0.1", port_of(broker["amqp"]))
+    ) as connection:
+        channel = connection.channel()
+        channel.queue_declare(name, durable=True)
+        replies = channel.consume(
+            "amq.rabbitmq.reply-to", auto_ack=True, inactivity_timeout=0.05
+        )
+        next(replies)
+        channel.basic_publish(
+            "",
+            name,
+            b"question",
+            pika.BasicProperties(reply_to="amq.rabbitmq.reply-to"),
+        )
+        responder.send(responder.next().headers["reply-to"], "answer")
+        assert next(body for _, _, body in replies if body) == b"answer"

@@ -1,0 +1,19 @@
+#!/usr/bin/env bash
+# Runs Joram's tests of JMS with Qpid JMS against Weir, or with AGAINST=activemq against ActiveMQ, and prints the outcome
+# of each and the share that passes. See ../../clients/README.md.
+set -euo pipefail
+here=$(cd "$(dirname "$0")" && pwd)
+WEIR_BIN_DIR=$(realpath -m "${WEIR_BIN_DIR:-$here/../../../target/release}")
+# shellcheck source=tests/compat/suite.sh
+. "$here/../suite.sh"
+# shellcheck source=tests/clients/activemq/servers.sh
+. "$here/../../clients/activemq/servers.sh"
+
+path=$(classpath "$here"):$work
+javac -nowarn -cp "$path" -d "$work" "$here/Suite.java"
+printf '%s\n' jms.provider.admin.class=Suite timeout=10000 | tee "$work/provider.properties" >"$work/test.properties"
+if [ "${AGAINST:-}" = activemq ]; then trap stop_server EXIT && start_activemq; else AGAINST=weir start_server; fi
+java -XX:TieredStopAtLevel=1 -cp "$path" Suite 2>"$work/suite.log" | grep '^[A-Za-z]*Test\.' >"$work/outcomes"
+
+run_one() { ! sed -n "s/^$1 //p" "$work/outcomes" | grep .; }
+cut -d' ' -f1 "$work/outcomes" | run_all 1

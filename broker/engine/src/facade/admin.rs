@@ -165,6 +165,9 @@ impl Broker {
     ) -> Result<u64, Error> {
         self.authorize_owner(session, Resource::Topic(&change.name), &change.owner_uid)?;
         self.check_not_legacy(&change.name)?;
+        if change.spec.memory {
+            self.queues.await_own_memory().await;
+        }
         let object = Object::Topic { partitions: change.spec.partitions };
         let _turn =
             self.engine.admit_declaration(session, &change.name, &change.owner_uid, object).await?;

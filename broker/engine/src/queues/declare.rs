@@ -185,8 +185,9 @@ impl Queues {
         })))
     }
 
-    /// Waits until the start of this broker is recorded, which deletes its temporary queues.
-    async fn await_own_memory(&self) {
+    /// Waits until the start of this broker is recorded, which deletes its temporary queues and
+    /// replaces its memory topics.
+    pub(crate) async fn await_own_memory(&self) {
         let deadline = Instant::now() + PATIENCE;
         let holds = || self.engine.driver.inspect(Node::holds_memory_topics);
         while matches!(holds().await, Ok(false)) && Instant::now() < deadline {

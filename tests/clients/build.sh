@@ -27,6 +27,7 @@ cp -r "$here/$name/." .
 case $name in
 *-python)
   need python3
+  cp "$here/connections.py" .
   [ -z "$variant" ] || sed -i "1s/==.*/==$variant/" requirements.txt
   [ -x venv/bin/pip ] || python3 -m venv venv >&2
   if_changed requirements.txt venv/bin/pip install -q --disable-pip-version-check -r requirements.txt

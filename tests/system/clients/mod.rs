@@ -24,7 +24,7 @@ use std::time::Instant;
 use weir_client::Client;
 use weir_harness::{Builder, Cluster, PATIENCE, unmet};
 
-const ADAPTERS: [&str; 10] = [
+const ADAPTERS: [&str; 12] = [
     "rust",
     "http",
     "pubsub-python",
@@ -35,6 +35,8 @@ const ADAPTERS: [&str; 10] = [
     "rocketmq-go",
     "rocketmq-python",
     "rocketmq-node",
+    "stomp-python",
+    "amqp10-python",
 ];
 const TABLE: &str = "docs/reference/client-scenarios.txt";
 
@@ -83,7 +85,8 @@ pub(crate) fn selected<'a>(adapters: impl IntoIterator<Item = &'a str>) -> Vec<&
 
 /// Describes three brokers that serve all APIs.
 fn with_all_apis() -> Builder {
-    Cluster::builder().brokers(3).http().arg("--apis=weir,pubsub,rocketmq")
+    let serve = Cluster::builder().brokers(3).http().arg("--apis=weir,pubsub,rocketmq");
+    serve.arg("--amqp=0").arg("--stomp=0")
 }
 
 pub(crate) fn start() -> (Cluster, Client) {

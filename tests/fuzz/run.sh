@@ -4,7 +4,7 @@
 # new code to the corpus.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-targets=${TARGETS:-batch record http entry snapshot rows selector rocketmq manifest spec pubsub_filter credential kafka_request backup transaction amqp}
+targets=${TARGETS:-batch record http entry snapshot rows selector rocketmq manifest spec pubsub_filter credential kafka_request backup transaction amqp amqp10 stomp zmtp}
 host=$(rustc -vV | sed -n 's/^host: //p')
 folder=${CARGO_TARGET_DIR:-target}/fuzz
 if [ -n "${SECONDS_EACH:-}" ]; then bound="-max_total_time=$SECONDS_EACH"; else bound="-seed=1 -runs=${RUNS_EACH:-50000}"; fi

@@ -3,6 +3,7 @@
 //! runs them with libFuzzer, `tests/corpus.rs` with the stored corpus.
 
 mod amqp;
+mod amqp10;
 mod backup;
 mod credential;
 mod kafka_request;
@@ -10,16 +11,21 @@ mod mend;
 mod pubsub_filter;
 mod rocketmq;
 mod selector;
+mod stomp;
 mod transaction;
+mod zmtp;
 
 pub use amqp::amqp;
+pub use amqp10::amqp10;
 pub use backup::backup;
 pub use credential::credential;
 pub use kafka_request::kafka_request;
 pub use pubsub_filter::pubsub_filter;
 pub use rocketmq::rocketmq;
 pub use selector::selector;
+pub use stomp::stomp;
 pub use transaction::transaction;
+pub use zmtp::zmtp;
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -54,8 +60,9 @@ use weir_store::keys::{log, offsets, state};
 pub type Target = fn(&[u8]);
 
 /// The targets by name.
-pub const TARGETS: [(&str, Target); 16] = [
+pub const TARGETS: [(&str, Target); 19] = [
     ("amqp", amqp),
+    ("amqp10", amqp10),
     ("backup", backup),
     ("batch", batch),
     ("record", record),
@@ -71,6 +78,8 @@ pub const TARGETS: [(&str, Target); 16] = [
     ("credential", credential),
     ("kafka_request", kafka_request),
     ("transaction", transaction),
+    ("stomp", stomp),
+    ("zmtp", zmtp),
 ];
 
 /// Decodes a record batch, its header and its records. It also tries the input with a valid length,

@@ -50,6 +50,9 @@ fn every_target_accepts_the_data_that_weir_encodes() {
 fn written(target: &str) -> Vec<Vec<u8>> {
     match target {
         "amqp" => amqp_frames(),
+        "amqp10" => amqp10_frames(),
+        "stomp" => stomp_frames(),
+        "zmtp" => zmtp_frames(),
         "backup" => {
             let file = include_bytes!("../../../cli/backup/tests/format-1.backup");
             vec![file.to_vec(), zstd::decode_all(&file[20..]).unwrap()]
@@ -78,6 +81,87 @@ fn amqp_frames() -> Vec<Vec<u8>> {
     };
     let frames = Vec::from_iter(lines.filter(|line| !line.starts_with('#')).map(frame));
     frames.chunks(10).map(<[_]>::concat).collect()
+}
+
+/// Returns a message with each kind of body, and the frames that publish the first.
+fn amqp10_frames() -> Vec<Vec<u8>> {
+    use weir_amqp10::codec::{
+        Binary, Described, Encode, HEARTBEAT, List, Map, Scalar, Symbol, Symbols, Timestamp, codes,
+        write_frame, write_map,
+    };
+    let values = [
+        ("weir-key", Scalar::Binary(b"\xff")),
+        ("a", Scalar::Null),
+        ("b", Scalar::Bool(true)),
+        ("c", Scalar::Int(-3)),
+        ("d", Scalar::Double(0.5)),
+        ("e", Scalar::Timestamp(5)),
+        ("f", Scalar::Uuid([7; 16])),
+        ("g", Scalar::String("text")),
+    ];
+    let (mut map, mut head) = (Vec::new(), Vec::new());
+    write_map(values.into_iter(), &mut map);
+    let properties: [&dyn Encode; 11] = [
+        &7_u64,
+        &Binary(b"u"),
+        &"/queues/q",
+        &"subject",
+        &"reply",
+        &"correlation",
+        &Symbol("text/plain"),
+        &Symbol("gzip"),
+        &Timestamp(4_102_444_800_000),
+        &Timestamp(1_700_000_000_000),
+        &"group",
+    ];
+    Described(codes::MESSAGE_HEADER, List(&[&true, &12_u8, &1_000_u32])).encode(&mut head);
+    Described(codes::MESSAGE_ANNOTATIONS, Map(&[("x-opt-jms-dest", &1_u8)])).encode(&mut head);
+    Described(codes::PROPERTIES, List(&properties)).encode(&mut head);
+    Described(codes::APPLICATION_PROPERTIES, map).encode(&mut head);
+    let bodies: [&dyn Encode; 3] = [
+        &Described(codes::DATA, Binary(b"data")),
+        &Described(codes::VALUE, "text"),
+        &Described(codes::SEQUENCE, List(&[&1_u32])),
+    ];
+    let mut all = Vec::new();
+    for body in bodies {
+        let mut message = head.clone();
+        body.encode(&mut message);
+        Described(codes::FOOTER, Map(&[("sum", &1_u32)])).encode(&mut message);
+        all.push(message);
+    }
+    let (mut target, mut frames) = (Vec::new(), HEARTBEAT.to_vec());
+    Described(codes::TARGET, List(&[&"q", &(), &(), &(), &(), &(), &Symbols(&["topic"])]))
+        .encode(&mut target);
+    let attach: [&dyn Encode; 7] = [&"link", &0_u32, &false, &(), &(), &(), &target];
+    write_frame(0, codes::OPEN, &[&"container", &"vhost:a", &512_u32], &[], &mut frames);
+    write_frame(1, codes::ATTACH, &attach, &[], &mut frames);
+    write_frame(1, codes::TRANSFER, &[&0_u32, &0_u32, &Binary(b"tag")], &all[0], &mut frames);
+    all.push(frames);
+    all
+}
+
+/// Returns frames with escapes, with both kinds of line ends and of bodies, and in a WebSocket.
+fn stomp_frames() -> Vec<Vec<u8>> {
+    let all: [&[u8]; 3] = [
+        b"CONNECT\r\naccept-version:1.2\r\nhost:/\r\n\r\n\0\nSEND\na:1\na:2\n\ntext\0",
+        b"SEND\ndestination:/queue/q\na\\c:\\n\\r\\\\\ncontent-length:3\n\n\0\xff\n\0\n",
+        // a message in two parts with a ping between them, and the end
+        b"\x01\x82\0\0\0\0AC\x89\x81\x01\x02\x03\x04p\x80\x84\0\0\0\0K\n\n\0\x88\x80\0\0\0\0",
+    ];
+    all.map(<[u8]>::to_vec).into()
+}
+
+/// Returns a command, and a message with an empty, a short and a long frame.
+fn zmtp_frames() -> Vec<Vec<u8>> {
+    use weir_zmtp::codec::{write_command, write_frame};
+    let mut short = Vec::new();
+    write_command("READY", b"\x08Identity\0\0\0\0\x0bSocket-Type\0\0\0\x03REQ", &mut short);
+    write_frame(b"", true, &mut short);
+    write_frame(b"subject", true, &mut short);
+    let mut long = short.clone();
+    write_frame(&[7; 256], false, &mut long);
+    vec![short, long]
 }
 
 /// Returns the first and the last version of the requests with the deepest structures.
@@ -283,7 +367,8 @@ fn records_with_changed_bytes_reach_every_reader() {
         random ^= random << 17;
         (random % below.max(1) as u64) as usize
     };
-    let names = ["record", "http", "kafka_request", "transaction", "amqp"];
+    let names =
+        ["record", "http", "kafka_request", "transaction", "amqp", "amqp10", "stomp", "zmtp"];
     let targets = weir_fuzz::TARGETS.iter().filter(|(name, _)| names.contains(name));
     for (data, target) in
         targets.flat_map(|(name, t)| written(name).into_iter().map(move |d| (d, t)))

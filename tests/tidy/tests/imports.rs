@@ -61,8 +61,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("sim", "checker core records store"),
     (
         "fuzz",
-        "amqp backup core crds engine filter gateway http kafka proto pubsub records rocketmq rpc \
-         security sim store webhook",
+        "amqp amqp10 backup core crds engine filter gateway http kafka proto pubsub records \
+         rocketmq rpc security sim stomp store webhook zmtp",
     ),
     (
         "bench",

@@ -64,11 +64,13 @@ async fn every_way_in_and_out_is_counted_once() {
     let page = metrics(&fixture.broker.running).await;
     for (protocol, method, code) in [
         ("amqp", "BasicConsume", "OK"),
+        ("amqp10", "attach", "OK"),
         ("grpc", "Publisher/Publish", "OK"),
         ("http", "messages", "200"),
         ("kafka", "Produce", "NONE"),
         ("pubsub", "Publisher/Publish", "OK"),
         ("rocketmq", "MessagingService/SendMessage", "OK"),
+        ("stomp", "SUBSCRIBE", "OK"),
     ] {
         let labels = format!(r#"{{method="{method}",protocol="{protocol}"}}"#);
         let requests = metric(&page, &requests_of(protocol, method, code));

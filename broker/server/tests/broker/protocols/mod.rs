@@ -1,10 +1,14 @@
 //! A message keeps its value, key, attributes, encoding and trace from every way in to every way
 //! out. A new protocol adds its rows to `ways_in::ALL` and `ways_out::ALL`.
 
+mod amqp10;
 mod metrics;
+mod socket;
+mod stomp;
 mod traces;
 mod ways_in;
 mod ways_out;
+mod zmtp;
 
 use crate::amqp::with_amqp;
 use crate::kafka::with_kafka;
@@ -20,7 +24,7 @@ use weir_harness::eventually;
 use weir_proto::v1;
 use weir_proto::v1::admin_client::AdminClient;
 use weir_records::Record;
-use weir_security::settings::{Api, Settings};
+use weir_security::settings::{Api, Listener, Protocol, Settings};
 
 const KEY: &str = "kü 1";
 const TRACE: [(&str, &str); 2] = [
@@ -125,6 +129,20 @@ struct Fixture {
 impl Fixture {
     async fn start() -> Self {
         let mut settings = with_amqp(with_kafka(with_http(Settings::open())));
+        for (name, protocol, topic) in [
+            ("stomp", Protocol::Stomp, None),
+            ("zmtp-t", Protocol::Zmtp, Some("t")),
+            ("zmtp-failing", Protocol::Zmtp, Some("failing")),
+        ] {
+            settings.listeners.push(Listener {
+                name: name.into(),
+                protocol,
+                topic: topic.map(str::to_owned),
+                apis: Vec::new(),
+                port: Some(0),
+                ..settings.listeners[0].clone()
+            });
+        }
         settings.listeners[0].apis = Api::ALL.into();
         let broker = Secured::start(settings).await;
         let mut admin = AdminClient::new(broker.operator().await);

@@ -15,6 +15,8 @@ use weir_records::Record;
 use weir_rocketmq::v2;
 
 const PARENT: &str = TRACE[0].1;
+/// The way whose messages have no place for a trace.
+const WITHOUT_HEADERS: &str = "ZMTP";
 /// The state of [`TRACE`], split between two headers of a request.
 const SPLIT: [(&str, &str); 3] = [TRACE[0], ("tracestate", "a=1"), ("tracestate", "b=2")];
 
@@ -60,7 +62,7 @@ async fn the_trace_of_a_call_or_a_property_reaches_every_way_out() {
 
     let mut expected = vec![trace(PARENT, Some("a=1,b=2")); 3];
     expected.push(trace("own", None));
-    for way in &ways_out::ALL {
+    for way in ways_out::ALL.iter().filter(|way| way.name != WITHOUT_HEADERS) {
         let seen = (way.read)(&fixture, expected.len()).await;
         assert_eq!(Vec::from_iter(seen.values().map(trace_of)), expected, "{}", way.name);
     }
@@ -86,7 +88,7 @@ async fn a_redriven_message_has_the_trace_of_every_way_in() {
     let position = opened.unwrap().into_inner().positions.remove(0);
     let client = Client::new(&fixture.broker.running.client.to_string()).unwrap();
     let mut dead = Subscriber::open(&client, &position, Default::default()).await.unwrap();
-    for way in &ways_in::ALL {
+    for way in ways_in::ALL.iter().filter(|way| way.name != WITHOUT_HEADERS) {
         let [(_, record), ..] = samples(way.name);
         (way.publish)(&fixture, Sent { topic: "failing", record, due_ms: None }).await;
         let id = fixture.web.pull("rejecting", 1).await[0]["ackId"].take();

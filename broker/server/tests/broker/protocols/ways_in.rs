@@ -1,6 +1,6 @@
 //! The ways to publish. Each writes a message as the clients of its protocol do.
 
-use super::{Fixture, Header, PUBSUB_TRACE, header, texts};
+use super::{Fixture, Header, PUBSUB_TRACE, amqp10, header, stomp, texts, zmtp};
 use crate::kafka::logs::producing;
 use crate::small_clients::Stubs;
 use crate::{amqp, kafka, pubsub, rocketmq};
@@ -35,7 +35,7 @@ pub(super) struct Sent {
     pub(super) due_ms: Option<u64>,
 }
 
-pub(super) static ALL: [WayIn; 11] = [
+pub(super) static ALL: [WayIn; 14] = [
     WayIn {
         name: "gRPC messages",
         schedules: true,
@@ -112,6 +112,27 @@ pub(super) static ALL: [WayIn; 11] = [
         stores: in_properties,
         adds: &["weir-types"],
         publish: |to, sent| Box::pin(amqp_message(to, sent)),
+    },
+    WayIn {
+        name: "AMQP 1.0",
+        schedules: false,
+        stores: amqp10::stores,
+        adds: &["weir-amqp10", "weir-delivery-mode", "weir-types"],
+        publish: |to, sent| Box::pin(amqp10::publish(to, sent)),
+    },
+    WayIn {
+        name: "STOMP",
+        schedules: false,
+        stores: stomp::stores,
+        adds: &[],
+        publish: |to, sent| Box::pin(stomp::publish(to, sent)),
+    },
+    WayIn {
+        name: "ZMTP",
+        schedules: false,
+        stores: zmtp::stores,
+        adds: &[],
+        publish: |to, sent| Box::pin(zmtp::publish(to, sent)),
     },
 ];
 

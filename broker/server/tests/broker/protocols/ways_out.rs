@@ -1,7 +1,7 @@
 //! The ways to read topic `t`. Each looks for the parts of a message where the clients of its
 //! protocol do.
 
-use super::{Fixture, Header, PUBSUB_TRACE, header, texts};
+use super::{Fixture, Header, PUBSUB_TRACE, amqp10, header, stomp, texts, zmtp};
 use crate::kafka::logs::{batches_of, fetching};
 use crate::node::available;
 use crate::web::soon;
@@ -22,7 +22,7 @@ use weir_records::Record;
 use weir_rocketmq::v2;
 
 /// Messages by their offsets.
-type Seen = BTreeMap<u64, Record>;
+pub(super) type Seen = BTreeMap<u64, Record>;
 
 pub(super) struct WayOut {
     pub(super) name: &'static str,
@@ -34,7 +34,7 @@ pub(super) struct WayOut {
     pub(super) read: fn(&Fixture, usize) -> LocalBoxFuture<'_, Seen>,
 }
 
-pub(super) static ALL: [WayOut; 11] = [
+pub(super) static ALL: [WayOut; 14] = [
     WayOut {
         name: "gRPC messages",
         shows: |record| record,
@@ -94,6 +94,24 @@ pub(super) static ALL: [WayOut; 11] = [
         shows: as_properties,
         adds: &[],
         read: |from, count| Box::pin(amqp_consumer(from, count)),
+    },
+    WayOut {
+        name: "AMQP 1.0",
+        shows: amqp10::shows,
+        adds: &[],
+        read: |from, count| Box::pin(amqp10::read(from, count)),
+    },
+    WayOut {
+        name: "STOMP",
+        shows: stomp::shows,
+        adds: &[],
+        read: |from, count| Box::pin(stomp::read(from, count)),
+    },
+    WayOut {
+        name: "ZMTP",
+        shows: zmtp::shows,
+        adds: &[],
+        read: |from, count| Box::pin(zmtp::read(from, count)),
     },
     WayOut {
         name: "push",
@@ -340,7 +358,7 @@ async fn push(from: &Fixture, count: usize) -> Seen {
 
 /// There is always a body. Of Weir's headers, those remain that are properties.
 fn as_properties(mut record: Record) -> Record {
-    let hidden = ["weir-deliver-at", "weir-dead-reason"];
+    let hidden = ["weir-deliver-at", "weir-dead-reason", "weir-frame"];
     record.headers.retain(|(name, _)| !hidden.contains(&name.as_str()));
     if record.header("weir-expires-ms").is_some() {
         record.set_header("weir-expires-ms", "later");

@@ -1,4 +1,5 @@
 import jakarta.jms.Connection;
+import jakarta.jms.ConnectionFactory;
 import jakarta.jms.DeliveryMode;
 import jakarta.jms.MessageConsumer;
 import jakarta.jms.MessageProducer;
@@ -13,8 +14,8 @@ import org.apache.activemq.ActiveMQConnectionFactory;
 import org.apache.activemq.broker.BrokerService;
 
 /**
- * ActiveMQ's own client at work: `ActiveLoad SERVER QUEUE BYTES RECORDS sends|reads|latency|delivery`. Prints one number.
- * `ActiveLoad serve ADDRESS FOLDER` is its broker as it comes, which keeps messages in KahaDB.
+ * A JMS client at work: `ActiveLoad SERVER QUEUE BYTES RECORDS sends|reads|latency|delivery`. Prints one number.
+ * `ActiveLoad serve ADDRESS FOLDER` is ActiveMQ's broker as it comes, which keeps messages in KahaDB.
  */
 public class ActiveLoad {
     public static void main(String[] args) throws Exception {
@@ -27,8 +28,7 @@ public class ActiveLoad {
             broker.waitUntilStopped();
             return;
         }
-        ActiveMQConnectionFactory factory = new ActiveMQConnectionFactory(args[0]);
-        factory.setWatchTopicAdvisories(false);
+        ConnectionFactory factory = factory(args[0]);
         String queue = args[1], mode = args[4];
         byte[] value = new byte[Integer.parseInt(args[2])];
         Arrays.fill(value, (byte) 'x');
@@ -45,6 +45,17 @@ public class ActiveLoad {
         System.exit(0);
     }
 
+    /** Qpid JMS for `amqp://`, which is not on the compiler's class path; else ActiveMQ's own client. */
+    static ConnectionFactory factory(String url) throws Exception {
+        if (url.startsWith("amqp:")) {
+            Class<?> qpid = Class.forName("org.apache.qpid.jms.JmsConnectionFactory");
+            return (ConnectionFactory) qpid.getConstructor(String.class).newInstance(url);
+        }
+        ActiveMQConnectionFactory own = new ActiveMQConnectionFactory(url);
+        own.setWatchTopicAdvisories(false);
+        return own;
+    }
+
     static BytesMessage message(Session session, byte[] value) throws Exception {
         BytesMessage message = session.createBytesMessage();
         message.writeBytes(value);
@@ -52,7 +63,7 @@ public class ActiveLoad {
     }
 
     /** Persistent messages, each answered, by eight producers. */
-    static double send(ActiveMQConnectionFactory factory, String queue, byte[] value, long records) throws Exception {
+    static double send(ConnectionFactory factory, String queue, byte[] value, long records) throws Exception {
         AtomicLong left = new AtomicLong(records);
         List<Thread> threads = new ArrayList<>();
         long begun = System.nanoTime();
@@ -75,7 +86,7 @@ public class ActiveLoad {
         return records * 1e9 / (System.nanoTime() - begun);
     }
 
-    static double read(ActiveMQConnectionFactory factory, String queue, long records) throws Exception {
+    static double read(ConnectionFactory factory, String queue, long records) throws Exception {
         try (Connection connection = factory.createConnection()) {
             connection.start();
             Session session = connection.createSession(false, Session.AUTO_ACKNOWLEDGE);
@@ -90,7 +101,7 @@ public class ActiveLoad {
     }
 
     /** One in flight, µs, median: persistent until answered, or transient until a consumer has it. */
-    static double one(ActiveMQConnectionFactory factory, String queue, byte[] value, int records, boolean delivery) throws Exception {
+    static double one(ConnectionFactory factory, String queue, byte[] value, int records, boolean delivery) throws Exception {
         try (Connection connection = factory.createConnection()) {
             connection.start();
             Session sends = connection.createSession(false, Session.AUTO_ACKNOWLEDGE);

@@ -58,6 +58,10 @@ enum Measurement {
     Queues,
     /// 100 temporary queues a second
     TemporaryQueues,
+    /// Weir and ActiveMQ, with Qpid JMS
+    JmsClient,
+    /// PUSH to PULL through Weir, and through `zmq_proxy`
+    ZmqProxy,
     /// A broker in the process, and libzmq's `inproc`
     Embedded,
     /// Weir, and NATS without and with syncs, each with its own client
@@ -129,7 +133,9 @@ fn measure(what: Measurement, load: &Load) -> anyhow::Result<()> {
         Measurement::RabbitmqClient => queues::compare(load),
         Measurement::Queues => queues::idle(load),
         Measurement::TemporaryQueues => queues::churn(load),
-        Measurement::Embedded => peers::zeromq::compare(load),
+        Measurement::JmsClient => peers::active::compare(load),
+        Measurement::ZmqProxy => peers::zeromq::compare_proxy(load),
+        Measurement::Embedded => peers::zeromq::compare_embedded(load),
         Measurement::Nats => peers::nats::compare(load),
         Measurement::Systems => peers::compare(load),
         Measurement::Share => peers::rabbit::compare_consumers(load),

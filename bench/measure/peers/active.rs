@@ -1,26 +1,31 @@
-//! ActiveMQ Classic: one broker with default settings and its JMS client. KahaDB syncs each message
-//! of 8 producers, and reads acknowledge each. The delivered record is not persistent.
+//! ActiveMQ Classic: one broker with default settings. KahaDB syncs each message of 8 producers,
+//! and reads acknowledge each. The delivered record is not persistent.
 
 use super::output::{compile, number_after};
 use crate::load::Load;
 use crate::native::{DELIVERED, PEAK_MEMORY};
-use crate::table::Figures;
-use crate::weir::largest;
+use crate::table::{Figures, Table, in_turns};
+use crate::weir::{Weir, brokers, largest};
+use std::path::PathBuf;
 use weir_harness::foreign::{Servers, jars, java, run};
 use weir_harness::{Process, free_address};
 
-pub(crate) fn figures(load: &Load) -> anyhow::Result<Figures> {
-    let jars = jars("org.apache.activemq", &["activemq-broker", "activemq-kahadb-store"], "6.1.4");
+/// Returns the folder with ActiveMQ and with the program `ActiveLoad`.
+fn programs() -> PathBuf {
+    let artifacts = ["activemq-broker", "activemq-kahadb-store", "activemq-amqp"];
+    let jars = jars("org.apache.activemq", &artifacts, "6.3.3");
     compile("ActiveLoad", &jars);
-    let servers = Servers::default();
-    let address = free_address();
-    let url = format!("tcp://{address}");
-    let mut server = java(&jars, "-Xmx1G");
-    servers.start("activemq", server.args(["ActiveLoad", "serve", &url]).arg(servers.path("data")));
-    servers.until_open("activemq", address);
+    jars
+}
+
+/// Drives the broker at a URL: with ActiveMQ's own client, or for `amqp://` with Qpid JMS.
+fn drive(load: &Load, url: &str, processes: Vec<Process>) -> anyhow::Result<Figures> {
+    let (own, qpid) = (programs(), jars("org.apache.qpid", &["qpid-jms-client"], "2.10.0"));
+    let path = format!("{1}/*:{0}:{0}/*", own.display(), qpid.display());
     let client = |queue: &str, bytes: usize, records: u64, mode: &str| {
         let arguments = format!("ActiveLoad {url} {queue} {bytes} {records} {mode}");
-        number_after(&run(java(&jars, "-Xmx512m").args(arguments.split(' '))), "result ")
+        let mut command = java(&own, "-Xmx512m");
+        number_after(&run(command.args(["-cp", &path]).args(arguments.split(' '))), "result ")
     };
     let mut out = Figures::default();
     // ActiveMQ handles a few thousand records a second, so the usual number would take an hour.
@@ -32,6 +37,32 @@ pub(crate) fn figures(load: &Load) -> anyhow::Result<Figures> {
         }
     }
     out.put(DELIVERED, client("delivery", 100, load.singles(), "delivery")?);
-    out.put(PEAK_MEMORY, largest(servers.processes(), Process::peak_mib));
+    out.put(PEAK_MEMORY, largest(processes, Process::peak_mib));
     Ok(out)
+}
+
+fn with_scheme(scheme: &str, load: &Load) -> anyhow::Result<Figures> {
+    let servers = Servers::default();
+    let address = free_address();
+    let url = format!("{scheme}://{address}");
+    let mut server = java(&programs(), "-Xmx1G");
+    servers.start("activemq", server.args(["ActiveLoad", "serve", &url]).arg(servers.path("data")));
+    servers.until_open("activemq", address);
+    drive(load, &url, servers.processes())
+}
+
+/// ActiveMQ with its own client, over OpenWire.
+pub(crate) fn figures(load: &Load) -> anyhow::Result<Figures> {
+    with_scheme("tcp", load)
+}
+
+/// Weir and ActiveMQ, both with Qpid JMS.
+pub(crate) fn compare(load: &Load) -> anyhow::Result<Table> {
+    in_turns(load.rounds, &["Weir", "ActiveMQ"], |at| {
+        if at == 1 {
+            return with_scheme("amqp", load);
+        }
+        let weir = Weir::start(brokers(1).arg("--amqp=0"), "")?;
+        drive(load, &format!("amqp://{}", weir.cluster.addresses("amqp")[0]), weir.processes())
+    })
 }

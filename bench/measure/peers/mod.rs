@@ -1,7 +1,7 @@
 //! Other systems, each with its own client and its default durability. Their figures show what a
 //! user of each system gets. They do not compare brokers alone, so [`compare`] is not published.
 
-mod active;
+pub(crate) mod active;
 pub(crate) mod kafka;
 pub(crate) mod nats;
 pub(crate) mod output;

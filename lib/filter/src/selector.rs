@@ -53,7 +53,8 @@ fn property<'a>(record: &'a Record, name: &str) -> Value<'a> {
         "JMSType" => header("weir-type").or_else(|| header(name)),
         "JMSDeliveryMode" => match header("weir-delivery-mode") {
             Some(b"1") => Some(&b"NON_PERSISTENT"[..]),
-            _ => Some(&b"PERSISTENT"[..]),
+            Some(_) => Some(&b"PERSISTENT"[..]),
+            None => header(name).or(Some(b"PERSISTENT")),
         },
         _ => header(name),
     };
@@ -102,5 +103,13 @@ mod tests {
         assert!(selects("text = '2' AND n = 2 AND JMSType = 'car'"));
         assert!(selects("JMSDeliveryMode = 'PERSISTENT'"));
         assert!(!selects("text = 2") && !selects("n = '2'"));
+    }
+
+    #[test]
+    fn an_ordinary_header_with_the_name_of_a_field_is_read() {
+        let headers = ["JMSType", "JMSDeliveryMode"].map(|name| (name.into(), Some("own".into())));
+        let record = Record { headers: headers.into(), ..Default::default() };
+        let selector = Selector::parse("JMSType = 'own' AND JMSDeliveryMode = 'own'");
+        assert!(selector.unwrap().unwrap().selects(&record));
     }
 }

@@ -83,11 +83,7 @@ def serve(connect, library, listener, can):
         match request["do"]:
             case "hello":
                 version = importlib.metadata.version(library)
-                return {
-                    "library": f"{library} {version}",
-                    "listener": listener,
-                    "can": can,
-                }
+                return {"library": f"{library} {version}", "listener": listener, "can": can}
             case "publish":
                 producer(request).send(request)
             case "receive":

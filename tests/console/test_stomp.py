@@ -38,26 +38,16 @@ def site(tmp_path_factory):
     """A folder with a page that loads stompjs, in the version of the tests with Node.js."""
     assert shutil.which("npm"), "NOT TESTED: install npm"
     folder = tmp_path_factory.mktemp("site")
-    shutil.copytree(
-        Path(__file__).parent / "../clients/activemq/node", folder, dirs_exist_ok=True
-    )
-    subprocess.run(
-        ["npm", "ci", "--silent", "--no-audit", "--no-fund", "--prefer-offline"],
-        cwd=folder,
-        check=True,
-    )
-    (folder / "index.html").write_text(
-        '<script src="node_modules/@stomp/stompjs/bundles/stomp.umd.js"></script>'
-    )
+    shutil.copytree(Path(__file__).parent / "../clients/activemq/node", folder, dirs_exist_ok=True)
+    subprocess.run(["npm", "ci", "--silent", "--no-audit", "--no-fund", "--prefer-offline"], cwd=folder, check=True)
+    (folder / "index.html").write_text('<script src="node_modules/@stomp/stompjs/bundles/stomp.umd.js"></script>')
     return folder
 
 
 @contextlib.contextmanager
 def hosted(folder):
     """Serves a folder at a new origin."""
-    with ThreadingHTTPServer(
-        ("127.0.0.1", 0), functools.partial(SimpleHTTPRequestHandler, directory=folder)
-    ) as server:
+    with ThreadingHTTPServer(("127.0.0.1", 0), functools.partial(SimpleHTTPRequestHandler, directory=folder)) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         try:
             yield f"http://127.0.0.1:{server.server_port}"
@@ -73,18 +63,9 @@ def allowed(site):
 
 @pytest.fixture(scope="module")
 def socket_url(allowed, tmp_path_factory):
-    flags = [
-        "--listen=127.0.0.1:0",
-        "--stomp=0",
-        "--http-port=0",
-        f"--cors-origin={allowed}",
-        "--no-console",
-    ]
+    flags = ["--listen=127.0.0.1:0", "--stomp=0", "--http-port=0", f"--cors-origin={allowed}", "--no-console"]
     data = tmp_path_factory.mktemp("data")
-    broker = Program(
-        [WEIR, "serve", f"--data={data}", "--output=json", *flags],
-        {"WEIR_LOG": "error"},
-    )
+    broker = Program([WEIR, "serve", f"--data={data}", "--output=json", *flags], {"WEIR_LOG": "error"})
     try:
         yield f"ws://{json.loads(broker.read())['brokers'][0]['http']}/ws"
     finally:
@@ -97,9 +78,7 @@ def exchange(page, origin, socket_url):
     return page.wait_for_function("window.outcome").json_value()
 
 
-def test_a_page_of_an_allowed_origin_sends_and_receives_text_and_bytes(
-    blank, allowed, socket_url
-):
+def test_a_page_of_an_allowed_origin_sends_and_receives_text_and_bytes(blank, allowed, socket_url):
     assert exchange(blank, allowed, socket_url) == [TEXT, BYTES]
 
 
@@ -107,8 +86,6 @@ def test_a_page_of_another_origin_is_refused(browser, site, socket_url):
     # `blank` would fail for the logged refusal, which is the only place where a browser shows its status
     with hosted(site) as other, browser.new_context() as context:
         page = context.new_page()
-        with page.expect_console_message(
-            lambda message: socket_url in message.text
-        ) as logged:
+        with page.expect_console_message(lambda message: socket_url in message.text) as logged:
             assert exchange(page, other, socket_url) == "closed"
         assert "Unexpected response code: 403" in logged.value.text

@@ -96,6 +96,14 @@ impl Inboxes {
         })
     }
 
+    /// Fails if the session may not reply to an address.
+    pub fn authorize_reply(&self, session: &Session, address: &str) -> Result<(), Error> {
+        match self.resolve(session, address) {
+            Err(error) if error.kind == ErrorKind::Denied => Err(error),
+            _ => Ok(()),
+        }
+    }
+
     /// Puts a reply that another broker passes on into an inbox here. It is not passed on again.
     pub fn take_reply(&self, session: &Session, address: &str, reply: Record) -> Result<(), Error> {
         self.put(&self.resolve(session, address)?, reply)

@@ -14,14 +14,9 @@ def pytest_collection_modifyitems(config, items):
 @pytest.fixture(scope="session")
 def broker(tmp_path_factory):
     if not IS_WEIR:
-        yield {
-            "amqp": f":{os.environ['AMQP_PORT']}",
-            "stomp": f":{os.environ['STOMP_PORT']}",
-        }
+        yield {"amqp": f":{os.environ['AMQP_PORT']}", "stomp": f":{os.environ['STOMP_PORT']}"}
         return
-    with weir(
-        tmp_path_factory.mktemp("weir"), "--amqp=0", "--stomp=0", "--http-port=0"
-    ) as brokers:
+    with weir(tmp_path_factory.mktemp("weir"), "--amqp=0", "--stomp=0", "--http-port=0") as brokers:
         yield brokers[0]
 
 
@@ -38,9 +33,7 @@ def stomp_port(broker):
 @pytest.fixture
 def zmtp_topic(broker_of_zmtp):
     """The topic of a listener, and its address."""
-    return (
-        ("work", f"tcp://{broker_of_zmtp['zmtp']['work']}") if IS_WEIR else (None, None)
-    )
+    return ("work", f"tcp://{broker_of_zmtp['zmtp']['work']}") if IS_WEIR else (None, None)
 
 
 @pytest.fixture

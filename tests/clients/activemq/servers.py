@@ -32,24 +32,9 @@ def until(holds: Callable[[], object]) -> None:
 @contextlib.contextmanager
 def weir(folder: Path, *flags: str) -> Iterator[list[dict]]:
     """Runs `weir serve`, and yields what it prints about its brokers."""
-    command = [
-        WEIR,
-        "serve",
-        "-o",
-        "json",
-        "--no-console",
-        "--listen",
-        "127.0.0.1:0",
-        "--data",
-        folder / "data",
-    ]
+    command = [WEIR, "serve", "-o", "json", "--no-console", "--listen", "127.0.0.1:0", "--data", folder / "data"]
     log = folder / "weir.log"
-    with (
-        log.open("w") as errors,
-        subprocess.Popen(
-            [*command, *flags], stdout=subprocess.PIPE, stderr=errors
-        ) as server,
-    ):
+    with log.open("w") as errors, subprocess.Popen([*command, *flags], stdout=subprocess.PIPE, stderr=errors) as server:
         try:
             printed = server.stdout.readline()
             assert printed, log.read_text()

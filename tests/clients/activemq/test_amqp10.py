@@ -21,11 +21,7 @@ def connect(amqp_port):
     connections = []
 
     def connect(**options):
-        connections.append(
-            BlockingConnection(
-                f"amqp://127.0.0.1:{amqp_port}", timeout=PATIENCE, **options
-            )
-        )
+        connections.append(BlockingConnection(f"amqp://127.0.0.1:{amqp_port}", timeout=PATIENCE, **options))
         return connections[-1]
 
     yield connect
@@ -40,26 +36,12 @@ def fill(connection, address, *bodies):
     sender.close()
 
 
-@pytest.mark.parametrize(
-    "body", ["text", b"\0\xff", {"a": [1, None, 2.5]}, b"x" * 3_000_000], ids=type
-)
+@pytest.mark.parametrize("body", ["text", b"\0\xff", {"a": [1, None, 2.5]}, b"x" * 3_000_000], ids=type)
 def test_a_message_keeps_its_body_and_its_properties(connect, body):
     connection, queue = connect(max_frame_size=4096), unique()
-    fields = {
-        "id": uuid.uuid4(),
-        "correlation_id": ulong(7),
-        "subject": "s",
-        "reply_to": "r",
-        "group_id": "g",
-    }
-    fields |= {
-        "priority": 7,
-        "durable": True,
-        "properties": {"n": 1, "t": "1", "f": 0.5, "b": True},
-    }
-    connection.create_sender(queue).send(
-        Message(body, **fields, annotations={symbol("x-own"): 1})
-    )
+    fields = {"id": uuid.uuid4(), "correlation_id": ulong(7), "subject": "s", "reply_to": "r", "group_id": "g"}
+    fields |= {"priority": 7, "durable": True, "properties": {"n": 1, "t": "1", "f": 0.5, "b": True}}
+    connection.create_sender(queue).send(Message(body, **fields, annotations={symbol("x-own"): 1}))
     receiver = connection.create_receiver(queue)
     received = receiver.receive()
     receiver.accept()
@@ -71,19 +53,14 @@ def test_a_message_keeps_its_body_and_its_properties(connect, body):
 @pytest.mark.parametrize(
     "options",
     [
-        pytest.param(
-            {"sasl_enabled": False}, marks=pytest.mark.differs("ActiveMQ demands SASL")
-        ),
+        pytest.param({"sasl_enabled": False}, marks=pytest.mark.differs("ActiveMQ demands SASL")),
         {"user": "a", "password": "b", "allow_insecure_mechs": True},
     ],
 )
 def test_a_client_connects_without_sasl_or_with_a_password(connect, options):
     connection, queue = connect(**options), unique()
     connection.create_sender(queue, options=AtMostOnce()).send(Message("settled"))
-    assert (
-        connection.create_receiver(queue, options=AtMostOnce()).receive().body
-        == "settled"
-    )
+    assert connection.create_receiver(queue, options=AtMostOnce()).receive().body == "settled"
 
 
 def test_a_modified_delivery_counts_as_failed_and_a_released_one_does_not(connect):
@@ -101,16 +78,12 @@ def test_a_modified_delivery_counts_as_failed_and_a_released_one_does_not(connec
 def test_a_selector_and_a_browser_leave_messages_in_their_queue(connect):
     connection, queue = connect(), unique()
     fill(connection, queue, "a", "b", "c")
-    selective = connection.create_receiver(
-        queue, name="selective", options=Selector("body = 'b'")
-    )
+    selective = connection.create_receiver(queue, name="selective", options=Selector("body = 'b'"))
     assert selective.receive().body == "b"
     selective.accept()
     selective.close()
     for name, options in (("browser", Copy()), ("consumer", None)):
-        receiver = connection.create_receiver(
-            queue, name=name, credit=5, options=options
-        )
+        receiver = connection.create_receiver(queue, name=name, credit=5, options=options)
         assert [receiver.receive().body for _ in range(2)] == ["a", "c"]
 
 
@@ -138,10 +111,7 @@ def test_a_dynamic_node_receives_replies(connect):
     connection, queue = connect(), unique()
     relay = connection.create_sender(None)
     _responder = connection.create_receiver(queue, handler=Responder())
-    assert (
-        SyncRequestResponse(connection, queue).call(Message("question")).body
-        == "QUESTION"
-    )
+    assert SyncRequestResponse(connection, queue).call(Message("question")).body == "QUESTION"
 
 
 def test_messages_wait_for_the_window_of_a_session(connect):
@@ -174,16 +144,12 @@ def test_a_refused_link_leaves_its_connection_open(connect, address, condition):
             create(address)
         assert refusal.value.condition == condition
     with pytest.raises(SendException):
-        connection.create_sender(unique()).send(
-            Message("m", properties={"weir-mine": 1})
-        )
+        connection.create_sender(unique()).send(Message("m", properties={"weir-mine": 1}))
 
 
 @pytest.mark.differs("ActiveMQ closes the connection without a word")
 @pytest.mark.parametrize(
-    "frame",
-    [b"\xff\xff\xff\xff\x02\0\0\0", b"\0\0\x03\xf0\x02\0\0\0" + bytes(1000)],
-    ids=["size", "nesting"],
+    "frame", [b"\xff\xff\xff\xff\x02\0\0\0", b"\0\0\x03\xf0\x02\0\0\0" + bytes(1000)], ids=["size", "nesting"]
 )
 def test_a_bad_frame_gets_a_decode_error(amqp_port, frame):
     with socket.create_connection(("127.0.0.1", amqp_port), PATIENCE) as connection:

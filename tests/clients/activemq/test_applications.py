@@ -13,20 +13,13 @@ HERE = Path(__file__).parent
 
 @pytest.fixture
 def run(broker, amqp_port):
-    variables = os.environ | {
-        "AMQP_PORT": str(amqp_port),
-        "STOMP_URL": f"ws://{broker.get('http')}/ws",
-    }
-    return lambda *command, cwd=HERE: subprocess.run(
-        command, cwd=cwd, env=variables, check=True, timeout=300
-    )
+    variables = os.environ | {"AMQP_PORT": str(amqp_port), "STOMP_URL": f"ws://{broker.get('http')}/ws"}
+    return lambda *command, cwd=HERE: subprocess.run(command, cwd=cwd, env=variables, check=True, timeout=300)
 
 
 @pytest.fixture(scope="session")
 def java():
-    path = subprocess.check_output(
-        ["bash", "-c", "work=. && . ./servers.sh && classpath jms"], cwd=HERE, text=True
-    )
+    path = subprocess.check_output(["bash", "-c", "work=. && . ./servers.sh && classpath jms"], cwd=HERE, text=True)
     return "java", "-XX:TieredStopAtLevel=1", "-cp", path
 
 
@@ -34,11 +27,7 @@ def java():
 def node():
     folder = Path.home() / ".cache/weir/clients/activemq-node"
     shutil.copytree(HERE / "node", folder, dirs_exist_ok=True)
-    subprocess.run(
-        ["npm", "ci", "--silent", "--no-audit", "--no-fund", "--prefer-offline"],
-        cwd=folder,
-        check=True,
-    )
+    subprocess.run(["npm", "ci", "--silent", "--no-audit", "--no-fund", "--prefer-offline"], cwd=folder, check=True)
     return folder
 
 
@@ -49,17 +38,9 @@ def node():
         "polling",
         "durableSubscriptions",
         "wildcards",
-        pytest.param(
-            "deadLetters",
-            marks=pytest.mark.differs("ActiveMQ names that queue otherwise"),
-        ),
-        pytest.param(
-            "sharedSubscriptions", marks=pytest.mark.differs("ActiveMQ has none")
-        ),
-        pytest.param(
-            "prioritiesDelaysAndLifetimes",
-            marks=pytest.mark.differs("ActiveMQ has no delays for JMS 2.0"),
-        ),
+        pytest.param("deadLetters", marks=pytest.mark.differs("ActiveMQ names that queue otherwise")),
+        pytest.param("sharedSubscriptions", marks=pytest.mark.differs("ActiveMQ has none")),
+        pytest.param("prioritiesDelaysAndLifetimes", marks=pytest.mark.differs("ActiveMQ has no delays for JMS 2.0")),
     ],
 )
 def test_qpid_jms(run, java, feature):

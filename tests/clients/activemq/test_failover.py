@@ -37,9 +37,7 @@ class Stomp(stomp.ConnectionListener):
 
     def __init__(self, broker):
         self.frames = queue.Queue()
-        self.connection = stomp.Connection12(
-            [("127.0.0.1", port_of(broker["stomp"]))], reconnect_attempts_max=1
-        )
+        self.connection = stomp.Connection12([("127.0.0.1", port_of(broker["stomp"]))], reconnect_attempts_max=1)
         self.connection.set_listener("", self)
         self.connection.connect()
         self.expect("CONNECTED")
@@ -62,9 +60,7 @@ class Stomp(stomp.ConnectionListener):
     def publish(self, messages):
         """Yields once for each confirmation."""
         for fields in messages:
-            self.connection.send(
-                f"/queue/{QUEUE}", "job", headers=fields, receipt=fields["number"]
-            )
+            self.connection.send(f"/queue/{QUEUE}", "job", headers=fields, receipt=fields["number"])
         for fields in messages:
             assert self.expect("RECEIPT")["receipt-id"] == fields["number"]
             yield
@@ -85,18 +81,13 @@ class Amqp:
     protocol = "amqp"
 
     def __init__(self, broker):
-        self.connection = BlockingConnection(
-            f"amqp://{broker['amqp']}", timeout=PATIENCE
-        )
+        self.connection = BlockingConnection(f"amqp://{broker['amqp']}", timeout=PATIENCE)
         self.sender = None
 
     def publish(self, messages):
         """Yields once for each confirmation."""
         self.sender = self.sender or self.connection.create_sender(QUEUE)
-        for sent in [
-            self.sender.link.send(Message("job", durable=True, properties=fields))
-            for fields in messages
-        ]:
+        for sent in [self.sender.link.send(Message("job", durable=True, properties=fields)) for fields in messages]:
             self.connection.wait(lambda sent=sent: sent.settled)
             if sent.remote_state != Delivery.ACCEPTED:
                 raise ConnectionError(f"{sent.remote_state} {sent.remote.condition}")
@@ -119,11 +110,7 @@ class Producer:
     """Stays with one broker. After a failure it connects again, and repeats all that is unconfirmed."""
 
     def __init__(self, kind, broker):
-        self.kind, self.broker, self.name = (
-            kind,
-            broker,
-            f"{kind.protocol}@{broker['name']}",
-        )
+        self.kind, self.broker, self.name = (kind, broker, f"{kind.protocol}@{broker['name']}")
         self.allowed = self.confirmed = 0
         self.failures = collections.Counter()
 
@@ -142,30 +129,18 @@ class Producer:
         fields = {"protocol": self.kind.protocol, "producer": self.name}
         while not stop.wait(0.01):
             numbers = range(self.confirmed, min(self.confirmed + WINDOW, self.allowed))
-            for _ in client.publish(
-                [fields | {"number": str(number)} for number in numbers]
-            ):
+            for _ in client.publish([fields | {"number": str(number)} for number in numbers]):
                 self.confirmed += 1
 
 
 def healthy_partition(brokers):
     """Waits until the partition of the queue has a leader and three replicas in sync."""
-    command = [
-        WEIR,
-        "--server",
-        ",".join(broker["client"] for broker in brokers),
-        "-o",
-        "json",
-        "topic",
-        "describe",
-    ]
+    command = [WEIR, "--server", ",".join(broker["client"] for broker in brokers), "-o", "json", "topic", "describe"]
     found = {}
 
     def is_healthy():
         time.sleep(0.2)
-        answer = subprocess.run(
-            [*command, QUEUE], capture_output=True, timeout=PATIENCE, check=False
-        )
+        answer = subprocess.run([*command, QUEUE], capture_output=True, timeout=PATIENCE, check=False)
         if answer.returncode:
             return False
         found.update(json.loads(answer.stdout)["assignment"][0])
@@ -179,14 +154,7 @@ def kill(broker, log):
     """Returns once `weir serve` has started the broker again."""
 
     def pid():
-        return int(
-            [
-                broker["pid"],
-                *re.findall(
-                    rf"broker {broker['name']} has pid (\d+)\n", log.read_text()
-                ),
-            ][-1]
-        )
+        return int([broker["pid"], *re.findall(rf"broker {broker['name']} has pid (\d+)\n", log.read_text())][-1])
 
     killed = pid()
     os.kill(killed, signal.SIGKILL)
@@ -207,16 +175,9 @@ def kill_leaders(brokers, producers, log):
                 leader = healthy_partition(brokers)["leader"]
                 for producer in producers:
                     producer.allowed += ROUND
-                wait_for(
-                    lambda: any(
-                        each.allowed - each.confirmed < ROUND * 3 // 4
-                        for each in producers
-                    )
-                )
+                wait_for(lambda: any(each.allowed - each.confirmed < ROUND * 3 // 4 for each in producers))
                 kill(next(broker for broker in brokers if broker["id"] == leader), log)
-                wait_for(
-                    lambda: all(each.confirmed == each.allowed for each in producers)
-                )
+                wait_for(lambda: all(each.confirmed == each.allowed for each in producers))
         finally:
             stop.set()
 
@@ -229,9 +190,7 @@ def check(title, messages, producers):
         fields = next(messages)
         name, number = fields["producer"], int(fields["number"])
         assert name in following, f"{title}: {fields} is not selected"
-        assert number <= following[name], (
-            f"{title}: {number} of {name} has come before {following[name]}"
-        )
+        assert number <= following[name], f"{title}: {number} of {name} has come before {following[name]}"
         if number == following[name]:
             following[name] += 1
         else:
@@ -239,45 +198,26 @@ def check(title, messages, producers):
     print(f"{title}: {confirmed} messages, {duplicates} duplicates")
 
 
-def test_killed_leaders_lose_no_confirmed_message_and_any_broker_selects_and_browses(
-    tmp_path, capsys
-):
-    with (
-        weir(tmp_path, "--brokers=3", "--amqp=0", "--stomp=0") as brokers,
-        capsys.disabled(),
-    ):
+def test_killed_leaders_lose_no_confirmed_message_and_any_broker_selects_and_browses(tmp_path, capsys):
+    with weir(tmp_path, "--brokers=3", "--amqp=0", "--stomp=0") as brokers, capsys.disabled():
         with contextlib.closing(Amqp(brokers[0])) as client:
             client.connection.create_sender(QUEUE)
-        producers = [
-            Producer(kind, broker) for kind in (Stomp, Amqp) for broker in brokers
-        ]
+        producers = [Producer(kind, broker) for kind in (Stomp, Amqp) for broker in brokers]
         kill_leaders(brokers, producers, tmp_path / "weir.log")
         print(f"\n{KILLS} leaders killed")
         for producer in producers:
-            print(
-                f"{producer.name}: {producer.confirmed} confirmed, failures: {dict(producer.failures)}"
-            )
+            print(f"{producer.name}: {producer.confirmed} confirmed, failures: {dict(producer.failures)}")
 
         # leadership returns to the first replica at some time
         partition = healthy_partition(brokers)
-        follower = next(
-            each
-            for each in brokers
-            if each["id"] not in (partition["leader"], partition["replicas"][0])
-        )
+        follower = next(each for each in brokers if each["id"] not in (partition["leader"], partition["replicas"][0]))
         of_stomp, of_amqp = producers[:3], producers[3:]
         with contextlib.closing(Amqp(follower)) as client:
             check("browsed", client.browse(), producers)
         with contextlib.closing(Stomp(follower)) as client:
-            check(
-                "consumed with a selector",
-                client.consume(selector="protocol = 'amqp'"),
-                of_amqp,
-            )
+            check("consumed with a selector", client.consume(selector="protocol = 'amqp'"), of_amqp)
         with contextlib.closing(Stomp(follower)) as client:
             # the last acknowledgements of the first consumer may be lost
-            rest = (
-                fields for fields in client.consume() if fields["protocol"] == "stomp"
-            )
+            rest = (fields for fields in client.consume() if fields["protocol"] == "stomp")
             check("left by the selector, and consumed", rest, of_stomp)
         assert healthy_partition(brokers)["leader"] != follower["id"]

@@ -16,11 +16,7 @@ from zmq.utils.monitor import recv_monitor_message
 
 pytestmark = pytest.mark.differs("the users and the grants are those of Weir")
 
-EVERYTHING = {
-    "allow": ["Manage", "Publish", "Read", "Consume"],
-    "topics": ["#"],
-    "subscriptions": ["#"],
-}
+EVERYTHING = {"allow": ["Manage", "Publish", "Read", "Consume"], "topics": ["#"], "subscriptions": ["#"]}
 # All users are in `default`. `stranger` has no grant, and `clumsy` is left to wrong passwords, which block a user.
 USERS = ["owner", "shopper", "worker", "stranger", "clumsy"]
 RULES = {
@@ -43,25 +39,11 @@ class Server:
         self.ca = str(self.secrets / "ca.crt")
 
     def login(self, user):
-        return f"default/{user}", (
-            self.secrets / f"users/default/{user}.password"
-        ).read_text().strip()
+        return f"default/{user}", (self.secrets / f"users/default/{user}.password").read_text().strip()
 
     def has_topic(self, name):
-        command = [
-            WEIR,
-            "--server",
-            self.broker["client"],
-            "--ca-file",
-            self.ca,
-            "-o",
-            "json",
-            "topic",
-            "list",
-        ]
-        listed = subprocess.check_output(
-            [*command, "--token-file", self.secrets / "admin.token"], text=True
-        )
+        command = [WEIR, "--server", self.broker["client"], "--ca-file", self.ca, "-o", "json", "topic", "list"]
+        listed = subprocess.check_output([*command, "--token-file", self.secrets / "admin.token"], text=True)
         return f'"{name}"' in listed
 
 
@@ -69,47 +51,23 @@ class Server:
 def server(tmp_path_factory):
     def manifest(kind, name, namespace, **spec):
         metadata = {"name": name, "namespace": namespace}
-        return json.dumps(
-            {
-                "apiVersion": "weir.dev/v1alpha1",
-                "kind": kind,
-                "metadata": metadata,
-                "spec": spec,
-            }
-        )
+        return json.dumps({"apiVersion": "weir.dev/v1alpha1", "kind": kind, "metadata": metadata, "spec": spec})
 
     folder = tmp_path_factory.mktemp("secure")
     manifests = [manifest("StreamUser", user, "default") for user in USERS]
-    manifests += [
-        manifest("AccessPolicy", "tests", namespace, rules=rules)
-        for namespace, rules in RULES.items()
-    ]
+    manifests += [manifest("AccessPolicy", "tests", namespace, rules=rules) for namespace, rules in RULES.items()]
     (folder / "manifests").mkdir()
     (folder / "manifests/access.yaml").write_text("\n---\n".join(manifests))
     # `weir serve` does not print the ports of declared listeners
-    with (
-        socket.create_server(("127.0.0.1", 0)) as one,
-        socket.create_server(("127.0.0.1", 0)) as other,
-    ):
+    with socket.create_server(("127.0.0.1", 0)) as one, socket.create_server(("127.0.0.1", 0)) as other:
         zmtp = {"default": one.getsockname()[1], "shop": other.getsockname()[1]}
-    plain = {
-        "protocol": "zmtp",
-        "tls": "Off",
-        "authentication": ["plain"],
-        "allowPlaintextCredentials": True,
-    }
+    plain = {"protocol": "zmtp", "tls": "Off", "authentication": ["plain"], "allowPlaintextCredentials": True}
     listeners = [
-        {"name": f"zmtp-{name}", "topic": f"{name}/work", "port": port, **plain}
-        for name, port in zmtp.items()
+        {"name": f"zmtp-{name}", "topic": f"{name}/work", "port": port, **plain} for name, port in zmtp.items()
     ]
     (folder / "settings.yaml").write_text(json.dumps({"listeners": listeners}))
-    files = (
-        f"--manifests={folder / 'manifests'}",
-        f"--settings={folder / 'settings.yaml'}",
-    )
-    with weir(
-        folder, "--secure", "--amqp=0", "--stomp=0", "--http-port=0", *files
-    ) as brokers:
+    files = (f"--manifests={folder / 'manifests'}", f"--settings={folder / 'settings.yaml'}")
+    with weir(folder, "--secure", "--amqp=0", "--stomp=0", "--http-port=0", *files) as brokers:
         yield Server(folder, brokers[0], zmtp)
 
 
@@ -123,12 +81,8 @@ class Stomp:
     """Frames over TLS, directly or in a WebSocket."""
 
     def __init__(self, server, is_websocket):
-        plain = socket.create_connection(
-            ("127.0.0.1", port_of(server.broker["http" if is_websocket else "stomp"]))
-        )
-        self.socket = ssl.create_default_context(cafile=server.ca).wrap_socket(
-            plain, server_hostname="localhost"
-        )
+        plain = socket.create_connection(("127.0.0.1", port_of(server.broker["http" if is_websocket else "stomp"])))
+        self.socket = ssl.create_default_context(cafile=server.ca).wrap_socket(plain, server_hostname="localhost")
         self.socket.settimeout(PATIENCE)
         self.input, self.is_websocket = self.socket.makefile("rb"), is_websocket
         if is_websocket:
@@ -143,34 +97,18 @@ class Stomp:
 
     def call(self, command, **headers):
         """Returns the command of the next frame, or the header `message` of an ERROR."""
-        frame = "".join(
-            [
-                f"{command}\n",
-                *(f"{name}:{value}\n" for name, value in headers.items()),
-                "\n\0",
-            ]
-        ).encode()
+        frame = "".join([f"{command}\n", *(f"{name}:{value}\n" for name, value in headers.items()), "\n\0"]).encode()
         if self.is_websocket:  # with a mask of zeros
-            size = (
-                bytes([0x80 | len(frame)])
-                if len(frame) < 126
-                else b"\xfe" + len(frame).to_bytes(2, "big")
-            )
+            size = bytes([0x80 | len(frame)]) if len(frame) < 126 else b"\xfe" + len(frame).to_bytes(2, "big")
             frame = b"\x81" + size + bytes(4) + frame
         self.socket.sendall(frame)
         command, *lines = self.next().strip().split("\n")
-        return (
-            next(line[8:] for line in lines if line.startswith("message:"))
-            if command == "ERROR"
-            else command
-        )
+        return next(line[8:] for line in lines if line.startswith("message:")) if command == "ERROR" else command
 
     def next(self):
         if self.is_websocket:
             size = self.input.read(2)[1]
-            return self.input.read(
-                size if size < 126 else int.from_bytes(self.input.read(2), "big")
-            ).decode()
+            return self.input.read(size if size < 126 else int.from_bytes(self.input.read(2), "big")).decode()
         frame = b""
         while (byte := self.input.read(1)) not in (b"", b"\0"):
             frame += byte
@@ -178,9 +116,7 @@ class Stomp:
 
     def log_in(self, login, namespace="default"):
         headers = {"login": login[0], "passcode": login[1]} if login else {}
-        return self.call(
-            "CONNECT", host=f"vhost:{namespace}", **headers, **{"accept-version": "1.2"}
-        )
+        return self.call("CONNECT", host=f"vhost:{namespace}", **headers, **{"accept-version": "1.2"})
 
     def close(self):
         self.input.close()
@@ -214,25 +150,16 @@ def test_stomp_needs_a_grant_in_the_namespace(server, stomp, namespace, user):
     owner, queue, missing = dict(GRANTED)[namespace], unique(), unique()
     assert stomp(namespace, owner, "SEND", queue) == "RECEIPT"
     for command in ("SEND", "SUBSCRIBE"):
-        assert [stomp(namespace, user, command, name) for name in (queue, missing)] == [
-            "access_refused"
-        ] * 2
-    assert [server.has_topic(f"{namespace}/{name}") for name in (queue, missing)] == [
-        True,
-        False,
-    ]
+        assert [stomp(namespace, user, command, name) for name in (queue, missing)] == ["access_refused"] * 2
+    assert [server.has_topic(f"{namespace}/{name}") for name in (queue, missing)] == [True, False]
     assert stomp(namespace, owner, "SUBSCRIBE", queue) == "MESSAGE"
 
 
 def test_stomp_needs_manage_only_to_create_a_queue(stomp):
     queue = unique()
-    assert [
-        stomp("default", "worker", command, queue) for command in ("SEND", "SUBSCRIBE")
-    ] == ["access_refused"] * 2
+    assert [stomp("default", "worker", command, queue) for command in ("SEND", "SUBSCRIBE")] == ["access_refused"] * 2
     assert stomp("default", "owner", "SEND", queue) == "RECEIPT"
-    assert [
-        stomp("default", "worker", command, queue) for command in ("SEND", "SUBSCRIBE")
-    ] == ["RECEIPT", "MESSAGE"]
+    assert [stomp("default", "worker", command, queue) for command in ("SEND", "SUBSCRIBE")] == ["RECEIPT", "MESSAGE"]
 
 
 @pytest.fixture
@@ -240,26 +167,11 @@ def amqp(server, closing):
     def connect(login, namespace="default", **options):
         tls = SSLDomain(SSLDomain.MODE_CLIENT)
         tls.set_trusted_ca_db(server.ca)
-        tls.set_peer_authentication(
-            SSLDomain.VERIFY_PEER
-        )  # Proton would look for the virtual host in the certificate
+        tls.set_peer_authentication(SSLDomain.VERIFY_PEER)  # Proton would look for the virtual host in the certificate
         if login:
-            options |= {
-                "user": login[0],
-                "password": login[1],
-                "allowed_mechs": "PLAIN",
-            }
+            options |= {"user": login[0], "password": login[1], "allowed_mechs": "PLAIN"}
         url, host = f"amqps://{server.broker['amqp']}", f"vhost:{namespace}"
-        return closing(
-            BlockingConnection(
-                url,
-                PATIENCE,
-                ssl_domain=tls,
-                virtual_host=host,
-                sni="localhost",
-                **options,
-            )
-        )
+        return closing(BlockingConnection(url, PATIENCE, ssl_domain=tls, virtual_host=host, sni="localhost", **options))
 
     return connect
 
@@ -288,12 +200,8 @@ def test_amqp_refuses_a_bad_login(amqp, login):
 
 
 def test_amqp_answers_a_client_without_sasl_with_the_header_of_sasl(server):
-    with socket.create_connection(
-        ("127.0.0.1", port_of(server.broker["amqp"])), PATIENCE
-    ) as plain:
-        secured = ssl.create_default_context(cafile=server.ca).wrap_socket(
-            plain, server_hostname="localhost"
-        )
+    with socket.create_connection(("127.0.0.1", port_of(server.broker["amqp"])), PATIENCE) as plain:
+        secured = ssl.create_default_context(cafile=server.ca).wrap_socket(plain, server_hostname="localhost")
     with secured, secured.makefile("rb") as answer:
         secured.sendall(b"AMQP\0\1\0\0")
         assert answer.read() == b"AMQP\3\1\0\0"
@@ -301,11 +209,7 @@ def test_amqp_answers_a_client_without_sasl_with_the_header_of_sasl(server):
 
 @pytest.mark.parametrize(("namespace", "user"), DENIED)
 def test_amqp_needs_a_grant_in_the_namespace(server, amqp, namespace, user):
-    owner, queue, missing = (
-        amqp(server.login(dict(GRANTED)[namespace]), namespace),
-        unique(),
-        unique(),
-    )
+    owner, queue, missing = (amqp(server.login(dict(GRANTED)[namespace]), namespace), unique(), unique())
     sender = owner.create_sender(queue)
     sender.send(Message("first"))
     denied = amqp(server.login(user), namespace)
@@ -313,14 +217,8 @@ def test_amqp_needs_a_grant_in_the_namespace(server, amqp, namespace, user):
     for name in (queue, missing):
         assert_no_link(denied, name)
         sent = relay.send(Message("denied", address=name), error_states=[])
-        assert (sent.remote_state, sent.remote.condition.name) == (
-            Delivery.REJECTED,
-            UNAUTHORIZED,
-        )
-    assert [server.has_topic(f"{namespace}/{name}") for name in (queue, missing)] == [
-        True,
-        False,
-    ]
+        assert (sent.remote_state, sent.remote.condition.name) == (Delivery.REJECTED, UNAUTHORIZED)
+    assert [server.has_topic(f"{namespace}/{name}") for name in (queue, missing)] == [True, False]
     sender.send(Message("last"))
     assert_browses_and_consumes(owner, queue, ["first", "last"])
 
@@ -338,9 +236,7 @@ def zmtp(server):
     def create(kind, login):
         sockets.append(context.socket(kind))
         if login:
-            sockets[-1].plain_username, sockets[-1].plain_password = (
-                part.encode() for part in login
-            )
+            sockets[-1].plain_username, sockets[-1].plain_password = (part.encode() for part in login)
         return sockets[-1]
 
     context, sockets = zmq.Context(), []
@@ -360,21 +256,9 @@ def zmtp_answer(port, login, kind):
         return answers.read(int.from_bytes(answers.read(8 if is_long else 1), "big"))
 
     hello = short(b"HELLO") + b"".join(short(part.encode()) for part in login)
-    initiate = (
-        short(b"INITIATE") + short(b"Socket-Type") + len(kind).to_bytes(4, "big") + kind
-    )
-    with (
-        socket.create_connection(("127.0.0.1", port), PATIENCE) as peer,
-        peer.makefile("rb") as answers,
-    ):
-        peer.sendall(
-            b"\xff"
-            + bytes(8)
-            + b"\x7f\3\1"
-            + b"PLAIN".ljust(52, b"\0")
-            + b"\4"
-            + short(hello)
-        )
+    initiate = short(b"INITIATE") + short(b"Socket-Type") + len(kind).to_bytes(4, "big") + kind
+    with socket.create_connection(("127.0.0.1", port), PATIENCE) as peer, peer.makefile("rb") as answers:
+        peer.sendall(b"\xff" + bytes(8) + b"\x7f\3\1" + b"PLAIN".ljust(52, b"\0") + b"\4" + short(hello))
         answers.read(64)
         if (answer := command(answers)) != short(b"WELCOME"):
             return answer
@@ -384,9 +268,7 @@ def zmtp_answer(port, login, kind):
 
 def test_zmtp_refuses_a_socket_without_a_login(server, zmtp):
     peer = zmtp(zmq.PUSH, None)
-    with peer.get_monitor_socket(
-        zmq.EVENT_HANDSHAKE_FAILED_AUTH | zmq.EVENT_HANDSHAKE_SUCCEEDED
-    ) as monitor:
+    with peer.get_monitor_socket(zmq.EVENT_HANDSHAKE_FAILED_AUTH | zmq.EVENT_HANDSHAKE_SUCCEEDED) as monitor:
         peer.connect(f"tcp://127.0.0.1:{server.zmtp['default']}")
         event = recv_monitor_message(monitor)
         peer.disable_monitor()
@@ -400,24 +282,16 @@ def test_zmtp_refuses_a_wrong_password(server, login):
 
 
 @pytest.mark.parametrize(("namespace", "owner"), GRANTED)
-def test_zmtp_needs_a_grant_in_the_namespace_of_its_topic(
-    server, zmtp, namespace, owner
-):
+def test_zmtp_needs_a_grant_in_the_namespace_of_its_topic(server, zmtp, namespace, owner):
     def assert_refused():
         for user in (user for where, user in DENIED if where == namespace):
             for kind in (b"PUB", b"SUB", b"PUSH", b"PULL", b"REQ", b"DEALER", b"REP"):
                 answer = zmtp_answer(server.zmtp[namespace], server.login(user), kind)
-                assert answer.startswith(b"\5ERROR") and user.encode() in answer, (
-                    kind,
-                    answer,
-                )
+                assert answer.startswith(b"\5ERROR") and user.encode() in answer, (kind, answer)
 
     assert_refused()
     assert not server.has_topic(f"{namespace}/work")
-    push, pull = (
-        zmtp(zmq.PUSH, server.login(owner)),
-        zmtp(zmq.PULL, server.login(owner)),
-    )
+    push, pull = (zmtp(zmq.PUSH, server.login(owner)), zmtp(zmq.PULL, server.login(owner)))
     for peer in (push, pull):
         peer.connect(f"tcp://127.0.0.1:{server.zmtp[namespace]}")
     push.send(b"job")
@@ -427,17 +301,7 @@ def test_zmtp_needs_a_grant_in_the_namespace_of_its_topic(
 
 
 def test_the_flag_for_zmtp_is_refused_because_it_has_no_tls(tmp_path):
-    command = [
-        WEIR,
-        "serve",
-        "--secure",
-        "--zmtp=work=0",
-        "--listen=127.0.0.1:0",
-        "--data",
-        tmp_path / "data",
-    ]
-    ended = subprocess.run(
-        command, capture_output=True, text=True, timeout=PATIENCE, check=False
-    )
+    command = [WEIR, "serve", "--secure", "--zmtp=work=0", "--listen=127.0.0.1:0", "--data", tmp_path / "data"]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE, check=False)
     assert ended.returncode != 0
     assert "allowPlaintextCredentials" in ended.stderr

@@ -11,11 +11,7 @@ from servers import PATIENCE, port_of, unique
 
 class Client(stomp.ConnectionListener):
     def __init__(self, port, version="1.2", **options):
-        kind = {
-            "1.0": stomp.Connection10,
-            "1.1": stomp.Connection11,
-            "1.2": stomp.Connection12,
-        }[version]
+        kind = {"1.0": stomp.Connection10, "1.1": stomp.Connection11, "1.2": stomp.Connection12}[version]
         options |= {} if version == "1.0" else {"vhost": "/"}
         self.messages, self.answers = queue.Queue(), queue.Queue()
         self.connection = kind([("127.0.0.1", port)], auto_decode=False, **options)
@@ -34,9 +30,7 @@ class Client(stomp.ConnectionListener):
         """Sends a frame, and returns its RECEIPT or ERROR. `_` in the name of a header stands for `-`."""
         headers = {name.replace("_", "-"): value for name, value in headers.items()}
         if body:
-            headers["content-length"] = len(
-                body if isinstance(body, bytes) else body.encode()
-            )
+            headers["content-length"] = len(body if isinstance(body, bytes) else body.encode())
         self.connection.send_frame(command, headers | {"receipt": unique()}, body)
         return self.answers.get(timeout=PATIENCE)
 
@@ -77,35 +71,17 @@ def jobs():
 
 
 @pytest.mark.parametrize("version", ["1.0", "1.1", "1.2"])
-def test_a_queue_keeps_bodies_and_headers_until_they_are_acknowledged(
-    connect, jobs, version
-):
+def test_a_queue_keeps_bodies_and_headers_until_they_are_acknowledged(connect, jobs, version):
     sender, first = connect(), connect(version)
-    headers = {
-        "content_type": "a/b",
-        "correlation_id": "c",
-        "priority": "7",
-        "persistent": "true",
-        "own": "ü",
-    }
+    headers = {"content_type": "a/b", "correlation_id": "c", "priority": "7", "persistent": "true", "own": "ü"}
     sender.send(jobs, b"\0\xff", **headers)
     sender.send(jobs, "second")
     first.subscribe(jobs, ack="client")
     message = first.next()
-    assert (
-        message.body,
-        message.headers["destination"],
-        message.headers["redelivered"],
-    ) == (b"\0\xff", jobs, "false")
-    assert {
-        name: message.headers[name.replace("_", "-")] for name in headers
-    } == headers
+    assert (message.body, message.headers["destination"], message.headers["redelivered"]) == (b"\0\xff", jobs, "false")
+    assert {name: message.headers[name.replace("_", "-")] for name in headers} == headers
     assert first.next().body == b"second"
-    named = (
-        {"id": message.headers.get("ack")}
-        if version == "1.2"
-        else {"message_id": message.headers["message-id"]}
-    )
+    named = {"id": message.headers.get("ack")} if version == "1.2" else {"message_id": message.headers["message-id"]}
     first.do("ACK", **named, subscription=jobs)
     first.do("DISCONNECT")
     sender.subscribe(jobs)
@@ -122,9 +98,7 @@ def test_headers_are_escaped_and_large_bodies_pass(connect, jobs):
     assert (message.headers["a:b"], message.body) == ("line\nend\\", b"x" * 3_000_000)
 
 
-@pytest.mark.parametrize(
-    ("mode", "left"), [("client", ["3"]), ("client-individual", ["1", "3"])]
-)
+@pytest.mark.parametrize(("mode", "left"), [("client", ["3"]), ("client-individual", ["1", "3"])])
 def test_an_acknowledgement_is_cumulative_or_individual(connect, jobs, mode, left):
     client = connect()
     client.send(jobs, "1", "2", "3")
@@ -147,10 +121,7 @@ def test_nack_requeues_or_makes_a_dead_letter_within_the_prefetch(connect, jobs)
     again = client.next()
     assert again.body == b"1"
     client.do("NACK", id=again.headers["ack"], requeue="false")
-    found = {
-        (message.headers["subscription"], message.body)
-        for message in (client.next(), client.next())
-    }
+    found = {(message.headers["subscription"], message.body) for message in (client.next(), client.next())}
     assert found == {(f"/queue/{dead}", b"1"), (jobs, b"2")}
 
 
@@ -161,19 +132,11 @@ def test_each_subscriber_of_a_topic_receives_what_matches_its_pattern(connect):
     one.send(f"/topic/{name}.b", "b")
     one.send(f"/topic/{name}.a", "a")
     assert one.bodies(1) == ["a"]
-    assert [every.next().headers["destination"] for _ in range(2)] == [
-        f"/topic/{name}.b",
-        f"/topic/{name}.a",
-    ]
+    assert [every.next().headers["destination"] for _ in range(2)] == [f"/topic/{name}.b", f"/topic/{name}.a"]
 
 
-def test_a_durable_subscriber_receives_what_it_has_missed_until_it_unsubscribes(
-    connect,
-):
-    topic, terms = (
-        f"/topic/{unique()}",
-        {"id": "mine", "durable": "true", "auto_delete": "false"},
-    )
+def test_a_durable_subscriber_receives_what_it_has_missed_until_it_unsubscribes(connect):
+    topic, terms = (f"/topic/{unique()}", {"id": "mine", "durable": "true", "auto_delete": "false"})
     first, second = connect(), connect()
     first.subscribe(topic, **terms)
     first.do("DISCONNECT")
@@ -195,10 +158,7 @@ def test_replies_arrive_at_a_temporary_queue(connect, jobs):
     assert reply_to.startswith("/reply-queue/")
     responder.send(reply_to, "answer")
     reply = requester.next()
-    assert (reply.body, reply.headers["subscription"]) == (
-        b"answer",
-        "/temp-queue/mine",
-    )
+    assert (reply.body, reply.headers["subscription"]) == (b"answer", "/temp-queue/mine")
 
 
 def test_a_transaction_has_its_effects_only_with_its_commit(connect, jobs):
@@ -221,9 +181,7 @@ def test_a_transaction_has_its_effects_only_with_its_commit(connect, jobs):
 
 
 @pytest.mark.differs("RabbitMQ has no selectors and no `expires`")
-def test_a_selector_leaves_other_messages_in_their_queue_and_expired_ones_are_not_delivered(
-    connect, jobs
-):
+def test_a_selector_leaves_other_messages_in_their_queue_and_expired_ones_are_not_delivered(connect, jobs):
     client, topic = connect(), f"/topic/{unique()}"
     client.send(jobs, "expired", n=2, expires=1_700_000_000_000)
     for n in "123":
@@ -236,10 +194,7 @@ def test_a_selector_leaves_other_messages_in_their_queue_and_expired_ones_are_no
     for n in "12":
         client.send(topic, n, n=n)
     assert client.bodies(1) == ["2"]
-    assert (
-        client.call("SUBSCRIBE", destination=jobs, id="bad", selector="n =").cmd
-        == "ERROR"
-    )
+    assert client.call("SUBSCRIBE", destination=jobs, id="bad", selector="n =").cmd == "ERROR"
 
 
 @pytest.mark.parametrize(
@@ -273,17 +228,11 @@ CONNECT = b"CONNECT\naccept-version:1.2\nhost:/\nlogin:guest\npasscode:guest\n"
 
 
 def test_heart_beats_are_sent_and_expected(stomp_port):
-    assert exchange(
-        stomp_port, CONNECT + b"heart-beat:0,500\n\n\0", b"\0\n\n\n"
-    ).endswith(b"\0\n\n\n")
-    assert b"heart-beat:0,1000" in exchange(
-        stomp_port, CONNECT + b"heart-beat:500,0\n\n\0", b"the end"
-    )
+    assert exchange(stomp_port, CONNECT + b"heart-beat:0,500\n\n\0", b"\0\n\n\n").endswith(b"\0\n\n\n")
+    assert b"heart-beat:0,1000" in exchange(stomp_port, CONNECT + b"heart-beat:500,0\n\n\0", b"the end")
 
 
-@pytest.mark.differs(
-    "RabbitMQ closes the connection without an ERROR for some of these"
-)
+@pytest.mark.differs("RabbitMQ closes the connection without an ERROR for some of these")
 @pytest.mark.parametrize(
     "sent",
     [
@@ -291,9 +240,7 @@ def test_heart_beats_are_sent_and_expected(stomp_port):
         b"CONNECT\naccept-version:9\n\n\0",
         CONNECT + b"\n\0SEND\nno colon\n\n\0",
         CONNECT + b"\n\0SEND\na:" + b"x" * 70_000,
-        CONNECT
-        + b"\n\0SEND\ndestination:/queue/q\ncontent-length:99999999999\n\n"
-        + b"x" * 17_000_000,
+        CONNECT + b"\n\0SEND\ndestination:/queue/q\ncontent-length:99999999999\n\n" + b"x" * 17_000_000,
     ],
     ids=["no login", "version", "header", "long head", "long body"],
 )
@@ -302,25 +249,28 @@ def test_a_bad_frame_gets_an_error_and_ends_its_connection(stomp_port, sent):
 
 
 @pytest.mark.differs("it needs the port for AMQP 0-9-1")
-def test_a_client_of_rabbitmq_declares_the_same_queue_and_gets_a_direct_reply(
-    broker, connect
-):
+def test_a_client_of_rabbitmq_declares_the_same_queue_and_gets_a_direct_reply(broker, connect):
     name, responder = unique(), connect()
     responder.subscribe(f"/queue/{name}")
-    with pika.BlockingConnection(
-        pika.ConnectionParameters("127.0.0.1", port_of(broker["amqp"]))
-    ) as connection:
+    with pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", port_of(broker["amqp"]))) as connection:
         channel = connection.channel()
         channel.queue_declare(name, durable=True)
-        replies = channel.consume(
-            "amq.rabbitmq.reply-to", auto_ack=True, inactivity_timeout=0.05
-        )
+        replies = channel.consume("amq.rabbitmq.reply-to", auto_ack=True, inactivity_timeout=0.05)
         next(replies)
-        channel.basic_publish(
-            "",
-            name,
-            b"question",
-            pika.BasicProperties(reply_to="amq.rabbitmq.reply-to"),
-        )
+        channel.basic_publish("", name, b"question", pika.BasicProperties(reply_to="amq.rabbitmq.reply-to"))
         responder.send(responder.next().headers["reply-to"], "answer")
         assert next(body for _, _, body in replies if body) == b"answer"
+
+
+@pytest.mark.differs("RabbitMQ deletes such a queue with its last consumer")
+@pytest.mark.parametrize("is_topic", [False, True])
+def test_unsubscribe_deletes_only_a_durable_subscription_that_it_names(connect, is_topic):
+    client, name = connect(), f"stomp.{unique()}"
+    destination = f"/topic/{name}" if is_topic else f"/queue/{name}"
+    headers = {"x_queue_name": name} if is_topic else {"durable": "true"}
+    client.subscribe(destination, ack="client", **headers)
+    client.send(destination, "kept")
+    client.next()
+    client.do("UNSUBSCRIBE", id=destination, **headers)
+    client.subscribe(f"/amq/queue/{name}")
+    assert client.next().body == b"kept"

@@ -31,10 +31,7 @@ def proxy(zmtp_topic):
         if IS_WEIR:
             return zmtp_topic[1], zmtp_topic[1]
         sockets = [own.socket(kind) for kind in types]
-        addresses = [
-            f"tcp://127.0.0.1:{each.bind_to_random_port('tcp://127.0.0.1')}"
-            for each in sockets
-        ]
+        addresses = [f"tcp://127.0.0.1:{each.bind_to_random_port('tcp://127.0.0.1')}" for each in sockets]
         threading.Thread(target=forward, args=sockets).start()
         return addresses
 
@@ -54,9 +51,7 @@ def connected(context, kind, address, **options):
 
 
 def first_event(new, address):
-    with new.get_monitor_socket(
-        zmq.EVENT_HANDSHAKE_SUCCEEDED | zmq.EVENT_DISCONNECTED
-    ) as monitor:
+    with new.get_monitor_socket(zmq.EVENT_HANDSHAKE_SUCCEEDED | zmq.EVENT_DISCONNECTED) as monitor:
         new.connect(address)
         event = recv_monitor_message(monitor)["event"]
         new.disable_monitor()
@@ -72,10 +67,7 @@ def join(publisher, subscriber, prefix):
 
 def test_subscribers_receive_by_prefix_and_subscriptions_are_counted(context, proxy):
     front, back = proxy(zmq.XSUB, zmq.XPUB)
-    publisher, subscriber = (
-        connected(context, zmq.PUB, front),
-        connected(context, zmq.SUB, back),
-    )
+    publisher, subscriber = (connected(context, zmq.PUB, front), connected(context, zmq.SUB, back))
     for prefix in (b"a", b"a", b"b"):
         subscriber.subscribe(prefix)
     subscriber.unsubscribe(b"a")
@@ -84,18 +76,13 @@ def test_subscribers_receive_by_prefix_and_subscriptions_are_counted(context, pr
     join(publisher, subscriber, b"c")
     for frames in ([b"b", b"a"], [b"a1", b"", b"x" * 300_000], [b"c"]):
         publisher.send_multipart(frames)
-    assert [subscriber.recv_multipart() for _ in range(2)] == [
-        [b"a1", b"", b"x" * 300_000],
-        [b"c"],
-    ]
+    assert [subscriber.recv_multipart() for _ in range(2)] == [[b"a1", b"", b"x" * 300_000], [b"c"]]
 
 
 def test_each_pushed_message_reaches_one_worker_in_order(context, proxy):
     front, back = proxy(zmq.PULL, zmq.PUSH)
     workers = [connected(context, zmq.PULL, back) for _ in range(2)]
-    sender = connected(
-        context, zmq.PUSH, front, heartbeat_ivl=50, heartbeat_timeout=PATIENCE * 1000
-    )
+    sender = connected(context, zmq.PUSH, front, heartbeat_ivl=50, heartbeat_timeout=PATIENCE * 1000)
     for number in range(1000):
         sender.send_multipart([b"job", b"%d" % number])
     received = {worker: [] for worker in workers}
@@ -105,9 +92,7 @@ def test_each_pushed_message_reaches_one_worker_in_order(context, proxy):
         for worker in ready:
             received[worker].append(int(worker.recv_multipart()[1]))
     assert all(own == sorted(own) for own in received.values())
-    assert sorted(number for own in received.values() for number in own) == list(
-        range(1000)
-    )
+    assert sorted(number for own in received.values() for number in own) == list(range(1000))
 
 
 def test_a_sender_waits_while_no_worker_receives_and_loses_nothing(context, proxy):
@@ -124,10 +109,7 @@ def test_a_sender_waits_while_no_worker_receives_and_loses_nothing(context, prox
 def test_requests_get_their_replies(context, proxy):
     front, back = proxy(zmq.ROUTER, zmq.DEALER)
     worker = connected(context, zmq.REP, back)
-    plain, correlated = (
-        connected(context, zmq.REQ, front),
-        connected(context, zmq.REQ, front, req_correlate=1),
-    )
+    plain, correlated = (connected(context, zmq.REQ, front), connected(context, zmq.REQ, front, req_correlate=1))
     dealer = connected(context, zmq.DEALER, front)
     plain.send_multipart([b"a", b"1"])
     correlated.send(b"b")
@@ -142,10 +124,7 @@ def test_requests_get_their_replies(context, proxy):
 @pytest.mark.differs("zmq_proxy loses the request")
 def test_the_request_of_a_lost_worker_goes_to_another(context, zmtp_topic):
     _, address = zmtp_topic
-    lost, requester = (
-        connected(context, zmq.REP, address),
-        connected(context, zmq.REQ, address),
-    )
+    lost, requester = (connected(context, zmq.REP, address), connected(context, zmq.REQ, address))
     requester.send(b"job")
     assert lost.recv() == b"job"
     lost.close()
@@ -176,18 +155,21 @@ def test_zmtp_3_0_with_plain_and_a_ping_and_a_false_size(zmtp_topic):
         return bytes([4, 1 + len(name) + len(data), len(name)]) + name + data
 
     greeting = b"\xff" + bytes(8) + b"\x7f\x03\x00" + b"PLAIN".ljust(52, b"\0")
-    login = command(b"HELLO", b"\x01u\x01p") + command(
-        b"INITIATE", b"\x0bSocket-Type\0\0\0\x03PUB"
-    )
-    with socket.create_connection(
-        ("127.0.0.1", port_of(zmtp_topic[1])), PATIENCE
-    ) as connection:
-        connection.sendall(
-            greeting + login + command(b"PING", b"\0\0context") + b"\x02" + b"\x7f" * 8
-        )
+    login = command(b"HELLO", b"\x01u\x01p") + command(b"INITIATE", b"\x0bSocket-Type\0\0\0\x03PUB")
+    with socket.create_connection(("127.0.0.1", port_of(zmtp_topic[1])), PATIENCE) as connection:
+        connection.sendall(greeting + login + command(b"PING", b"\0\0context") + b"\x02" + b"\x7f" * 8)
         connection.sendall(bytes(17_000_000))
         answer = connection.makefile("rb").read()
     ready = command(b"READY", b"\x0bSocket-Type\0\0\0\x03SUB")
-    assert answer[64:] == command(b"WELCOME") + ready + b"\0\x01\x01" + command(
-        b"PONG", b"context"
-    )
+    assert answer[64:] == command(b"WELCOME") + ready + b"\0\x01\x01" + command(b"PONG", b"context")
+
+
+@pytest.mark.differs("only Weir has other protocols")
+def test_a_request_whose_reply_has_no_destination_is_handled_once(broker_of_zmtp, context, zmtp_topic):
+    topic, address = zmtp_topic
+    worker = connected(context, zmq.REP, address)
+    publish = [WEIR, "--server", broker_of_zmtp["client"], "publish", topic, "--header", "weir-reply-to=/queue/none"]
+    subprocess.run(publish, input=b"first\nsecond\n", check=True)
+    for request in (b"first", b"second"):
+        assert worker.recv() == request
+        worker.send(b"reply")

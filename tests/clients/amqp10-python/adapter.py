@@ -21,11 +21,7 @@ class Amqp(Connection, MessagingHandler):
     def __init__(self, request):
         Connection.__init__(self, request)
         MessagingHandler.__init__(self, prefetch=0, auto_accept=False)
-        self.address, self.calls, self.attached = (
-            request["address"],
-            EventInjector(),
-            Future(),
-        )
+        self.address, self.calls, self.attached = (request["address"], EventInjector(), Future())
         self.sender, self.outcomes = None, {}
         threading.Thread(target=self.run).start()
 
@@ -51,9 +47,7 @@ class Amqp(Connection, MessagingHandler):
 
     def on_start(self, event):
         self.container = event.container
-        self.connection = self.container.connect(
-            f"amqp://{self.address}", reconnect=False
-        )
+        self.connection = self.container.connect(f"amqp://{self.address}", reconnect=False)
         self.container.selectable(self.calls)
 
     def on_transport_closed(self, event):
@@ -85,28 +79,15 @@ class Amqp(Connection, MessagingHandler):
 
     def on_message(self, event):
         message = event.message
-        value = (
-            message.body
-            if isinstance(message.body, str)
-            else bytes(message.body).decode()
-        )
-        self.deliver(
-            event.delivery,
-            key=message.group_id,
-            value=value,
-            attempt=message.delivery_count + 1,
-        )
+        value = message.body if isinstance(message.body, str) else bytes(message.body).decode()
+        self.deliver(event.delivery, key=message.group_id, value=value, attempt=message.delivery_count + 1)
 
     def send(self, request):
         outcome = Future()
 
         def transfer():
-            self.sender = self.sender or self.container.create_sender(
-                self.connection, request["topic"]
-            )
-            message = Message(
-                request["value"], durable=True, group_id=request.get("key")
-            )
+            self.sender = self.sender or self.container.create_sender(self.connection, request["topic"])
+            message = Message(request["value"], durable=True, group_id=request.get("key"))
             self.outcomes[self.sender.send(message).tag] = outcome
 
         self.call(transfer)
@@ -114,9 +95,7 @@ class Amqp(Connection, MessagingHandler):
 
     def subscribe(self, request):
         def attach():
-            self.receiver = self.container.create_receiver(
-                self.connection, request["subscription"]
-            )
+            self.receiver = self.container.create_receiver(self.connection, request["subscription"])
             self.receiver.flow(request["outstanding"])
 
         self.call(attach)
@@ -127,9 +106,7 @@ class Amqp(Connection, MessagingHandler):
             delivery = self.held.pop(request["ack"])
             delivery.local.failed = request["as"] == "nack"
             if request["as"] == "reject":
-                delivery.local.condition = Condition(
-                    "amqp:internal-error", request["reason"]
-                )
+                delivery.local.condition = Condition("amqp:internal-error", request["reason"])
             delivery.update(OUTCOMES[request["as"]])
             delivery.settle()
             self.receiver.flow(1)
@@ -142,6 +119,4 @@ class Amqp(Connection, MessagingHandler):
         self.ended.result()
 
 
-serve(
-    Amqp, "python-qpid-proton", "amqp", can=["release", "reject", "reason", "exclusive"]
-)
+serve(Amqp, "python-qpid-proton", "amqp", can=["release", "reject", "reason", "exclusive"])

@@ -35,9 +35,7 @@ class Stomp(Connection, stomp.ConnectionListener):
         self.end(reason)
 
     def on_message(self, frame):
-        self.deliver(
-            frame.headers["ack"], key=frame.headers.get("weir-key"), value=frame.body
-        )
+        self.deliver(frame.headers["ack"], key=frame.headers.get("weir-key"), value=frame.body)
 
     def confirmed(self, command, *arguments, **headers):
         receipt, future = str(next(numbers)), Future()
@@ -52,15 +50,10 @@ class Stomp(Connection, stomp.ConnectionListener):
 
     def send(self, request):
         headers = {"weir-key": request["key"]} if request.get("key") else {}
-        self.confirmed(
-            self.stomp.send, f"/queue/{request['topic']}", request["value"], **headers
-        )
+        self.confirmed(self.stomp.send, f"/queue/{request['topic']}", request["value"], **headers)
 
     def subscribe(self, request):
-        queue, headers = (
-            f"/amq/queue/{request['subscription']}",
-            {"prefetch-count": request["outstanding"]},
-        )
+        queue, headers = (f"/amq/queue/{request['subscription']}", {"prefetch-count": request["outstanding"]})
         self.confirmed(self.stomp.subscribe, queue, "1", "client-individual", **headers)
 
     def settle(self, request):
@@ -68,9 +61,7 @@ class Stomp(Connection, stomp.ConnectionListener):
         if request["as"] == "ack":
             self.stomp.ack(delivery)
         else:
-            self.stomp.nack(
-                delivery, requeue="false" if request["as"] == "reject" else "true"
-            )
+            self.stomp.nack(delivery, requeue="false" if request["as"] == "reject" else "true")
 
     def close(self):
         with contextlib.suppress(NotConnectedException, OSError):

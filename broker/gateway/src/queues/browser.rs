@@ -17,6 +17,9 @@ use weir_engine::subscribe::selector::Selector;
 use weir_records::Record;
 use weir_security::Session;
 
+/// Longest wait for records, during which a listener may not read its connection.
+const FETCH_WITHIN: Duration = Duration::from_secs(30);
+
 /// See the module. It returns messages in the order of the log, whatever their priorities are.
 pub struct Browser {
     gateway: Gateway,
@@ -90,6 +93,11 @@ impl Browser {
         Ok(None)
     }
 
+    /// Frees its memory. What it had read ahead is read again.
+    pub fn rest(&mut self) {
+        (self.fetched, self._held) = (VecDeque::new(), None);
+    }
+
     fn end_partition(&mut self) {
         self.partitions.pop();
         self.fetched.clear();
@@ -102,7 +110,10 @@ impl Browser {
         let from = Position { topic, topic_id, partition, offset: self.next_offset };
         // each question to the leader checks the grant to consume
         let session = Session { is_authorized: true, ..self.queue.session.clone() };
-        match self.gateway.fetch(&session, &from, Duration::ZERO, &self.answers).await {
+        let fetch = self.gateway.fetch(&session, &from, Duration::ZERO, &self.answers);
+        let text = "the connection has no memory for browsing; receive its other messages first";
+        let fetched = tokio::time::timeout(FETCH_WITHIN, fetch).await;
+        match fetched.map_err(|_| Error::new(ErrorKind::Overloaded, text))? {
             Ok(Records { records, next_offset, held, .. }) => {
                 match records.first() {
                     Some(_) => (self.fetched, self._held) = (records.into(), Some(held)),

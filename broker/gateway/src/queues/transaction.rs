@@ -49,6 +49,7 @@ impl Transaction {
 
     /// Adds a reply, which is passed to its inbox after the commit.
     pub fn reply(&mut self, by: &QueueClient, inbox: String, reply: Record) -> Result<(), Error> {
+        by.broker().inboxes.authorize_reply(&by.session, &inbox)?;
         self.hold(by, weir_records::encoded_bytes_max(&reply))?;
         self.replies.push((inbox, reply));
         Ok(())
@@ -101,7 +102,8 @@ impl Transaction {
         let replies = std::mem::take(&mut self.replies);
         Box::pin(self.store(by)).await?;
         for (inbox, reply) in replies {
-            by.reply(inbox, reply).await?;
+            // the transaction has committed, also if the grant was withdrawn meanwhile
+            let _ = by.reply(inbox, reply).await;
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 use crate::errors::Fault;
 use crate::transactions::Transactions;
 use std::sync::Arc;
+use tokio::sync::Semaphore;
 use weir_gateway::Gateway;
 use weir_gateway::queues::{QueueClient, TransactionIds};
 use weir_net::Output;
@@ -27,4 +28,6 @@ pub(crate) struct Client {
     /// Each link has a clone, and so has each message that is incomplete.
     pub(crate) links: Arc<()>,
     pub(crate) incomplete: Arc<()>,
+    /// Bytes for the frames that wait behind transfers.
+    pub(crate) deferrable: Arc<Semaphore>,
 }

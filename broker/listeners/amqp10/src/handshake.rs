@@ -7,9 +7,11 @@ use crate::codec::{
 };
 use crate::errors::{Fault, ILLEGAL_STATE, INVALID_FIELD, LIMIT_EXCEEDED, Result, mandatory};
 use crate::nodes::escaped;
+use crate::outbox::DEFERRED_BYTES_MAX;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::ReadHalf;
+use tokio::sync::Semaphore;
 use weir_engine::Broker;
 use weir_engine::auth::authenticate::{Credential, read_plain};
 use weir_engine::auth::login::Login;
@@ -153,6 +155,7 @@ pub(crate) async fn open(
             transactions,
             links,
             incomplete,
+            deferrable: Arc::new(Semaphore::new(DEFERRED_BYTES_MAX)),
         })
     };
     let admitted: Result<Client, End> = admitted.await;

@@ -86,6 +86,14 @@ pub(crate) struct Incoming {
     pub(crate) tied: Option<Tied>,
 }
 
+/// The id of the transaction that a transfer names.
+pub(crate) fn transaction_of(transfer: &Fields<'_>) -> Result<Option<Vec<u8>>> {
+    let Some((codes::TRANSACTIONAL, state)) = transfer[7].composite() else { return Ok(None) };
+    // longer ids are unknown, too
+    let id = mandatory(state[0].binary(), "txn-id")?;
+    Ok(Some(id[..id.len().min(32)].to_vec()))
+}
+
 fn missing(name: &str) -> Fault {
     Fault::new(NOT_FOUND, format!("queue {name} does not exist"))
 }
@@ -150,6 +158,11 @@ impl Incoming {
         self.partial.as_ref()?.1.holds_memory_since()
     }
 
+    /// The transaction of the message that is incomplete.
+    pub(crate) fn transaction(&self) -> Option<Vec<u8>> {
+        self.partial.as_ref()?.0.transaction.clone()
+    }
+
     /// Renews the credit of the client.
     pub(crate) fn grant(&mut self, outbox: &Outbox) {
         self.credit = CREDIT;
@@ -184,11 +197,7 @@ impl Incoming {
         }
         let delivery = partial.as_mut().map_or(&mut first, |partial| &mut partial.0);
         delivery.is_settled |= fields[4].is_true();
-        if let Some((codes::TRANSACTIONAL, state)) = fields[7].composite() {
-            // longer ids are unknown, too
-            let id = mandatory(state[0].binary(), "txn-id")?;
-            delivery.transaction = Some(id[..id.len().min(32)].to_vec());
-        }
+        delivery.transaction = transaction_of(fields)?.or(delivery.transaction.take());
         let has_more = fields[5].is_true();
         if partial.is_none() && !has_more {
             return self.complete(client, (outbox, pending), &first, payload).await;
@@ -237,10 +246,7 @@ impl Incoming {
                     Ok(())
                 }
                 (Err(why), of) => {
-                    if let Some(open) = of.as_ref().and_then(|id| client.transactions.get(id).ok())
-                    {
-                        open.doomed.get_or_insert_with(|| why.clone());
-                    }
+                    client.transactions.doom(of.as_deref(), &why);
                     Err(why)
                 }
             },

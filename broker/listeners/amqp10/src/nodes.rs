@@ -169,7 +169,9 @@ pub(crate) async fn of_source(client: &Client, link: &str, source: &Terminus<'_>
             queue.push_str(".volatile");
         }
         let subscribed = source.name().unwrap_or_default();
-        keep_subscription(common, &queue, (subscribed, &selector), source.is_durable()).await?;
+        let wanted =
+            Wanted { text: subscribed, exchange: &exchange, key: &key, selector: &selector };
+        keep_subscription(common, &queue, wanted, source.is_durable()).await?;
         queue
     } else {
         let queue = common.declare_temporary(&selector).await?;
@@ -185,23 +187,38 @@ pub(crate) async fn of_source(client: &Client, link: &str, source: &Terminus<'_>
     })
 }
 
+/// What a subscription is to receive. `text` is the address as the client has written it.
+struct Wanted<'a> {
+    text: &'a str,
+    exchange: &'a str,
+    key: &'a str,
+    selector: &'a str,
+}
+
 /// Creates the queue of a subscription with a name. As JMS asks, another topic or selector replaces
 /// it with its messages, unless it has consumers.
 async fn keep_subscription(
     client: &QueueClient,
     name: &str,
-    (topic, selector): (&str, &str),
+    Wanted { text: topic, exchange, key, selector }: Wanted<'_>,
     is_durable: bool,
 ) -> Result {
     if let Some(queue) = client.find(Action::Consume, name).await? {
         let stored = queue.declared().and_then(|declared| declared.arguments.get(SUBSCRIBED));
+        let wanted = Address::Exchange { name: exchange.to_owned(), key: key.to_owned() };
+        let is_wanted = |stored: &String| {
+            address(stored, true).is_ok_and(|stored| stored == wanted)
+                && queue.subscription.spec.selector == selector
+        };
         // an administrator may have declared it
-        if stored
-            .is_none_or(|stored| stored == topic && queue.subscription.spec.selector == selector)
-        {
+        if stored.is_none_or(is_wanted) {
             return Ok(());
         }
-        weir_engine::subscribe::selector::Selector::parse(selector).map_err(Error::from)?;
+        // a subscription that will be refused must not cost the messages of the present one
+        let trial = client.declare_temporary(selector).await?;
+        client.subscribe(&trial, exchange, key).await?;
+        client.delete(&trial).await?;
+
         delete_unused(client, name).await?;
     }
     if is_durable {

@@ -4,6 +4,7 @@
 //! A leader limits the messages that a consumer holds, and a client limits those that it still
 //! receives. So the leader's window is the sum of both, and shrinks before each settlement.
 
+use crate::client::Client;
 use crate::codec::{Binary, Encode, codes, write_frame};
 use crate::errors::{Fault, LIMIT_EXCEEDED};
 use crate::message::write_message;
@@ -11,6 +12,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use weir_engine::memory::budget::Held;
 use weir_gateway::queues::{CreditSetter, Ledger};
 use weir_gateway::{AckId, Credit, ReceivedMessage, Settlement};
@@ -23,8 +25,8 @@ pub(crate) const WINDOW: u32 = i32::MAX as u32;
 const HELD_MAX: u32 = u16::MAX as u32;
 /// Size of a transfer without its payload, in bytes, at most.
 const TRANSFER_BYTES: usize = 64;
-/// Limit of the frames other than transfers that wait for the client's window.
-const DEFERRED_MAX: usize = 10_000;
+/// Limit of the frames other than transfers that wait for the windows of a connection, in bytes.
+pub(crate) const DEFERRED_BYTES_MAX: usize = 1 << 20;
 
 /// The consumer behind a link.
 pub(crate) struct Feed {
@@ -67,6 +69,17 @@ impl Flow {
     }
 }
 
+/// A frame of a link that waits for the client's window.
+struct Waiting {
+    handle: u32,
+    frame: Vec<u8>,
+    /// The memory of a frame other than a transfer.
+    deferred: Option<OwnedSemaphorePermit>,
+    _held: Option<Arc<Held>>,
+    /// The presettled message that it completes.
+    completes: Option<(Arc<Feed>, AckId)>,
+}
+
 /// The transfer frames of a session, within the client's window.
 #[derive(Default)]
 struct Wire {
@@ -75,9 +88,20 @@ struct Wire {
     next_outgoing_id: u32,
     window: u32,
     next_delivery_id: u64,
-    /// Frames that wait for the window, in order. Transfers are marked.
-    backlog: VecDeque<(Vec<u8>, bool, Option<Arc<Held>>)>,
-    deferred: usize,
+    backlog: VecDeque<Waiting>,
+}
+
+impl Wire {
+    fn has_backlog_of(&self, handle: u32) -> bool {
+        self.backlog.iter().any(|waiting| waiting.handle == handle)
+    }
+
+    /// The id of the transfer that follows the next frame of a link.
+    fn id_behind(&self, handle: Option<u32>) -> u32 {
+        let transfers = self.backlog.iter().filter(|waiting| waiting.deferred.is_none());
+        let is_behind = handle.is_some_and(|handle| self.has_backlog_of(handle));
+        self.next_outgoing_id.wrapping_add(if is_behind { transfers.count() as u32 } else { 0 })
+    }
 }
 
 #[derive(Default)]
@@ -87,6 +111,8 @@ struct State {
     attached: HashSet<u32>,
     flows: HashMap<u32, Flow>,
     unsettled: BTreeMap<u64, (Arc<Feed>, AckId)>,
+    /// End of the ids of deliveries that have returned to their queue with the end of their link.
+    returned_end: u64,
 }
 
 /// See the module. Frames are sent under its lock, so that their ids ascend.
@@ -94,6 +120,7 @@ pub(crate) struct Outbox {
     pub(crate) channel: u16,
     pub(crate) output: Arc<Output<Fault>>,
     frame_max: usize,
+    deferrable: Arc<Semaphore>,
     state: Mutex<State>,
 }
 
@@ -101,15 +128,20 @@ impl Outbox {
     /// Begins with the client's next transfer id and its window.
     pub(crate) fn new(
         channel: u16,
-        output: Arc<Output<Fault>>,
-        frame_max: u32,
+        client: &Client,
         (next_incoming_id, window): (u32, u32),
     ) -> Self {
         let state = State {
             wire: Wire { next_incoming_id, window, ..Wire::default() },
             ..State::default()
         };
-        Self { channel, output, frame_max: frame_max as usize, state: Mutex::new(state) }
+        Self {
+            channel,
+            output: client.output.clone(),
+            frame_max: client.frame_max as usize,
+            deferrable: client.deferrable.clone(),
+            state: Mutex::new(state),
+        }
     }
 
     /// Sends a frame that need not follow the transfers.
@@ -117,20 +149,20 @@ impl Outbox {
         self.output.push(None, |out| write_frame(self.channel, code, fields, &[], out));
     }
 
-    /// Sends a frame behind all transfers.
-    fn send_in_order(&self, wire: &mut Wire, code: u64, fields: &[&dyn Encode]) {
-        if wire.backlog.is_empty() {
+    /// Sends a frame behind the others of its link.
+    fn send_in_order(&self, wire: &mut Wire, handle: u32, code: u64, fields: &[&dyn Encode]) {
+        if !wire.has_backlog_of(handle) {
             return self.send(code, fields);
-        }
-        wire.deferred += 1;
-        if wire.deferred > DEFERRED_MAX {
-            return self
-                .output
-                .fail(Fault::new(LIMIT_EXCEEDED, "the window of a session stays closed"));
         }
         let mut frame = Vec::new();
         write_frame(self.channel, code, fields, &[], &mut frame);
-        wire.backlog.push_back((frame, false, None));
+        let bytes = (frame.capacity() + size_of::<Waiting>()) as u32;
+        let Ok(memory) = self.deferrable.clone().try_acquire_many_owned(bytes) else {
+            let why = Fault::new(LIMIT_EXCEEDED, "the window of a session stays closed");
+            return self.output.fail(why);
+        };
+        let deferred = Some(memory);
+        wire.backlog.push_back(Waiting { handle, frame, deferred, _held: None, completes: None });
     }
 
     /// Counts a transfer frame of the client.
@@ -142,33 +174,31 @@ impl Outbox {
     /// Sends the state of the session, with the delivery count and the credit of a link on which
     /// the broker receives.
     pub(crate) fn send_flow(&self, link: Option<[u32; 3]>) {
-        let wire = &self.state.lock().wire;
+        let wire = &mut self.state.lock().wire;
         let [handle, count, credit] = link.map_or([None; 3], |link| link.map(Some));
-        self.send(
-            codes::FLOW,
-            &[
-                &wire.next_incoming_id,
-                &WINDOW,
-                &wire.next_outgoing_id,
-                &WINDOW,
-                &handle,
-                &count,
-                &credit,
-            ],
-        );
+        let (incoming, outgoing) = (wire.next_incoming_id, wire.id_behind(handle));
+        let fields: [&dyn Encode; 7] =
+            [&incoming, &WINDOW, &outgoing, &WINDOW, &handle, &count, &credit];
+        match handle {
+            Some(handle) => self.send_in_order(wire, handle, codes::FLOW, &fields),
+            None => self.send(codes::FLOW, &fields),
+        }
     }
 
     /// Applies the client's window, which begins at a transfer id.
     pub(crate) fn set_window(&self, from: u32, size: u32) {
         let wire = &mut self.state.lock().wire;
         wire.window = size.saturating_sub(wire.next_outgoing_id.wrapping_sub(from));
-        while let Some((frame, is_transfer, _held)) =
-            wire.backlog.pop_front_if(|(_, is_transfer, _)| !*is_transfer || wire.window > 0)
+        while let Some(Waiting { frame, deferred, completes, .. }) =
+            wire.backlog.pop_front_if(|next| next.deferred.is_some() || wire.window > 0)
         {
-            wire.window -= u32::from(is_transfer);
-            wire.next_outgoing_id = wire.next_outgoing_id.wrapping_add(is_transfer.into());
-            wire.deferred -= usize::from(!is_transfer);
+            let transfers = u32::from(deferred.is_none());
+            wire.window -= transfers;
+            wire.next_outgoing_id = wire.next_outgoing_id.wrapping_add(transfers);
             self.output.append(None, frame);
+            if let Some((feed, id)) = completes {
+                feed.ledger.settle([id], &Settlement::Ack);
+            }
         }
     }
 
@@ -176,7 +206,7 @@ impl Outbox {
     pub(crate) fn attach(&self, handle: u32, fields: &[&dyn Encode]) {
         let State { wire, attached, .. } = &mut *self.state.lock();
         attached.insert(handle);
-        self.send_in_order(wire, codes::ATTACH, fields);
+        self.send_in_order(wire, handle, codes::ATTACH, fields);
     }
 
     /// Returns false once the broker has sent `detach`.
@@ -188,7 +218,7 @@ impl Outbox {
     pub(crate) fn detach(&self, handle: u32, is_closed: bool, why: Option<&Fault>) {
         let State { wire, attached, .. } = &mut *self.state.lock();
         if attached.remove(&handle) {
-            self.send_in_order(wire, codes::DETACH, &[&handle, &is_closed, &why]);
+            self.send_in_order(wire, handle, codes::DETACH, &[&handle, &is_closed, &why]);
         }
     }
 
@@ -202,7 +232,8 @@ impl Outbox {
         let state = &mut *self.state.lock();
         if let Some(feed) = state.flows.remove(&handle).and_then(|flow| flow.feed) {
             feed.is_ending.store(true, Ordering::Release);
-            state.unsettled.retain(|_, (of, _)| !Arc::ptr_eq(of, &feed));
+            let returned = state.unsettled.extract_if(.., |_, (of, _)| Arc::ptr_eq(of, &feed));
+            state.returned_end = returned.fold(state.returned_end, |end, (id, _)| end.max(id + 1));
             self.output.wake();
         }
     }
@@ -243,11 +274,10 @@ impl Outbox {
             flow.is_draining = false;
             flow.update_window();
         }
-        let (incoming, waiting) =
-            (wire.next_incoming_id, (wire.backlog.len() - wire.deferred) as u32);
-        let outgoing = wire.next_outgoing_id.wrapping_add(waiting);
+        let (incoming, outgoing) = (wire.next_incoming_id, wire.id_behind(Some(handle)));
         self.send_in_order(
             wire,
+            handle,
             codes::FLOW,
             &[
                 &incoming,
@@ -295,11 +325,13 @@ impl Outbox {
                 &mut bytes,
             );
             let id = self.transfer(wire, (handle, flow), &bytes, Some(&held), &mut frames);
-            if flow.is_presettled {
-                settled.push(message.ack_id);
-            } else {
+            if !flow.is_presettled {
                 flow.held += 1;
                 unsettled.insert(id, (feed.clone(), message.ack_id));
+            } else if let Some(last) = wire.backlog.back_mut() {
+                last.completes = Some((feed.clone(), message.ack_id));
+            } else {
+                settled.push(message.ack_id);
             }
         }
         flow.update_window();
@@ -348,7 +380,14 @@ impl Outbox {
             } else {
                 let mut frame = Vec::new();
                 write_frame(self.channel, codes::TRANSFER, &fields, part, &mut frame);
-                wire.backlog.push_back((frame, true, held.cloned()));
+                let _held = held.cloned();
+                wire.backlog.push_back(Waiting {
+                    handle,
+                    frame,
+                    deferred: None,
+                    _held,
+                    completes: None,
+                });
             }
         }
         id
@@ -362,6 +401,13 @@ impl Outbox {
         let Some(start) = wire.next_delivery_id.checked_sub(before) else { return Vec::new() };
         let range = start..=start + u64::from(last.wrapping_sub(first));
         unsettled.extract_if(range, |_, _| true).map(|(_, delivery)| delivery).collect()
+    }
+
+    /// Returns true if a delivery from an id on may have returned to its queue with its link.
+    pub(crate) fn may_have_returned(&self, first: u32) -> bool {
+        let State { wire, returned_end, .. } = &*self.state.lock();
+        let before = u64::from((wire.next_delivery_id as u32).wrapping_sub(first));
+        wire.next_delivery_id.saturating_sub(before) < *returned_end
     }
 
     /// Notes that a link no longer holds some taken deliveries. Returns its credit.

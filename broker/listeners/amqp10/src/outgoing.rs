@@ -170,6 +170,7 @@ impl Outgoing {
                     let held = answers.try_take(weir_records::encoded_bytes_max(&record));
                     outbox.show(handle, &record, held);
                 }
+                browser.rest();
                 if outbox.credit(handle) > 0 && outbox.is_backed_up() {
                     return Ok(());
                 }

@@ -2,8 +2,10 @@
 
 use crate::client::Client;
 use crate::codec::{Encode, Fields, Frame, Symbols, codes};
-use crate::errors::{FORCED, Fault, LIMIT_EXCEEDED, NOT_IMPLEMENTED, Result, mandatory};
-use crate::incoming::Incoming;
+use crate::errors::{
+    FORCED, Fault, INVALID_FIELD, LIMIT_EXCEEDED, NOT_IMPLEMENTED, Result, mandatory,
+};
+use crate::incoming::{Incoming, transaction_of};
 use crate::nodes::Tied;
 use crate::outbox::{Outbox, WINDOW};
 use crate::outgoing::{Outgoing, settlement};
@@ -55,7 +57,7 @@ impl Session {
             mandatory(fields[1].integer(), "next-outgoing-id")?,
             mandatory(fields[2].integer(), "incoming-window")?,
         );
-        let outbox = Arc::new(Outbox::new(channel, client.output.clone(), client.frame_max, first));
+        let outbox = Arc::new(Outbox::new(channel, client, first));
         outbox.send(codes::BEGIN, &[&channel, &0_u32, &WINDOW, &WINDOW]);
         Ok(Self { outbox, links: HashMap::new(), pending: Confirmations::default() })
     }
@@ -142,16 +144,25 @@ impl Session {
     pub(crate) async fn transfer(&mut self, client: &mut Client, frame: &Frame<'_>) -> Result {
         self.outbox.count_incoming();
         let handle = mandatory(frame.fields[0].integer(), "handle")?;
+        // a transaction must not commit without one of its messages
+        let mut of = transaction_of(&frame.fields)?;
         match self.links.get_mut(&handle) {
             Some((Link::Incoming(link), _)) => {
+                of = of.or_else(|| link.transaction());
                 if let Err(why) =
                     link.transfer(client, (&self.outbox, &mut self.pending), frame).await
                 {
+                    client.transactions.doom(of.as_deref(), &why);
+
                     Box::pin(self.end_link(client, handle, true, Some(why))).await;
                 }
                 Ok(())
             }
-            Some((Link::Refused, _)) => Ok(()),
+            Some((Link::Refused, _)) => {
+                let why = Fault::new("amqp:link:detach-forced", "the link of a message has ended");
+                client.transactions.doom(of.as_deref(), &why);
+                Ok(())
+            }
             _ => Err(unattached(handle)),
         }
     }
@@ -207,12 +218,21 @@ impl Session {
         if !fields[0].is_true() {
             return Ok(());
         }
-        let first = mandatory(fields[1].integer(), "first")?;
+        let first: u32 = mandatory(fields[1].integer(), "first")?;
         let (last, is_settled) = (fields[2].integer().unwrap_or(first), fields[3].is_true());
+        let further = last.wrapping_sub(first);
+        if further > i32::MAX as u32 {
+            return Err(Fault::new(INVALID_FIELD, "the last delivery is before the first"));
+        }
         if let Some((codes::TRANSACTIONAL, state)) = fields[4].composite() {
             let Some(how) = settlement(state[1]) else { return Ok(()) };
             let open = client.transactions.get(mandatory(state[0].binary(), "txn-id")?)?;
-            open.settle(&self.outbox, self.outbox.take(first, last), how);
+            let taken = self.outbox.take(first, last);
+            if taken.len() <= further as usize && self.outbox.may_have_returned(first) {
+                let text = "a received message has returned to its queue with the end of its link";
+                open.doomed.get_or_insert_with(|| Fault::new("amqp:link:detach-forced", text));
+            }
+            open.settle(&self.outbox, taken, how);
         } else {
             let Some(how) = settlement(fields[4]).or(is_settled.then_some(Settlement::Release))
             else {

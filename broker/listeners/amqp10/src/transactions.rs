@@ -130,6 +130,13 @@ impl Transactions {
         self.open.get_mut(&number(id)?).ok_or_else(unknown)
     }
 
+    /// Keeps a transaction from committing, if it is open.
+    pub(crate) fn doom(&mut self, id: Option<&[u8]>, why: &Fault) {
+        if let Some(open) = id.and_then(|id| self.get(id).ok()) {
+            open.doomed.get_or_insert_with(|| why.clone());
+        }
+    }
+
     pub(crate) async fn discharge(
         &mut self,
         client: &QueueClient,

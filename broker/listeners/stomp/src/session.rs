@@ -87,12 +87,15 @@ fn arguments(head: &Head) -> Result<QueueArguments> {
     Ok(QueueArguments::new(flags.0, flags.1, false).with(|name| head.get(name))?)
 }
 
+fn is_durable(head: &Head) -> bool {
+    let is_named = head.get("activemq.subscriptionName").is_some();
+    is_set(head, "durable").or(is_set(head, "persistent")).unwrap_or(is_named)
+}
+
 /// The queue that keeps the messages of a subscriber to an exchange, unless it is temporary.
 fn lasting_queue(head: &Head, id: &str, exchange: &str, key: &str) -> Option<String> {
     let own = head.get("activemq.subscriptionName");
-    let is_durable =
-        is_set(head, "durable").or(is_set(head, "persistent")).unwrap_or(own.is_some());
-    let derived = is_durable.then(|| format!("stomp.{}.{exchange}.{key}", own.unwrap_or(id)));
+    let derived = is_durable(head).then(|| format!("stomp.{}.{exchange}.{key}", own.unwrap_or(id)));
     head.get("x-queue-name").map(str::to_owned).or(derived)
 }
 
@@ -283,7 +286,7 @@ impl Session {
         let mut spec =
             ConsumerSpec { credit: Credit { messages, bytes: None }, ..Default::default() };
         let selector = head.get("selector").unwrap_or_default().trim();
-        let mut owns_queue = false;
+        let (mut owns_queue, mut is_durable) = (false, false);
         let queue = match self.address(destination).await? {
             Address::Queue { name, creates } => {
                 spec.selector = selector.to_owned();
@@ -301,6 +304,7 @@ impl Session {
                         let text = format!("queue {name} has another selector; delete it first");
                         return Err(Refusal::new("precondition_failed", text));
                     }
+                    is_durable = true;
                     name
                 } else {
                     owns_queue = true;
@@ -312,7 +316,7 @@ impl Session {
         // it replaces the one that a `reply-to` has started
         if let Some(implied) = self.find(destination).filter(|_| destination.starts_with(TEMPORARY))
         {
-            self.end_subscription(implied).await?;
+            self.end_subscription(implied, false).await?;
         }
         self.last_subscription += 1;
         let shown = destination
@@ -327,22 +331,22 @@ impl Session {
         };
         let mut subscription =
             Subscription::open(&self.client, &self.wire, queue, spec, terms).await?;
-        subscription.owns_queue = owns_queue;
+        (subscription.owns_queue, subscription.is_durable) = (owns_queue, is_durable);
         self.subscriptions.insert(self.last_subscription, subscription);
         Ok(())
     }
 
-    /// Returns the queue if it remains.
-    async fn end_subscription(&mut self, number: u64) -> Result<Option<String>> {
-        let Some(subscription) = self.subscriptions.remove(&number) else { return Ok(None) };
+    /// `ends_durable` also deletes the queue of a durable subscription to a topic.
+    async fn end_subscription(&mut self, number: u64, ends_durable: bool) -> Result {
+        let Some(subscription) = self.subscriptions.remove(&number) else { return Ok(()) };
         let name =
             weir_proto::names::short_text(&subscription.queue.subscription.name).into_owned();
-        let owns_queue = subscription.owns_queue;
+        let deletes = subscription.owns_queue || subscription.is_durable && ends_durable;
         subscription.close(Leaving::Asked).await;
-        if owns_queue {
+        if deletes {
             self.client.delete(&name).await?;
         }
-        Ok(Some(name).filter(|_| !owns_queue))
+        Ok(())
     }
 
     async fn unsubscribe(&mut self, head: &Head) -> Result {
@@ -356,14 +360,7 @@ impl Session {
                 format!("the connection has no subscription with the id {id}"),
             )
         };
-        let queue = self.end_subscription(self.find(id).ok_or_else(unknown)?).await?;
-        // only a queue whose name the listener has chosen, or that the frame names
-        let is_meant =
-            |name: &String| name.starts_with("stomp.") || head.get("x-queue-name") == Some(name);
-        match queue.filter(is_meant).filter(|_| lasting_queue(head, id, "", "").is_some()) {
-            Some(name) => Ok(self.client.delete(&name).await?),
-            None => Ok(()),
-        }
+        self.end_subscription(self.find(id).ok_or_else(unknown)?, is_durable(head)).await
     }
 
     fn settle(&mut self, head: &Head, requeues: Option<bool>) -> Result {

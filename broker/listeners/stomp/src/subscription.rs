@@ -122,6 +122,8 @@ pub(crate) struct Subscription {
     pub(crate) queue: FoundQueue,
     /// Whether the queue was created for it alone, and ends with it.
     pub(crate) owns_queue: bool,
+    /// Whether its queue keeps the messages of a topic while it is away.
+    pub(crate) is_durable: bool,
     deliveries: Arc<Deliveries>,
 }
 
@@ -151,7 +153,7 @@ impl Subscription {
         let consumer =
             Consumer::open(&client.gateway, queue.clone(), spec, &client.answers, outlet).await?;
         let deliveries = shared.expect("a consumer has its sink");
-        Ok(Self { consumer, queue, owns_queue: false, deliveries })
+        Ok(Self { consumer, queue, owns_queue: false, is_durable: false, deliveries })
     }
 
     pub(crate) fn id(&self) -> &str {

@@ -127,7 +127,7 @@ pub(crate) fn complete(peer: &mut Peer, socket: Socket) {
     }
 }
 
-/// Ends the handshake with an ERROR. libzmq reports the text `400` as a failed login.
+/// Ends the handshake with an ERROR. The text `400` stands for a failed login.
 pub(crate) fn refuse(peer: &Peer, why: &Error) {
     let text = if why.kind.class() == Class::Unauthenticated { "400" } else { &why.message };
     let text = &text.as_bytes()[..text.floor_char_boundary(u8::MAX.into())];

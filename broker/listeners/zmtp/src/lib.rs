@@ -89,11 +89,7 @@ impl ZmtpServer {
             Some(Ok(Err(end))) => {
                 // libzmq does not connect again after an ERROR
                 if let End::Refused(why) = &end
-                    && !matches!(
-                        why.kind.class(),
-                        Class::Unavailable | Class::Exhausted | Class::Internal
-                    )
-                    && why.kind != ErrorKind::FeatureNotEnabled
+                    && is_lasting(why)
                 {
                     handshake::refuse(&peer, why);
                 }
@@ -118,6 +114,12 @@ impl ZmtpServer {
         }
         let _ = timeout(LINGER, peer.close()).await;
     }
+}
+
+/// Returns true for a refusal that a repetition would meet again.
+fn is_lasting(why: &Error) -> bool {
+    !matches!(why.kind.class(), Class::Unavailable | Class::Exhausted | Class::Internal)
+        && why.kind != ErrorKind::FeatureNotEnabled
 }
 
 async fn run(

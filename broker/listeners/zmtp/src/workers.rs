@@ -2,8 +2,8 @@
 //! is sent. REP holds one request, which its reply acknowledges.
 
 use crate::codec::write_frame;
-use crate::message;
 use crate::peer::{End, Peer, Sent};
+use crate::{is_lasting, message};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -131,8 +131,22 @@ impl Worker {
             correlation_id.into_iter().for_each(|id| reply.set_header(CORRELATION_ID, id));
             if let Some(to) = reply_to {
                 client.is_caught_up = false;
-                let copies = Box::pin(client.send(&to, reply, 0, None)).await?;
-                copies.unwrap_or_default().wait(&client.gateway).await?;
+                let stored = match Box::pin(client.send(&to, reply, 0, None)).await {
+                    Ok(copies) => copies.unwrap_or_default().wait(&client.gateway).await,
+                    Err(why) => Err(why),
+                };
+                match stored {
+                    // no other worker could deliver a reply either
+                    Err(why) if is_lasting(&why) => {
+                        client
+                            .broker()
+                            .metrics()
+                            .rejected
+                            .with_label_values(&[why.kind.reason()])
+                            .inc();
+                    }
+                    stored => stored?,
+                }
             }
             self.consumer.ledger().settle([id], &Settlement::Ack);
         }

@@ -119,7 +119,8 @@ pub fn read_message<'a>(bytes: &'a [u8], user: &str) -> Result<Message<'a>, Faul
         reply_group,
         _,
     ] = properties.0;
-    if user_id.binary().is_some_and(|claimed| !claimed.is_empty() && claimed != user.as_bytes()) {
+    let claimed = text_of(user_id).1.filter(|id| !id.is_empty());
+    if claimed.as_ref().is_some_and(|claimed| claimed != user.as_bytes()) {
         return Err(Fault::new(UNAUTHORIZED, format!("user-id must be {user}, as in the login")));
     }
     let now_ms = weir_records::now_ms();
@@ -141,7 +142,7 @@ pub fn read_message<'a>(bytes: &'a [u8], user: &str) -> Result<Message<'a>, Faul
     add(names::MESSAGE_ID, text_of(message_id).1);
     add(names::CORRELATION_ID, text_of(correlation_id).1);
     add(names::TYPE, text_of(subject).1);
-    add(names::USER_ID, text_of(user_id).1.filter(|id| !id.is_empty()));
+    add(names::USER_ID, claimed);
     add(
         names::REPLY_TO,
         reply_to.text().map(|address| inbox_of(address).unwrap_or(address).to_owned().into()),

@@ -7,6 +7,7 @@ use super::{body, extra};
 use crate::codec::{
     Binary, Described, Encode, Item, List, Scalar, Symbol, Timestamp, codes, write_map,
 };
+use std::collections::HashSet;
 use weir_gateway::message::{self as names, PROPERTY, typed_headers, usual_type};
 use weir_gateway::queues::address::{TOPICS, reply_queue};
 use weir_records::Record;
@@ -75,10 +76,17 @@ pub fn write_message(record: &Record, failures: u32, is_first: bool, out: &mut V
         .filter(|key| str::from_utf8(key).is_err())
         .map(|key| (names::KEY, b'x', Some(key)));
     let mut application =
-        typed_headers(record).filter(|header| !is_property(header)).chain(key).peekable();
-    if application.peek().is_some() {
+        Vec::from_iter(typed_headers(record).filter(|header| !is_property(header)).chain(key));
+    if !application.is_empty() {
+        // a map has each key once, so the last of repeated headers counts
+        let mut seen = HashSet::new();
+        application.reverse();
+        application.retain(|(name, ..)| seen.insert(*name));
         let mut map = Vec::new();
-        write_map(application.map(|(name, tag, value)| (name, Typed(tag, value))), &mut map);
+        write_map(
+            application.into_iter().rev().map(|(name, tag, value)| (name, Typed(tag, value))),
+            &mut map,
+        );
         Described(codes::APPLICATION_PROPERTIES, map).encode(out);
     }
 

@@ -1,6 +1,7 @@
 //! The target for frames and messages of AMQP 1.0.
 
 use bytes::Bytes;
+use std::collections::BTreeMap;
 use weir_amqp10::codec::{Encode, Frame, Item, write_frame};
 use weir_amqp10::message::{read_message, write_message};
 use weir_gateway::message::{self as names, typed_headers};
@@ -70,7 +71,9 @@ fn delivered(record: &Record) -> Record {
     read_message(&encoded, USER).expect("every record gives a valid message").record
 }
 
-fn application_properties(record: &Record) -> Vec<(&str, u8, Option<&[u8]>)> {
+/// The last of each name, with its type.
+fn application_properties(record: &Record) -> BTreeMap<&str, (u8, Option<&[u8]>)> {
     let fields = [names::CONTENT_TYPE, names::CONTENT_ENCODING, names::MESSAGE_ID];
-    typed_headers(record).filter(|(name, ..)| !fields.contains(name)).collect()
+    let open = typed_headers(record).filter(|(name, ..)| !fields.contains(name));
+    open.map(|(name, tag, value)| (name, (tag, value))).collect()
 }

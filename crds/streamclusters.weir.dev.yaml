@@ -297,8 +297,8 @@ spec:
                         hosts:
                           description: |-
                             DNS names in the certificate, such as `b{ordinal}.weir.example.org`. Each broker advertises
-                            the first one, with its ordinal, and has a Service. A listener of the protocol `amqp` may
-                            have only `bootstrapHost`, because any broker serves its clients.
+                            the first one, with its ordinal, and has a Service. A listener of `amqp`, `stomp` or `zmtp`
+                            may have only `bootstrapHost`, because any broker serves its clients.
                           items:
                             maxLength: 253
                             pattern: ^([-.a-z0-9]|[{]ordinal[}])+$
@@ -367,13 +367,15 @@ spec:
                     protocol:
                       default: grpc
                       description: |-
-                        Protocol of its clients: `grpc`, `kafka`, `amqp` (AMQP 0-9-1), or `http` for JSON,
-                        server-sent events, WebSocket and gRPC-Web.
+                        Protocol of its clients: `grpc`, `kafka`, `amqp` (AMQP 0-9-1 and 1.0), `stomp`, `zmtp`
+                        (ZeroMQ), or `http` for JSON, server-sent events, WebSocket and gRPC-Web.
                       enum:
                       - grpc
                       - http
                       - kafka
                       - amqp
+                      - stomp
+                      - zmtp
                       type: string
                     tls:
                       default:
@@ -424,6 +426,12 @@ spec:
                       x-kubernetes-validations:
                       - message: set secretRef or issuerRef, not both
                         rule: '!has(self.secretRef) || !has(self.issuerRef)'
+                    topic:
+                      description: The topic that a ZMTP listener serves; required there.
+                      maxLength: 320
+                      minLength: 1
+                      nullable: true
+                      type: string
                   required:
                   - name
                   type: object
@@ -436,8 +444,10 @@ spec:
                     rule: self.protocol == 'grpc' || !has(self.apis)
                   - message: cors needs the protocol http
                     rule: self.protocol == 'http' || !has(self.cors)
-                  - message: exposure needs hosts; only with the protocol amqp, bootstrapHost alone is enough
-                    rule: '!has(self.exposure) || has(self.exposure.hosts) || self.protocol == ''amqp'' && has(self.exposure.bootstrapHost)'
+                  - message: exposure needs hosts; only with amqp, stomp and zmtp, bootstrapHost alone is enough
+                    rule: '!has(self.exposure) || has(self.exposure.hosts) || self.protocol in [''amqp'', ''stomp'', ''zmtp''] && has(self.exposure.bootstrapHost)'
+                  - message: the protocol zmtp needs a topic, and the others have none
+                    rule: (self.protocol == 'zmtp') == has(self.topic)
                 maxItems: 8
                 type: array
                 x-kubernetes-validations:

@@ -3857,7 +3857,10 @@ type PullRequest struct {
 	// Makes the consumer passive. It keeps its leases.
 	Cancel bool `protobuf:"varint,71,opt,name=cancel,proto3" json:"cancel,omitempty"`
 	// Replaces a question that has no answer yet.
-	Question      *PullQuestion `protobuf:"bytes,72,opt,name=question,proto3" json:"question,omitempty"`
+	Question *PullQuestion `protobuf:"bytes,72,opt,name=question,proto3" json:"question,omitempty"`
+	// An SQL-92 selector of this consumer alone, in the mode SHARED. Messages that it does not select
+	// remain for other consumers. It must precede the first credit, and cannot be changed.
+	Selector      string `protobuf:"bytes,73,opt,name=selector,proto3" json:"selector,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4002,6 +4005,13 @@ func (x *PullRequest) GetQuestion() *PullQuestion {
 		return x.Question
 	}
 	return nil
+}
+
+func (x *PullRequest) GetSelector() string {
+	if x != nil {
+		return x.Selector
+	}
+	return ""
 }
 
 // Limits of the messages that a consumer holds at one time.
@@ -4526,7 +4536,12 @@ type PullQuestion struct {
 	// the earlier acknowledgements are stored.
 	Get bool `protobuf:"varint,2,opt,name=get,proto3" json:"get,omitempty"`
 	// First acknowledges all messages that are not leased. It requires the grant Seek.
-	Purge         bool `protobuf:"varint,3,opt,name=purge,proto3" json:"purge,omitempty"`
+	Purge bool `protobuf:"varint,3,opt,name=purge,proto3" json:"purge,omitempty"`
+	// The consumer first receives all that is ready for it within its limits. The answer does not wait
+	// for acknowledgements.
+	Drain bool `protobuf:"varint,4,opt,name=drain,proto3" json:"drain,omitempty"`
+	// Asks for `pending`, from this offset on.
+	BrowseFrom    *uint64 `protobuf:"varint,5,opt,name=browse_from,json=browseFrom,proto3,oneof" json:"browse_from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4582,6 +4597,20 @@ func (x *PullQuestion) GetPurge() bool {
 	return false
 }
 
+func (x *PullQuestion) GetDrain() bool {
+	if x != nil {
+		return x.Drain
+	}
+	return false
+}
+
+func (x *PullQuestion) GetBrowseFrom() uint64 {
+	if x != nil && x.BrowseFrom != nil {
+		return *x.BrowseFrom
+	}
+	return 0
+}
+
 // The answer to a PullQuestion.
 type PullAnswer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4592,7 +4621,9 @@ type PullAnswer struct {
 	// Consumers that are not passive.
 	Consumers uint64 `protobuf:"varint,3,opt,name=consumers,proto3" json:"consumers,omitempty"`
 	// Messages that the purge has acknowledged.
-	Purged        uint64 `protobuf:"varint,4,opt,name=purged,proto3" json:"purged,omitempty"`
+	Purged uint64 `protobuf:"varint,4,opt,name=purged,proto3" json:"purged,omitempty"`
+	// The first messages from `browse_from` on that are not acknowledged; not set if there are none.
+	Pending       *OffsetRange `protobuf:"bytes,5,opt,name=pending,proto3" json:"pending,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4653,6 +4684,13 @@ func (x *PullAnswer) GetPurged() uint64 {
 		return x.Purged
 	}
 	return 0
+}
+
+func (x *PullAnswer) GetPending() *OffsetRange {
+	if x != nil {
+		return x.Pending
+	}
+	return nil
 }
 
 // The leases of a consumer after one of its requests.
@@ -12546,7 +12584,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x05start\x18\x01 \x01(\x04R\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\x04R\x03end\x12\x1f\n" +
 	"\vdeadline_ms\x18\x03 \x01(\x04R\n" +
-	"deadlineMs\"\x9e\x05\n" +
+	"deadlineMs\"\xba\x05\n" +
 	"\vPullRequest\x12%\n" +
 	"\x04open\x18\x01 \x01(\v2\x11.weir.v1.PullOpenR\x04open\x12'\n" +
 	"\x0fcredit_messages\x18\x02 \x01(\rR\x0ecreditMessages\x12(\n" +
@@ -12568,7 +12606,8 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	" \x03(\v2\x14.weir.v1.OffsetRangeR\astarted\x120\n" +
 	"\breclaims\x18F \x03(\v2\x14.weir.v1.OffsetRangeR\breclaims\x12\x16\n" +
 	"\x06cancel\x18G \x01(\bR\x06cancel\x121\n" +
-	"\bquestion\x18H \x01(\v2\x15.weir.v1.PullQuestionR\bquestion\"?\n" +
+	"\bquestion\x18H \x01(\v2\x15.weir.v1.PullQuestionR\bquestion\x12\x1a\n" +
+	"\bselector\x18I \x01(\tR\bselector\"?\n" +
 	"\vOutstanding\x12\x1a\n" +
 	"\bmessages\x18\x01 \x01(\x04R\bmessages\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\x9c\x01\n" +
@@ -12610,17 +12649,22 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"passedOver\x12%\n" +
 	"\x0econfirm_starts\x18\b \x01(\bR\rconfirmStarts\x12,\n" +
 	"\x06report\x184 \x01(\v2\x14.weir.v1.LeaseReportR\x06report\x12+\n" +
-	"\x06answer\x18F \x01(\v2\x13.weir.v1.PullAnswerR\x06answer\"N\n" +
+	"\x06answer\x18F \x01(\v2\x13.weir.v1.PullAnswerR\x06answer\"\x9a\x01\n" +
 	"\fPullQuestion\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x10\n" +
 	"\x03get\x18\x02 \x01(\bR\x03get\x12\x14\n" +
-	"\x05purge\x18\x03 \x01(\bR\x05purge\"x\n" +
+	"\x05purge\x18\x03 \x01(\bR\x05purge\x12\x14\n" +
+	"\x05drain\x18\x04 \x01(\bR\x05drain\x12$\n" +
+	"\vbrowse_from\x18\x05 \x01(\x04H\x00R\n" +
+	"browseFrom\x88\x01\x01B\x0e\n" +
+	"\f_browse_from\"\xa8\x01\n" +
 	"\n" +
 	"PullAnswer\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1c\n" +
 	"\tavailable\x18\x02 \x01(\x04R\tavailable\x12\x1c\n" +
 	"\tconsumers\x18\x03 \x01(\x04R\tconsumers\x12\x16\n" +
-	"\x06purged\x18\x04 \x01(\x04R\x06purged\"W\n" +
+	"\x06purged\x18\x04 \x01(\x04R\x06purged\x12.\n" +
+	"\apending\x18\x05 \x01(\v2\x14.weir.v1.OffsetRangeR\apending\"W\n" +
 	"\vLeaseReport\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1a\n" +
 	"\bmessages\x18\x02 \x01(\x04R\bmessages\x12\x14\n" +
@@ -13598,215 +13642,216 @@ var file_weir_v1_weir_proto_depIdxs = []int32{
 	63,  // 35: weir.v1.PullResponse.passed_over:type_name -> weir.v1.PassedOver
 	62,  // 36: weir.v1.PullResponse.report:type_name -> weir.v1.LeaseReport
 	61,  // 37: weir.v1.PullResponse.answer:type_name -> weir.v1.PullAnswer
-	58,  // 38: weir.v1.PassedOver.offsets:type_name -> weir.v1.OffsetRange
-	71,  // 39: weir.v1.DescribeResponse.partitions:type_name -> weir.v1.PartitionStatus
-	72,  // 40: weir.v1.PartitionStatus.replicas:type_name -> weir.v1.ReplicaStatus
-	73,  // 41: weir.v1.PartitionStatus.subscriptions:type_name -> weir.v1.SubscriptionStatus
-	76,  // 42: weir.v1.GetMetadataResponse.brokers:type_name -> weir.v1.Broker
-	77,  // 43: weir.v1.GetMetadataResponse.topics:type_name -> weir.v1.Topic
-	81,  // 44: weir.v1.GetMetadataResponse.subscriptions:type_name -> weir.v1.Subscription
-	78,  // 45: weir.v1.GetMetadataResponse.metadata_group:type_name -> weir.v1.Partition
-	79,  // 46: weir.v1.Topic.spec:type_name -> weir.v1.TopicSpec
-	78,  // 47: weir.v1.Topic.partitions:type_name -> weir.v1.Partition
-	80,  // 48: weir.v1.TopicSpec.cleanup:type_name -> weir.v1.Cleanup
-	0,   // 49: weir.v1.Cleanup.policy:type_name -> weir.v1.CleanupPolicy
-	84,  // 50: weir.v1.Subscription.spec:type_name -> weir.v1.SubscriptionSpec
-	82,  // 51: weir.v1.Subscription.queue:type_name -> weir.v1.Queue
-	171, // 52: weir.v1.Queue.arguments:type_name -> weir.v1.Queue.ArgumentsEntry
-	83,  // 53: weir.v1.Queue.dead_letters:type_name -> weir.v1.DeadLetterExchange
-	1,   // 54: weir.v1.SubscriptionSpec.mode:type_name -> weir.v1.SubscriptionMode
-	86,  // 55: weir.v1.SubscriptionSpec.push:type_name -> weir.v1.Push
-	85,  // 56: weir.v1.SubscriptionSpec.backlog_quota:type_name -> weir.v1.BacklogQuota
-	87,  // 57: weir.v1.Push.headers:type_name -> weir.v1.PushHeader
-	89,  // 58: weir.v1.Group.topics:type_name -> weir.v1.GroupTopic
-	90,  // 59: weir.v1.GroupTopic.offsets:type_name -> weir.v1.GroupOffset
-	92,  // 60: weir.v1.GroupMember.assignment:type_name -> weir.v1.GroupAssignment
-	88,  // 61: weir.v1.ListGroupsResponse.groups:type_name -> weir.v1.Group
-	88,  // 62: weir.v1.DescribeGroupResponse.group:type_name -> weir.v1.Group
-	91,  // 63: weir.v1.DescribeGroupResponse.members:type_name -> weir.v1.GroupMember
-	89,  // 64: weir.v1.ResetGroupRequest.topics:type_name -> weir.v1.GroupTopic
-	4,   // 65: weir.v1.InboxMessage.message:type_name -> weir.v1.Message
-	4,   // 66: weir.v1.ReplyRequest.message:type_name -> weir.v1.Message
-	79,  // 67: weir.v1.ApplyTopicRequest.spec:type_name -> weir.v1.TopicSpec
-	84,  // 68: weir.v1.ApplySubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
-	79,  // 69: weir.v1.ChangeTopicRequest.spec:type_name -> weir.v1.TopicSpec
-	79,  // 70: weir.v1.ChangeTopicRequest.expected_spec:type_name -> weir.v1.TopicSpec
-	84,  // 71: weir.v1.ChangeSubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
-	84,  // 72: weir.v1.ChangeSubscriptionRequest.expected_spec:type_name -> weir.v1.SubscriptionSpec
-	2,   // 73: weir.v1.ExchangeSpec.type:type_name -> weir.v1.ExchangeType
-	121, // 74: weir.v1.Exchange.spec:type_name -> weir.v1.ExchangeSpec
-	5,   // 75: weir.v1.Binding.arguments:type_name -> weir.v1.Header
-	121, // 76: weir.v1.ApplyExchangeRequest.spec:type_name -> weir.v1.ExchangeSpec
-	123, // 77: weir.v1.ApplyExchangeRequest.bindings:type_name -> weir.v1.Binding
-	122, // 78: weir.v1.ListExchangesResponse.exchanges:type_name -> weir.v1.Exchange
-	123, // 79: weir.v1.ListBindingsRequest.after:type_name -> weir.v1.Binding
-	130, // 80: weir.v1.ListBindingsResponse.bindings:type_name -> weir.v1.BindingStatus
-	123, // 81: weir.v1.BindingStatus.binding:type_name -> weir.v1.Binding
-	165, // 82: weir.v1.ForwardedSession.hello:type_name -> weir.v1.PeerHello
-	165, // 83: weir.v1.PassReplyRequest.hello:type_name -> weir.v1.PeerHello
-	4,   // 84: weir.v1.PassReplyRequest.message:type_name -> weir.v1.Message
-	165, // 85: weir.v1.CommittedRequest.hello:type_name -> weir.v1.PeerHello
-	135, // 86: weir.v1.CommittedResponse.groups:type_name -> weir.v1.CommittedGroup
-	165, // 87: weir.v1.ReportDemandRequest.hello:type_name -> weir.v1.PeerHello
-	137, // 88: weir.v1.ReportDemandRequest.demands:type_name -> weir.v1.QuotaDemand
-	165, // 89: weir.v1.PositionedRequest.hello:type_name -> weir.v1.PeerHello
-	165, // 90: weir.v1.AwaitVersionRequest.hello:type_name -> weir.v1.PeerHello
-	165, // 91: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
-	145, // 92: weir.v1.GroupPositionsResponse.groups:type_name -> weir.v1.GroupPositions
-	172, // 93: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
-	165, // 94: weir.v1.TransactRequest.hello:type_name -> weir.v1.PeerHello
-	165, // 95: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
-	152, // 96: weir.v1.HelloResponse.members:type_name -> weir.v1.PeerMember
-	165, // 97: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
-	165, // 98: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
-	165, // 99: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
-	168, // 100: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
-	166, // 101: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
-	3,   // 102: weir.v1.PeerFrame.disk:type_name -> weir.v1.DiskState
-	164, // 103: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
-	161, // 104: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
-	162, // 105: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
-	163, // 106: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
-	167, // 107: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
-	160, // 108: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
-	169, // 109: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
-	6,   // 110: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
-	12,  // 111: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
-	10,  // 112: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
-	15,  // 113: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
-	21,  // 114: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
-	21,  // 115: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
-	24,  // 116: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
-	26,  // 117: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
-	17,  // 118: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
-	19,  // 119: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
-	53,  // 120: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
-	28,  // 121: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
-	31,  // 122: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
-	33,  // 123: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
-	34,  // 124: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
-	35,  // 125: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
-	38,  // 126: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
-	42,  // 127: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
-	39,  // 128: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
-	44,  // 129: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
-	46,  // 130: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
-	67,  // 131: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
-	65,  // 132: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
-	74,  // 133: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
-	69,  // 134: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
-	93,  // 135: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
-	95,  // 136: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
-	97,  // 137: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
-	99,  // 138: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
-	101, // 139: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
-	103, // 140: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
-	105, // 141: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
-	107, // 142: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
-	112, // 143: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
-	106, // 144: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
-	108, // 145: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
-	112, // 146: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
-	109, // 147: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
-	109, // 148: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
-	110, // 149: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
-	113, // 150: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
-	115, // 151: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
-	116, // 152: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
-	117, // 153: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
-	119, // 154: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
-	124, // 155: weir.v1.Exchanges.ApplyExchange:input_type -> weir.v1.ApplyExchangeRequest
-	112, // 156: weir.v1.Exchanges.DeleteExchange:input_type -> weir.v1.DeleteRequest
-	123, // 157: weir.v1.Exchanges.Bind:input_type -> weir.v1.Binding
-	123, // 158: weir.v1.Exchanges.Unbind:input_type -> weir.v1.Binding
-	125, // 159: weir.v1.Exchanges.GetExchange:input_type -> weir.v1.GetExchangeRequest
-	126, // 160: weir.v1.Exchanges.ListExchanges:input_type -> weir.v1.ListExchangesRequest
-	128, // 161: weir.v1.Exchanges.ListBindings:input_type -> weir.v1.ListBindingsRequest
-	150, // 162: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
-	153, // 163: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
-	153, // 164: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
-	155, // 165: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
-	157, // 166: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
-	159, // 167: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
-	148, // 168: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
-	132, // 169: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
-	133, // 170: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
-	139, // 171: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
-	143, // 172: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
-	136, // 173: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
-	146, // 174: weir.v1.Peer.Transact:input_type -> weir.v1.TransactRequest
-	141, // 175: weir.v1.Peer.AwaitVersion:input_type -> weir.v1.AwaitVersionRequest
-	8,   // 176: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
-	13,  // 177: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
-	11,  // 178: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
-	16,  // 179: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
-	22,  // 180: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
-	22,  // 181: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
-	25,  // 182: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
-	27,  // 183: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
-	18,  // 184: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
-	20,  // 185: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
-	59,  // 186: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
-	29,  // 187: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
-	32,  // 188: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
-	36,  // 189: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
-	36,  // 190: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
-	36,  // 191: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
-	41,  // 192: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
-	43,  // 193: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
-	40,  // 194: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
-	45,  // 195: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
-	49,  // 196: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
-	68,  // 197: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
-	66,  // 198: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
-	75,  // 199: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
-	70,  // 200: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
-	94,  // 201: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
-	96,  // 202: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
-	98,  // 203: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
-	100, // 204: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
-	102, // 205: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
-	104, // 206: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
-	120, // 207: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
-	120, // 208: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
-	120, // 209: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
-	120, // 210: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
-	120, // 211: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
-	120, // 212: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
-	120, // 213: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
-	120, // 214: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
-	111, // 215: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
-	114, // 216: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
-	120, // 217: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
-	120, // 218: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
-	118, // 219: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
-	120, // 220: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
-	120, // 221: weir.v1.Exchanges.ApplyExchange:output_type -> weir.v1.ApplyResponse
-	120, // 222: weir.v1.Exchanges.DeleteExchange:output_type -> weir.v1.ApplyResponse
-	120, // 223: weir.v1.Exchanges.Bind:output_type -> weir.v1.ApplyResponse
-	120, // 224: weir.v1.Exchanges.Unbind:output_type -> weir.v1.ApplyResponse
-	122, // 225: weir.v1.Exchanges.GetExchange:output_type -> weir.v1.Exchange
-	127, // 226: weir.v1.Exchanges.ListExchanges:output_type -> weir.v1.ListExchangesResponse
-	129, // 227: weir.v1.Exchanges.ListBindings:output_type -> weir.v1.ListBindingsResponse
-	151, // 228: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
-	154, // 229: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
-	154, // 230: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
-	156, // 231: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
-	158, // 232: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
-	170, // 233: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
-	149, // 234: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
-	104, // 235: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
-	134, // 236: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
-	140, // 237: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
-	144, // 238: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
-	138, // 239: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
-	147, // 240: weir.v1.Peer.Transact:output_type -> weir.v1.TransactResponse
-	142, // 241: weir.v1.Peer.AwaitVersion:output_type -> weir.v1.AwaitVersionResponse
-	176, // [176:242] is the sub-list for method output_type
-	110, // [110:176] is the sub-list for method input_type
-	110, // [110:110] is the sub-list for extension type_name
-	110, // [110:110] is the sub-list for extension extendee
-	0,   // [0:110] is the sub-list for field type_name
+	58,  // 38: weir.v1.PullAnswer.pending:type_name -> weir.v1.OffsetRange
+	58,  // 39: weir.v1.PassedOver.offsets:type_name -> weir.v1.OffsetRange
+	71,  // 40: weir.v1.DescribeResponse.partitions:type_name -> weir.v1.PartitionStatus
+	72,  // 41: weir.v1.PartitionStatus.replicas:type_name -> weir.v1.ReplicaStatus
+	73,  // 42: weir.v1.PartitionStatus.subscriptions:type_name -> weir.v1.SubscriptionStatus
+	76,  // 43: weir.v1.GetMetadataResponse.brokers:type_name -> weir.v1.Broker
+	77,  // 44: weir.v1.GetMetadataResponse.topics:type_name -> weir.v1.Topic
+	81,  // 45: weir.v1.GetMetadataResponse.subscriptions:type_name -> weir.v1.Subscription
+	78,  // 46: weir.v1.GetMetadataResponse.metadata_group:type_name -> weir.v1.Partition
+	79,  // 47: weir.v1.Topic.spec:type_name -> weir.v1.TopicSpec
+	78,  // 48: weir.v1.Topic.partitions:type_name -> weir.v1.Partition
+	80,  // 49: weir.v1.TopicSpec.cleanup:type_name -> weir.v1.Cleanup
+	0,   // 50: weir.v1.Cleanup.policy:type_name -> weir.v1.CleanupPolicy
+	84,  // 51: weir.v1.Subscription.spec:type_name -> weir.v1.SubscriptionSpec
+	82,  // 52: weir.v1.Subscription.queue:type_name -> weir.v1.Queue
+	171, // 53: weir.v1.Queue.arguments:type_name -> weir.v1.Queue.ArgumentsEntry
+	83,  // 54: weir.v1.Queue.dead_letters:type_name -> weir.v1.DeadLetterExchange
+	1,   // 55: weir.v1.SubscriptionSpec.mode:type_name -> weir.v1.SubscriptionMode
+	86,  // 56: weir.v1.SubscriptionSpec.push:type_name -> weir.v1.Push
+	85,  // 57: weir.v1.SubscriptionSpec.backlog_quota:type_name -> weir.v1.BacklogQuota
+	87,  // 58: weir.v1.Push.headers:type_name -> weir.v1.PushHeader
+	89,  // 59: weir.v1.Group.topics:type_name -> weir.v1.GroupTopic
+	90,  // 60: weir.v1.GroupTopic.offsets:type_name -> weir.v1.GroupOffset
+	92,  // 61: weir.v1.GroupMember.assignment:type_name -> weir.v1.GroupAssignment
+	88,  // 62: weir.v1.ListGroupsResponse.groups:type_name -> weir.v1.Group
+	88,  // 63: weir.v1.DescribeGroupResponse.group:type_name -> weir.v1.Group
+	91,  // 64: weir.v1.DescribeGroupResponse.members:type_name -> weir.v1.GroupMember
+	89,  // 65: weir.v1.ResetGroupRequest.topics:type_name -> weir.v1.GroupTopic
+	4,   // 66: weir.v1.InboxMessage.message:type_name -> weir.v1.Message
+	4,   // 67: weir.v1.ReplyRequest.message:type_name -> weir.v1.Message
+	79,  // 68: weir.v1.ApplyTopicRequest.spec:type_name -> weir.v1.TopicSpec
+	84,  // 69: weir.v1.ApplySubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
+	79,  // 70: weir.v1.ChangeTopicRequest.spec:type_name -> weir.v1.TopicSpec
+	79,  // 71: weir.v1.ChangeTopicRequest.expected_spec:type_name -> weir.v1.TopicSpec
+	84,  // 72: weir.v1.ChangeSubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
+	84,  // 73: weir.v1.ChangeSubscriptionRequest.expected_spec:type_name -> weir.v1.SubscriptionSpec
+	2,   // 74: weir.v1.ExchangeSpec.type:type_name -> weir.v1.ExchangeType
+	121, // 75: weir.v1.Exchange.spec:type_name -> weir.v1.ExchangeSpec
+	5,   // 76: weir.v1.Binding.arguments:type_name -> weir.v1.Header
+	121, // 77: weir.v1.ApplyExchangeRequest.spec:type_name -> weir.v1.ExchangeSpec
+	123, // 78: weir.v1.ApplyExchangeRequest.bindings:type_name -> weir.v1.Binding
+	122, // 79: weir.v1.ListExchangesResponse.exchanges:type_name -> weir.v1.Exchange
+	123, // 80: weir.v1.ListBindingsRequest.after:type_name -> weir.v1.Binding
+	130, // 81: weir.v1.ListBindingsResponse.bindings:type_name -> weir.v1.BindingStatus
+	123, // 82: weir.v1.BindingStatus.binding:type_name -> weir.v1.Binding
+	165, // 83: weir.v1.ForwardedSession.hello:type_name -> weir.v1.PeerHello
+	165, // 84: weir.v1.PassReplyRequest.hello:type_name -> weir.v1.PeerHello
+	4,   // 85: weir.v1.PassReplyRequest.message:type_name -> weir.v1.Message
+	165, // 86: weir.v1.CommittedRequest.hello:type_name -> weir.v1.PeerHello
+	135, // 87: weir.v1.CommittedResponse.groups:type_name -> weir.v1.CommittedGroup
+	165, // 88: weir.v1.ReportDemandRequest.hello:type_name -> weir.v1.PeerHello
+	137, // 89: weir.v1.ReportDemandRequest.demands:type_name -> weir.v1.QuotaDemand
+	165, // 90: weir.v1.PositionedRequest.hello:type_name -> weir.v1.PeerHello
+	165, // 91: weir.v1.AwaitVersionRequest.hello:type_name -> weir.v1.PeerHello
+	165, // 92: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
+	145, // 93: weir.v1.GroupPositionsResponse.groups:type_name -> weir.v1.GroupPositions
+	172, // 94: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
+	165, // 95: weir.v1.TransactRequest.hello:type_name -> weir.v1.PeerHello
+	165, // 96: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
+	152, // 97: weir.v1.HelloResponse.members:type_name -> weir.v1.PeerMember
+	165, // 98: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
+	165, // 99: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
+	165, // 100: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
+	168, // 101: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
+	166, // 102: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
+	3,   // 103: weir.v1.PeerFrame.disk:type_name -> weir.v1.DiskState
+	164, // 104: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
+	161, // 105: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
+	162, // 106: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
+	163, // 107: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
+	167, // 108: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
+	160, // 109: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
+	169, // 110: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
+	6,   // 111: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
+	12,  // 112: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
+	10,  // 113: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
+	15,  // 114: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
+	21,  // 115: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
+	21,  // 116: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
+	24,  // 117: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
+	26,  // 118: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
+	17,  // 119: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
+	19,  // 120: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
+	53,  // 121: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
+	28,  // 122: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
+	31,  // 123: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
+	33,  // 124: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
+	34,  // 125: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
+	35,  // 126: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
+	38,  // 127: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
+	42,  // 128: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
+	39,  // 129: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
+	44,  // 130: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
+	46,  // 131: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
+	67,  // 132: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
+	65,  // 133: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
+	74,  // 134: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
+	69,  // 135: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
+	93,  // 136: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
+	95,  // 137: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
+	97,  // 138: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
+	99,  // 139: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
+	101, // 140: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
+	103, // 141: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
+	105, // 142: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
+	107, // 143: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
+	112, // 144: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
+	106, // 145: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
+	108, // 146: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
+	112, // 147: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
+	109, // 148: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
+	109, // 149: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
+	110, // 150: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
+	113, // 151: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
+	115, // 152: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
+	116, // 153: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
+	117, // 154: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
+	119, // 155: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
+	124, // 156: weir.v1.Exchanges.ApplyExchange:input_type -> weir.v1.ApplyExchangeRequest
+	112, // 157: weir.v1.Exchanges.DeleteExchange:input_type -> weir.v1.DeleteRequest
+	123, // 158: weir.v1.Exchanges.Bind:input_type -> weir.v1.Binding
+	123, // 159: weir.v1.Exchanges.Unbind:input_type -> weir.v1.Binding
+	125, // 160: weir.v1.Exchanges.GetExchange:input_type -> weir.v1.GetExchangeRequest
+	126, // 161: weir.v1.Exchanges.ListExchanges:input_type -> weir.v1.ListExchangesRequest
+	128, // 162: weir.v1.Exchanges.ListBindings:input_type -> weir.v1.ListBindingsRequest
+	150, // 163: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
+	153, // 164: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
+	153, // 165: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
+	155, // 166: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
+	157, // 167: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
+	159, // 168: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
+	148, // 169: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
+	132, // 170: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
+	133, // 171: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
+	139, // 172: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
+	143, // 173: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
+	136, // 174: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
+	146, // 175: weir.v1.Peer.Transact:input_type -> weir.v1.TransactRequest
+	141, // 176: weir.v1.Peer.AwaitVersion:input_type -> weir.v1.AwaitVersionRequest
+	8,   // 177: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
+	13,  // 178: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
+	11,  // 179: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
+	16,  // 180: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
+	22,  // 181: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
+	22,  // 182: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
+	25,  // 183: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
+	27,  // 184: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
+	18,  // 185: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
+	20,  // 186: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
+	59,  // 187: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
+	29,  // 188: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
+	32,  // 189: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
+	36,  // 190: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
+	36,  // 191: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
+	36,  // 192: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
+	41,  // 193: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
+	43,  // 194: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
+	40,  // 195: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
+	45,  // 196: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
+	49,  // 197: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
+	68,  // 198: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
+	66,  // 199: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
+	75,  // 200: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
+	70,  // 201: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
+	94,  // 202: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
+	96,  // 203: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
+	98,  // 204: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
+	100, // 205: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
+	102, // 206: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
+	104, // 207: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
+	120, // 208: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
+	120, // 209: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
+	120, // 210: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
+	120, // 211: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
+	120, // 212: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
+	120, // 213: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
+	120, // 214: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
+	120, // 215: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
+	111, // 216: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
+	114, // 217: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
+	120, // 218: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
+	120, // 219: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
+	118, // 220: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
+	120, // 221: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
+	120, // 222: weir.v1.Exchanges.ApplyExchange:output_type -> weir.v1.ApplyResponse
+	120, // 223: weir.v1.Exchanges.DeleteExchange:output_type -> weir.v1.ApplyResponse
+	120, // 224: weir.v1.Exchanges.Bind:output_type -> weir.v1.ApplyResponse
+	120, // 225: weir.v1.Exchanges.Unbind:output_type -> weir.v1.ApplyResponse
+	122, // 226: weir.v1.Exchanges.GetExchange:output_type -> weir.v1.Exchange
+	127, // 227: weir.v1.Exchanges.ListExchanges:output_type -> weir.v1.ListExchangesResponse
+	129, // 228: weir.v1.Exchanges.ListBindings:output_type -> weir.v1.ListBindingsResponse
+	151, // 229: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
+	154, // 230: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
+	154, // 231: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
+	156, // 232: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
+	158, // 233: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
+	170, // 234: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
+	149, // 235: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
+	104, // 236: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
+	134, // 237: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
+	140, // 238: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
+	144, // 239: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
+	138, // 240: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
+	147, // 241: weir.v1.Peer.Transact:output_type -> weir.v1.TransactResponse
+	142, // 242: weir.v1.Peer.AwaitVersion:output_type -> weir.v1.AwaitVersionResponse
+	177, // [177:243] is the sub-list for method output_type
+	111, // [111:177] is the sub-list for method input_type
+	111, // [111:111] is the sub-list for extension type_name
+	111, // [111:111] is the sub-list for extension extendee
+	0,   // [0:111] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_weir_proto_init() }
@@ -13854,6 +13899,7 @@ func file_weir_v1_weir_proto_init() {
 	}
 	file_weir_v1_weir_proto_msgTypes[52].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[53].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[56].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[61].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[63].OneofWrappers = []any{
 		(*SeekRequest_Offset)(nil),

@@ -620,7 +620,7 @@ class Extension(_message.Message):
     def __init__(self, start: _Optional[int] = ..., end: _Optional[int] = ..., deadline_ms: _Optional[int] = ...) -> None: ...
 
 class PullRequest(_message.Message):
-    __slots__ = ("open", "credit_messages", "acks", "nacks", "extensions", "unreadable", "outstanding", "lease", "report", "lost", "one_per_key", "reports_starts", "started", "reclaims", "cancel", "question")
+    __slots__ = ("open", "credit_messages", "acks", "nacks", "extensions", "unreadable", "outstanding", "lease", "report", "lost", "one_per_key", "reports_starts", "started", "reclaims", "cancel", "question", "selector")
     OPEN_FIELD_NUMBER: _ClassVar[int]
     CREDIT_MESSAGES_FIELD_NUMBER: _ClassVar[int]
     ACKS_FIELD_NUMBER: _ClassVar[int]
@@ -637,6 +637,7 @@ class PullRequest(_message.Message):
     RECLAIMS_FIELD_NUMBER: _ClassVar[int]
     CANCEL_FIELD_NUMBER: _ClassVar[int]
     QUESTION_FIELD_NUMBER: _ClassVar[int]
+    SELECTOR_FIELD_NUMBER: _ClassVar[int]
     open: PullOpen
     credit_messages: int
     acks: _containers.RepeatedCompositeFieldContainer[OffsetRange]
@@ -653,7 +654,8 @@ class PullRequest(_message.Message):
     reclaims: _containers.RepeatedCompositeFieldContainer[OffsetRange]
     cancel: bool
     question: PullQuestion
-    def __init__(self, open: _Optional[_Union[PullOpen, _Mapping]] = ..., credit_messages: _Optional[int] = ..., acks: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., nacks: _Optional[_Iterable[_Union[Nacked, _Mapping]]] = ..., extensions: _Optional[_Iterable[_Union[Extension, _Mapping]]] = ..., unreadable: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., outstanding: _Optional[_Union[Outstanding, _Mapping]] = ..., lease: _Optional[_Union[LeaseDuration, _Mapping]] = ..., report: _Optional[int] = ..., lost: bool = ..., one_per_key: bool = ..., reports_starts: bool = ..., started: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., reclaims: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., cancel: bool = ..., question: _Optional[_Union[PullQuestion, _Mapping]] = ...) -> None: ...
+    selector: str
+    def __init__(self, open: _Optional[_Union[PullOpen, _Mapping]] = ..., credit_messages: _Optional[int] = ..., acks: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., nacks: _Optional[_Iterable[_Union[Nacked, _Mapping]]] = ..., extensions: _Optional[_Iterable[_Union[Extension, _Mapping]]] = ..., unreadable: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., outstanding: _Optional[_Union[Outstanding, _Mapping]] = ..., lease: _Optional[_Union[LeaseDuration, _Mapping]] = ..., report: _Optional[int] = ..., lost: bool = ..., one_per_key: bool = ..., reports_starts: bool = ..., started: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., reclaims: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., cancel: bool = ..., question: _Optional[_Union[PullQuestion, _Mapping]] = ..., selector: _Optional[str] = ...) -> None: ...
 
 class Outstanding(_message.Message):
     __slots__ = ("messages", "bytes")
@@ -736,26 +738,32 @@ class PullResponse(_message.Message):
     def __init__(self, batches: _Optional[_Iterable[_Union[Batch, _Mapping]]] = ..., from_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., until_offset: _Optional[int] = ..., messages: _Optional[_Iterable[_Union[ReceivedMessage, _Mapping]]] = ..., redelivered: _Optional[_Iterable[_Union[Redelivered, _Mapping]]] = ..., passed_over: _Optional[_Iterable[_Union[PassedOver, _Mapping]]] = ..., confirm_starts: bool = ..., report: _Optional[_Union[LeaseReport, _Mapping]] = ..., answer: _Optional[_Union[PullAnswer, _Mapping]] = ...) -> None: ...
 
 class PullQuestion(_message.Message):
-    __slots__ = ("number", "get", "purge")
+    __slots__ = ("number", "get", "purge", "drain", "browse_from")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     GET_FIELD_NUMBER: _ClassVar[int]
     PURGE_FIELD_NUMBER: _ClassVar[int]
+    DRAIN_FIELD_NUMBER: _ClassVar[int]
+    BROWSE_FROM_FIELD_NUMBER: _ClassVar[int]
     number: int
     get: bool
     purge: bool
-    def __init__(self, number: _Optional[int] = ..., get: bool = ..., purge: bool = ...) -> None: ...
+    drain: bool
+    browse_from: int
+    def __init__(self, number: _Optional[int] = ..., get: bool = ..., purge: bool = ..., drain: bool = ..., browse_from: _Optional[int] = ...) -> None: ...
 
 class PullAnswer(_message.Message):
-    __slots__ = ("number", "available", "consumers", "purged")
+    __slots__ = ("number", "available", "consumers", "purged", "pending")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     AVAILABLE_FIELD_NUMBER: _ClassVar[int]
     CONSUMERS_FIELD_NUMBER: _ClassVar[int]
     PURGED_FIELD_NUMBER: _ClassVar[int]
+    PENDING_FIELD_NUMBER: _ClassVar[int]
     number: int
     available: int
     consumers: int
     purged: int
-    def __init__(self, number: _Optional[int] = ..., available: _Optional[int] = ..., consumers: _Optional[int] = ..., purged: _Optional[int] = ...) -> None: ...
+    pending: OffsetRange
+    def __init__(self, number: _Optional[int] = ..., available: _Optional[int] = ..., consumers: _Optional[int] = ..., purged: _Optional[int] = ..., pending: _Optional[_Union[OffsetRange, _Mapping]] = ...) -> None: ...
 
 class LeaseReport(_message.Message):
     __slots__ = ("number", "messages", "bytes")

@@ -4,7 +4,6 @@
 //! A leader limits the messages that a consumer holds, and a client limits those that it still
 //! receives. So the leader's window is the sum of both, and shrinks before each settlement.
 
-use crate::client::Client;
 use crate::codec::{Binary, Encode, codes, write_frame};
 use crate::errors::{Fault, LIMIT_EXCEEDED};
 use crate::message::write_message;
@@ -128,7 +127,9 @@ impl Outbox {
     /// Begins with the client's next transfer id and its window.
     pub(crate) fn new(
         channel: u16,
-        client: &Client,
+        output: Arc<Output<Fault>>,
+        frame_max: u32,
+        deferrable: Arc<Semaphore>,
         (next_incoming_id, window): (u32, u32),
     ) -> Self {
         let state = State {
@@ -137,9 +138,9 @@ impl Outbox {
         };
         Self {
             channel,
-            output: client.output.clone(),
-            frame_max: client.frame_max as usize,
-            deferrable: client.deferrable.clone(),
+            output,
+            frame_max: frame_max as usize,
+            deferrable,
             state: Mutex::new(state),
         }
     }

@@ -57,7 +57,8 @@ impl Session {
             mandatory(fields[1].integer(), "next-outgoing-id")?,
             mandatory(fields[2].integer(), "incoming-window")?,
         );
-        let outbox = Arc::new(Outbox::new(channel, client, first));
+        let (output, deferrable) = (client.output.clone(), client.deferrable.clone());
+        let outbox = Arc::new(Outbox::new(channel, output, client.frame_max, deferrable, first));
         outbox.send(codes::BEGIN, &[&channel, &0_u32, &WINDOW, &WINDOW]);
         Ok(Self { outbox, links: HashMap::new(), pending: Confirmations::default() })
     }

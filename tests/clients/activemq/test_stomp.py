@@ -274,3 +274,11 @@ def test_unsubscribe_deletes_only_a_durable_subscription_that_it_names(connect, 
     client.do("UNSUBSCRIBE", id=destination, **headers)
     client.subscribe(f"/amq/queue/{name}")
     assert client.next().body == b"kept"
+
+
+@pytest.mark.differs("RabbitMQ ignores ActiveMQ's headers")
+@pytest.mark.parametrize(("command", "name"), [("SUBSCRIBE", "browser"), ("SEND", "AMQ_SCHEDULED_CRON")])
+def test_a_header_that_is_not_offered_is_refused_by_name(connect, jobs, command, name):
+    client = connect()
+    client.connection.send_frame(command, {"destination": jobs, "id": "1", "receipt": "1", name: "true"})
+    assert f"{name} is not offered".encode() in client.answers.get(timeout=PATIENCE).body

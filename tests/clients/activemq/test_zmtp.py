@@ -7,7 +7,7 @@ import threading
 
 import pytest
 import zmq
-from servers import IS_WEIR, PATIENCE, WEIR, port_of, until
+from servers import IS_WEIR, PATIENCE, WEIR, port_of, until, weir
 from zmq.utils.monitor import recv_monitor_message
 
 
@@ -173,3 +173,16 @@ def test_a_request_whose_reply_has_no_destination_is_handled_once(broker_of_zmtp
     for request in (b"first", b"second"):
         assert worker.recv() == request
         worker.send(b"reply")
+
+
+@pytest.mark.differs("it restarts Weir")
+def test_a_subscriber_connects_again_after_a_restart(context, tmp_path):
+    with weir(tmp_path, "--zmtp=prices=0") as (first,):
+        address = first["zmtp"]["prices"]
+        publisher, subscriber = (
+            connected(context, kind, f"tcp://{address}", reconnect_ivl=10) for kind in (zmq.PUB, zmq.SUB)
+        )
+        subscriber.subscribe(b"")
+        join(publisher, subscriber, b"before")
+    with weir(tmp_path, f"--zmtp=prices={port_of(address)}"):
+        join(publisher, subscriber, b"after")

@@ -33,6 +33,10 @@ const OF_FRAME: [&str; 8] = [
 /// The headers that the listener reads, or that describe a queue.
 const CONSUMED: [&str; 4] = ["reply-to", "durable", "auto-delete", "AMQ_SCHEDULED_DELAY"];
 
+/// Headers of ActiveMQ for messages that are repeated.
+const REPETITIONS: [&str; 3] =
+    ["AMQ_SCHEDULED_CRON", "AMQ_SCHEDULED_PERIOD", "AMQ_SCHEDULED_REPEAT"];
+
 /// Reads a header that must be a natural number.
 pub(crate) fn number(head: &Head, name: &str) -> Result<Option<u64>> {
     let read = |text: &str| {
@@ -44,6 +48,9 @@ pub(crate) fn number(head: &Head, name: &str) -> Result<Option<u64>> {
 
 /// Returns the record of a SEND, and the time of its publication in ms since the epoch, or 0.
 pub(crate) fn record(head: &Head, body: Vec<u8>, reply_to: Option<&str>) -> Result<(Record, u64)> {
+    if let Some(name) = REPETITIONS.iter().find(|name| head.get(name).is_some()) {
+        return Err(Refusal::new("Invalid header", format!("{name} is not offered")));
+    }
     let now_ms = weir_records::now_ms();
     let delay_ms = number(head, "x-delay")?.or(number(head, "AMQ_SCHEDULED_DELAY")?).unwrap_or(0);
     let mut record =

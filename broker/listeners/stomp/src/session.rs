@@ -257,6 +257,10 @@ impl Session {
         } else {
             required(head, "id")?
         };
+        if is_set(head, "browser") == Some(true) {
+            let text = "browser is not offered; use JMS, or weir subscription peek";
+            return Err(Refusal::new("Invalid header", text));
+        }
         if self.find(id).is_some() {
             let text = format!("the connection has a subscription with the id {id}");
             return Err(Refusal::new("Duplicated subscription identifier", text));

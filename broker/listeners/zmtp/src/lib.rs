@@ -25,13 +25,13 @@ mod workers;
 
 use futures::future::BoxFuture;
 use handshake::Opened;
-use peer::{End, Peer};
+use peer::{End, Peer, is_lasting};
 use senders::Sender;
 use std::sync::Arc;
 use subscribers::Subscriber;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
-use weir_engine::error::{Class, Error, ErrorKind};
+use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::Connection;
 use weir_gateway::Gateway;
 use weir_gateway::queues::{Leaving, QueueClient, TransactionIds};
@@ -114,12 +114,6 @@ impl ZmtpServer {
         }
         let _ = timeout(LINGER, peer.close()).await;
     }
-}
-
-/// Returns true for a refusal that a repetition would meet again.
-fn is_lasting(why: &Error) -> bool {
-    !matches!(why.kind.class(), Class::Unavailable | Class::Exhausted | Class::Internal)
-        && why.kind != ErrorKind::FeatureNotEnabled
 }
 
 async fn run(

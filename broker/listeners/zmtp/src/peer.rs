@@ -5,7 +5,7 @@ use bytes::Bytes;
 use std::sync::Arc;
 use tokio::io::ReadHalf;
 use weir_engine::Broker;
-use weir_engine::error::{Error, ErrorKind};
+use weir_engine::error::{Class, Error, ErrorKind};
 use weir_gateway::queues::QueueClient;
 use weir_net::{Body, Guarded, Input, Output, Unread};
 
@@ -19,6 +19,14 @@ pub(crate) enum End {
     Lost,
     Malformed(Malformed),
     Refused(Error),
+}
+
+/// Returns true for a refusal that a repetition would meet again.
+pub(crate) fn is_lasting(why: &Error) -> bool {
+    use ErrorKind::{FeatureNotEnabled, Stale, SubscriptionRecreated, TopicRecreated};
+    !matches!(why.kind.class(), Class::Unavailable | Class::Exhausted | Class::Internal)
+        // a broker that has just started replaces its memory topics
+        && !matches!(why.kind, FeatureNotEnabled | Stale | TopicRecreated | SubscriptionRecreated)
 }
 
 impl From<Error> for End {

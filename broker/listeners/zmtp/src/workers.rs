@@ -2,8 +2,8 @@
 //! is sent. REP holds one request, which its reply acknowledges.
 
 use crate::codec::write_frame;
-use crate::peer::{End, Peer, Sent};
-use crate::{is_lasting, message};
+use crate::message;
+use crate::peer::{End, Peer, Sent, is_lasting};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::VecDeque;

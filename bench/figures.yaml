@@ -71,6 +71,17 @@ idle:
   - measurement | result
   - memory of a broker, MiB | 114
   - processor time of a broker, % of a core | 2
+jms-client:
+  commit: 14f8060a
+  machine: 2 cores, 24 GiB, a disk with 498 µs and 255 MB/s
+  command: make bench WHAT=jms-client ROUNDS=3 SCALE=0.4
+  table:
+  - measurement | Weir | ActiveMQ | median of ratios
+  - one broker takes 100 B, records/s | 3,539 | 1,423 | 2.30 (2.22 to 3.32)
+  - one broker serves 100 B, records/s | 6,044 | 1,996 | 3.03 (2.55 to 4.32)
+  - one broker takes 1 KiB, records/s | 3,254 | 1,624 | 1.92 (1.79 to 2.37)
+  - one broker serves 1 KiB, records/s | 5,061 | 2,758 | 1.98 (1.62 to 2.48)
+  - peak memory of a server, MiB | 96.0 | 473 | 0.20 (0.20 to 0.21)
 kafka-tools:
   commit: ebbf8031
   machine: 2 cores, 24 GiB, a disk with 224 µs and 441 MB/s
@@ -216,3 +227,11 @@ weir:
   - one broker delivers one record without a sync, p50 µs | 177 (168 to 195)
   - the same over a Unix socket, p50 µs | 147 (135 to 152)
   - the same within a process, p50 µs | 46.5 (42.8 to 47.2)
+zmq-proxy:
+  commit: 14f8060a
+  machine: 2 cores, 24 GiB, a disk with 249 µs and 311 MB/s
+  command: make bench WHAT=zmq-proxy ROUNDS=3 SCALE=0.2
+  table:
+  - measurement | Weir | zmq_proxy | median of ratios
+  - one message at a time, p50 µs | 137 | 74.1 | 1.82 (1.38 to 1.86)
+  - pipelined, messages/s | 892,627 | 1,176,299 | 0.76 (0.75 to 0.92)

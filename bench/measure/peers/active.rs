@@ -36,7 +36,10 @@ fn drive(load: &Load, url: &str, processes: Vec<Process>) -> anyhow::Result<Figu
             out.put(format!("one broker {verb} {size}, records/s"), rate);
         }
     }
-    out.put(DELIVERED, client("delivery", 100, load.singles(), "delivery")?);
+    // over AMQP, ActiveMQ takes 44 ms for each of them
+    if !url.starts_with("amqp:") {
+        out.put(DELIVERED, client("delivery", 100, load.singles(), "delivery")?);
+    }
     out.put(PEAK_MEMORY, largest(processes, Process::peak_mib));
     Ok(out)
 }

@@ -11,6 +11,13 @@ use weir_security::Session;
 /// Time for which a message waits for memory.
 const MEMORY_WITHIN: Duration = Duration::from_secs(30);
 
+/// Waits until a reservation has the size of a message. Fails if no memory becomes free in time.
+pub async fn grown_for_message(held: Reservation, bytes: usize) -> Result<Reservation, Error> {
+    timeout(MEMORY_WITHIN, held.grown_to(bytes)).await.map_err(|_| {
+        Error::new(ErrorKind::Overloaded, "the broker has no memory for the message; retry")
+    })
+}
+
 /// See the module. It takes memory only for bytes that were received.
 #[derive(Default)]
 pub struct Body {
@@ -67,10 +74,7 @@ impl Body {
     async fn reserve(&mut self, bytes: usize, broker: &Broker, of: &Session) -> Result<(), Error> {
         let first = || broker.budget().client_streams.empty(Some(CallerKey::of(of)));
         let (held, since) = self.memory.take().unwrap_or_else(|| (first(), Instant::now()));
-        let grown = timeout(MEMORY_WITHIN, held.grown_to(bytes)).await.map_err(|_| {
-            Error::new(ErrorKind::Overloaded, "the broker has no memory for the message; retry")
-        })?;
-        self.memory = Some((grown, since));
+        self.memory = Some((grown_for_message(held, bytes).await?, since));
         Ok(())
     }
 }

@@ -15,7 +15,7 @@ mod port;
 mod socket;
 mod transport;
 
-pub use body::Body;
+pub use body::{Body, grown_for_message};
 pub use conversation::{Guest, IDLE_MAX, LINGER, OPEN_WITHIN, Passed, record_refusal};
 pub use guarded::{Guarded, Lifetime};
 pub use input::{FRAME_MAX, Input, LOGIN_FRAME_MAX, Unread};

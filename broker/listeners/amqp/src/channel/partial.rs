@@ -6,10 +6,10 @@ use crate::codec::{ContentHeader, Payload};
 use crate::errors::{Code, Result, refuse};
 use crate::message::Incoming;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
-use tokio::time::timeout;
+use std::time::Instant;
 use weir_engine::memory::{CallerKey, Reservation};
 use weir_engine::queues::MESSAGE_BYTES_MAX;
+use weir_net::grown_for_message;
 
 /// The only incomplete message of a connection may have this size outside of the budget, in bytes.
 const UNRESERVED_BYTES_MAX: usize = 16 << 10;
@@ -17,8 +17,6 @@ const UNRESERVED_BYTES_MAX: usize = 16 << 10;
 const TABLE_GROWTH: usize = 32;
 /// Bytes of memory for the other properties, at most.
 const PROPERTIES_BYTES_MAX: usize = 4 << 10;
-/// Time for which a message waits for memory.
-const MEMORY_WITHIN: Duration = Duration::from_secs(30);
 
 /// A message that is incomplete.
 pub(super) struct Publish {
@@ -67,10 +65,9 @@ impl Publish {
         if bytes > UNRESERVED_BYTES_MAX || Arc::strong_count(&client.incomplete) > 2 {
             let empty =
                 client.broker().budget().client_streams.empty(Some(CallerKey::of(&client.session)));
-            let memory = Box::pin(timeout(MEMORY_WITHIN, empty.grown_to(bytes))).await;
-            let lacking =
-                |_| Code::ResourceError.because("the broker has no memory for the message; retry");
-            self.memory = Some((memory.map_err(lacking)?, Instant::now()));
+            let memory = Box::pin(grown_for_message(empty, bytes)).await;
+            let memory = memory.map_err(|why| Code::ResourceError.because(why.message))?;
+            self.memory = Some((memory, Instant::now()));
         }
         self.body_bytes = Some(body_bytes);
         self.message.describe(&header.properties, &client.user, inbox)

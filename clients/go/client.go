@@ -17,7 +17,7 @@ import (
 )
 
 // Version is the version of this module.
-const Version = "0.2.0"
+const Version = "0.3.0"
 
 // publishWithin limits a publish or a call about a transaction whose context has no deadline.
 const publishWithin = time.Minute

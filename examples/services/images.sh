@@ -6,7 +6,7 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 packages=${1:?usage: images.sh PACKAGES OUT}
 out=${2:?usage: images.sh PACKAGES OUT}
-version=0.2.0
+version=0.3.0
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 mkdir -p "$out" "$work"/{go,python}/app

@@ -10,8 +10,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: weir-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: weir-0.3.0
 spec:
   maxUnavailable: 1
   unhealthyPodEvictionPolicy: AlwaysAllow
@@ -31,8 +31,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: weir-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: weir-0.3.0
 ---
 # Source: weir/templates/monitoring.yaml
 apiVersion: v1
@@ -45,9 +45,9 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
     grafana_dashboard: "1"
-    helm.sh/chart: weir-0.2.0
+    helm.sh/chart: weir-0.3.0
 data:
   weir-broker.json: |-
     {
@@ -1099,9 +1099,9 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
     grafana_dashboard: "1"
-    helm.sh/chart: weir-0.2.0
+    helm.sh/chart: weir-0.3.0
 data:
   weir-groups.json: |-
     {
@@ -1532,9 +1532,9 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
     grafana_dashboard: "1"
-    helm.sh/chart: weir-0.2.0
+    helm.sh/chart: weir-0.3.0
 data:
   weir-operator.json: |-
     {
@@ -2306,9 +2306,9 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
     grafana_dashboard: "1"
-    helm.sh/chart: weir-0.2.0
+    helm.sh/chart: weir-0.3.0
 data:
   weir-overview.json: |-
     {
@@ -3663,9 +3663,9 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
     grafana_dashboard: "1"
-    helm.sh/chart: weir-0.2.0
+    helm.sh/chart: weir-0.3.0
 data:
   weir-subscriptions.json: |-
     {
@@ -4429,9 +4429,9 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
     grafana_dashboard: "1"
-    helm.sh/chart: weir-0.2.0
+    helm.sh/chart: weir-0.3.0
 data:
   weir-topic.json: |-
     {
@@ -5279,8 +5279,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: weir-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: weir-0.3.0
 rules:
   - apiGroups: [weir.dev]
     resources: [streamclusters, topics, subscriptions, exchanges, accesspolicies, streamusers]
@@ -5331,8 +5331,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: weir-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: weir-0.3.0
 rules:
   - apiGroups: [""]
     resources: [secrets]
@@ -5382,8 +5382,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: weir-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: weir-0.3.0
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [weir.dev]
@@ -5400,8 +5400,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: weir-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: weir-0.3.0
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
   - apiGroups: [weir.dev]
@@ -5418,8 +5418,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: weir-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: weir-0.3.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [weir.dev]
@@ -5436,8 +5436,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: weir-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: weir-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -5459,8 +5459,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: weir-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: weir-0.3.0
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -5482,8 +5482,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: weir-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: weir-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -5504,8 +5504,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: weir-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: weir-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -5526,8 +5526,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: weir-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: weir-0.3.0
 spec:
   replicas: 2
   selector:
@@ -5541,8 +5541,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: weir-operator
         app.kubernetes.io/part-of: weir
-        app.kubernetes.io/version: 0.2.0
-        helm.sh/chart: weir-0.2.0
+        app.kubernetes.io/version: 0.3.0
+        helm.sh/chart: weir-0.3.0
     spec:
       serviceAccountName: weir-operator
       enableServiceLinks: false
@@ -5563,7 +5563,7 @@ spec:
       containers:
         - name: operator
           command: [/usr/local/bin/weir-operator]
-          image: weir:0.2.0
+          image: weir:0.3.0
           imagePullPolicy: IfNotPresent
           resources:
             limits:
@@ -5584,7 +5584,7 @@ spec:
             - name: WEIR_SERVICE_ACCOUNT
               value: weir-operator
             - name: WEIR_BROKER_IMAGE
-              value: weir:0.2.0
+              value: weir:0.3.0
             - name: WEIR_BROKER_IMAGE_PULL_POLICY
               value: IfNotPresent
             - name: WEIR_DOMAIN
@@ -5613,8 +5613,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: weir-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: weir-0.3.0
 spec:
   namespaceSelector:
     any: true
@@ -5640,8 +5640,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: weir-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: weir-0.3.0
 spec:
   selector:
     matchLabels:
@@ -5662,8 +5662,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: weir-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: weir-0.3.0
 spec:
   # Alerts. Each has a section in docs/runbook.md. Checked by promtool, and against a loaded cluster, in `make e2e`.
   groups:
@@ -6102,8 +6102,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: weir-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: weir-0.3.0
 spec:
   allowedNamespaces:
   - '*'
@@ -6127,8 +6127,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: weir-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: weir-0.3.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -6144,8 +6144,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: weir-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: weir-0.3.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -6166,8 +6166,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-operator
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: weir-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: weir-0.3.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -6193,8 +6193,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-test
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: weir-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: weir-0.3.0
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -6216,7 +6216,7 @@ spec:
           - configMap: {name: weir-default-ca}
   containers:
     - name: weir
-      image: weir:0.2.0
+      image: weir:0.3.0
       imagePullPolicy: IfNotPresent
       resources:
         limits:
@@ -6247,8 +6247,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-definitions
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: weir-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: weir-0.3.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -6261,8 +6261,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: weir-definitions
         app.kubernetes.io/part-of: weir
-        app.kubernetes.io/version: 0.2.0
-        helm.sh/chart: weir-0.2.0
+        app.kubernetes.io/version: 0.3.0
+        helm.sh/chart: weir-0.3.0
         sidecar.istio.io/inject: "false"
       annotations:
         linkerd.io/inject: disabled
@@ -6279,7 +6279,7 @@ spec:
       containers:
         - name: definitions
           command: ["/usr/local/bin/weir-operator","--apply-definitions"]
-          image: weir:0.2.0
+          image: weir:0.3.0
           imagePullPolicy: IfNotPresent
           resources:
             limits:
@@ -6300,7 +6300,7 @@ spec:
             - name: WEIR_SERVICE_ACCOUNT
               value: weir-operator
             - name: WEIR_BROKER_IMAGE
-              value: weir:0.2.0
+              value: weir:0.3.0
             - name: WEIR_BROKER_IMAGE_PULL_POLICY
               value: IfNotPresent
             - name: WEIR_DOMAIN
@@ -6324,8 +6324,8 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: weir-retire
     app.kubernetes.io/part-of: weir
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: weir-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: weir-0.3.0
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -6338,8 +6338,8 @@ spec:
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: weir-retire
         app.kubernetes.io/part-of: weir
-        app.kubernetes.io/version: 0.2.0
-        helm.sh/chart: weir-0.2.0
+        app.kubernetes.io/version: 0.3.0
+        helm.sh/chart: weir-0.3.0
         sidecar.istio.io/inject: "false"
       annotations:
         linkerd.io/inject: disabled
@@ -6356,7 +6356,7 @@ spec:
       containers:
         - name: retire
           command: ["/usr/local/bin/weir-operator","--retire=weir-operator"]
-          image: weir:0.2.0
+          image: weir:0.3.0
           imagePullPolicy: IfNotPresent
           resources:
             limits:
@@ -6377,7 +6377,7 @@ spec:
             - name: WEIR_SERVICE_ACCOUNT
               value: weir-operator
             - name: WEIR_BROKER_IMAGE
-              value: weir:0.2.0
+              value: weir:0.3.0
             - name: WEIR_BROKER_IMAGE_PULL_POLICY
               value: IfNotPresent
             - name: WEIR_DOMAIN

@@ -2,7 +2,7 @@ module example/services
 
 go 1.26.0
 
-require weir.dev/client v0.2.0
+require weir.dev/client v0.3.0
 
 require (
 	golang.org/x/net v0.60.0 // indirect

@@ -891,7 +891,7 @@ fn json_output_has_the_documented_fields_and_errors_are_json_too() {
         ),
         ("cluster add", r#"{"id": 1, "name": "weir-0", "phase": "active"}"#, &["weir-0"]),
         ("cluster drain", r#"{"id": 1, "phase": "active"}"#, &["1", "--cancel"]),
-        ("cluster finalize-upgrade", r#"{"featureLevel": 10, "raised": false}"#, &[]),
+        ("cluster finalize-upgrade", r#"{"featureLevel": 11, "raised": false}"#, &[]),
         ("whoami", r#"{"principal": "anonymous", "namespace": "default"}"#, &[]),
         ("access can", r#"{"allowed": true, "mode": "Off"}"#, &["i", "Publish", "orders"]),
         ("access who-can", "[]", &["Publish", "orders"]),

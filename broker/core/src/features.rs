@@ -60,8 +60,12 @@ pub const LEVEL_TRANSACTIONS: FeatureLevel = FeatureLevel(9);
 /// The metadata has queues, exchanges, bindings and memory topics.
 pub const LEVEL_QUEUES: FeatureLevel = FeatureLevel(10);
 
+/// The records of version 0.3.0, which keep messages safe where features meet.
+/// `docs/operations/upgrade.md` lists them.
+pub const LEVEL_SAFEGUARDS: FeatureLevel = FeatureLevel(11);
+
 /// The highest level that this program supports.
-pub const LEVEL_MAX: FeatureLevel = FeatureLevel(10);
+pub const LEVEL_MAX: FeatureLevel = FeatureLevel(11);
 
 impl FeatureLevel {
     /// A level as replicated records store it: 0, an omitted field, is [`LEVEL_BASE`].

@@ -132,7 +132,7 @@ fn a_record_of_a_newer_version_waits_for_all_brokers_and_stops_an_older_one() {
     let Some(Reply::Metadata(Err(MetadataError::Invalid(why)))) = newest(&world) else {
         panic!("{:?}", world.newer);
     };
-    assert!(why.contains("supports feature levels up to 1, not 10; upgrade it first"), "{why}");
+    assert!(why.contains("supports feature levels up to 1, not 11; upgrade it first"), "{why}");
     // All are newer: the level is raised, and newer records are written.
     world.set_version(BrokerId(2), true);
     world.set_version(BrokerId(3), true);

@@ -67,8 +67,9 @@ system: examples nextest ## run the tests with clusters of broker processes, the
 	./packaging/test.sh
 	ADAPTERS=kcat,franz $(NEXTEST) --test system --run-ignored only $(QUICK_KAFKA)
 
+STORIES := $(basename $(notdir $(wildcard examples/stories/src/bin/*.rs)))
 examples: build ## run six examples of typical uses of a message queue against a local cluster
-	cargo build --profile test --locked --workspace --bins --test system
+	cargo build --profile test --locked --workspace $(addprefix --bin ,$(STORIES)) --test system
 	STORIES_DIR=$(TARGET_DIR)/debug ./examples/stories/run.sh
 
 console: PACKAGES += chromium
@@ -269,6 +270,7 @@ generate: check-generated ## write the gRPC code, the resource definitions and t
 	./clients/generate.sh
 check-generated: rocksdb
 	$(TEST) --test generated
+	$(TEST) --test crds --test security generated::
 	$(TEST) --bin weir --bin weir-broker --bin weir-operator --bin weir-measure reference_is_current
 
 proto: ## write only the gRPC code; this works while other crates do not compile
@@ -278,7 +280,7 @@ instructions: build ## record the instruction counts of the hot paths in bench/i
 	WEIR_BLESS=1 $(TEST) --test instructions -- --ignored
 
 chart: rocksdb ## record the rendered chart; needs Helm, installed or built by `make e2e`
-	WEIR_BLESS=1 HELM=$$(command -v helm || echo $(HOME)/.cache/weir/e2e/helm) $(TEST) --test chart -- --ignored
+	WEIR_BLESS=1 HELM=$$(command -v helm || echo $(HOME)/.cache/weir/e2e/helm) $(TEST) --test e2e -- --ignored chart::
 
 buf: ## install buf, with which the tests compare the gRPC API with its releases
 	@./.ci/tool buf 1.66.0 $(TOOLS)

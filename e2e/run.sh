@@ -7,12 +7,12 @@
 #   PRELOAD=no          gives the nodes no image of Weir, for a suite that starts a registry
 #   IP_FAMILY=IPv6      starts a cluster without IPv4
 #   KUBERNETES=1.30.3   selects the version of the cluster and of kubectl
-#   WEIR_E2E_TESTS=DIR  names a folder with compiled tests, each called like its suite; then Cargo is not used
+#   WEIR_E2E_TESTS=FILE names the compiled test program; then Cargo is not used
 set -euo pipefail
 export RUST_LIB_BACKTRACE=0 # errors say what was expected; where they were made helps nobody
 root=$(cd "$(dirname "$0")/.." && pwd) begun=$SECONDS
 export CARGO_MANIFEST_DIR=$root/e2e
-options=(--ignored --nocapture --test-threads=1)
+options=(--ignored --exact --nocapture --test-threads=1)
 suite=${SUITE:-kubernetes}
 # The lanes run at once; more than two overload two cores. The groups of a lane, separated by commas, run in turn, each on a
 # cluster of its own. The first lane ends first, and the suites that need no nodes follow it.
@@ -20,7 +20,7 @@ lanes=(a_cluster_from "local_,an_open_cluster")
 without_nodes=(chart helm monitoring dashboards schema)
 if [ -n "${SUITE:-}${ONLY:-}" ]; then lanes=("${ONLY:-}") without_nodes=(); fi
 
-home=$(mktemp -d) tests=${WEIR_E2E_TESTS:-$home/tests}
+home=$(mktemp -d) tests=${WEIR_E2E_TESTS:-}
 touch "$home/clusters"
 end() {
   local code=$?
@@ -32,13 +32,21 @@ end() {
 trap end EXIT
 trap 'exit 130' INT TERM
 
-compile() { # SUITE…
-  [ -z "${WEIR_E2E_TESTS:-}" ] || return 0
-  mkdir "$tests"
+compile() {
+  [ -z "$tests" ] || return 0
   # with CARGO_MANIFEST_DIR, Cargo would compile `ring` and all that depends on it again
-  (cd "$root" && env -u CARGO_MANIFEST_DIR cargo test --offline --locked --workspace --no-run --message-format=json-render-diagnostics "${@/#/--test=}") |
-    jq -r 'select(.profile.test and .executable and (.manifest_path | endswith("/e2e/Cargo.toml"))) | "\(.target.name) \(.executable)"' |
-    while read -r name program; do ln -s "$program" "$tests/$name"; done
+  tests=$(cd "$root" && env -u CARGO_MANIFEST_DIR cargo test --offline --locked --workspace --no-run --message-format=json-render-diagnostics --test e2e |
+    jq -r 'select(.profile.test and .executable) | .executable')
+}
+
+# Prints the full names of a suite's tests that contain one of the names, or of all its tests.
+tests_of() { # SUITE [NAME…]
+  "$tests" --ignored --list --format=terse "${@:2}" | sed -n 's/: test$//p' | grep "^$1::" ||
+    { echo "no test of e2e/tests/$1.rs has '${*:2}' in its name" >&2; return 1; }
+}
+
+run_suite() { # SUITE [OPTION…]
+  tests_of "$@" | xargs -r "$tests" "${options[@]}"
 }
 
 offer_release() { # COMMIT
@@ -63,7 +71,8 @@ on_own_cluster() ( # FOLDER 'NAME…'
   trap 'kill $up 2>/dev/null; wait $up 2>/dev/null; sed -i "/^$up$/d" "$home/clusters"' EXIT
   until grep -qs '^up$' "$1/up.log"; do kill -0 $up 2>/dev/null || { cat "$1/up.log"; exit 1; }; sleep 0.2; done
   echo "Kubernetes is up after $((SECONDS - begun)) s"
-  KUBECONFIG=$1/kubeconfig KUBECACHEDIR=$1/kubectl-cache WEIR_E2E_HOME=$1 "$1/ns" "$tests/$suite" "${options[@]}" "${names[@]}"
+  tests_of "$suite" "${names[@]}" |
+    KUBECONFIG=$1/kubeconfig KUBECACHEDIR=$1/kubectl-cache WEIR_E2E_HOME=$1 xargs -r "$1/ns" "$tests" "${options[@]}"
 )
 
 run_lane() { # FOLDER GROUP,…
@@ -81,8 +90,8 @@ on_given_cluster() {
   for tool in helm kubectl prometheus promtool; do
     command -v "$tool" >/dev/null || { echo "please install $tool first (Debian: prometheus; Helm: https://helm.sh)"; exit 1; }
   done
-  compile chart monitoring dashboards kubernetes
-  for name in chart monitoring dashboards kubernetes; do "$tests/$name" "${options[@]}" --skip local_; done
+  compile
+  for name in chart monitoring dashboards kubernetes; do run_suite "$name" --skip local_; done
 }
 
 on_local_clusters() {
@@ -91,10 +100,9 @@ on_local_clusters() {
   export WEIR_E2E_BIN=$cache${KUBERNETES:+/with-$KUBERNETES} WEIR_IMAGE=weir:e2e
   export HELM=$WEIR_E2E_BIN/helm HELM4=$WEIR_E2E_BIN/helm4
   "$root/e2e/cluster/install.sh" "$cache" "$WEIR_E2E_BIN"
-  compile "$suite" "${without_nodes[@]}"
+  compile
   read -ra names <<< "${ONLY:-}"
-  selected=$("$tests/$suite" --ignored --list --format=terse "${names[@]}")
-  [ -n "$selected" ] || { echo "no test of e2e/tests/$suite.rs has '${ONLY:-}' in its name"; exit 1; }
+  selected=$(tests_of "$suite" "${names[@]}")
   mkdir "$home/images"
   [ "${PRELOAD:-}" = no ] || "$root/packaging/oci.sh" $WEIR_IMAGE "$home/images/weir.tar"
   if [[ $selected = *feature_level* ]]; then
@@ -108,7 +116,7 @@ on_local_clusters() {
     started+=($!)
   done
   wait "${started[0]}" || failed=1
-  for name in "${without_nodes[@]}"; do "$tests/$name" "${options[@]}" || failed=1; done
+  for name in "${without_nodes[@]}"; do run_suite "$name" || failed=1; done
   for job in "${started[@]:1}"; do wait "$job" || failed=1; done
   [ $failed = 0 ]
 }

@@ -31,7 +31,7 @@ declare -A suites=(
   [engine]="-p weir-engine --lib"
   [gateway]="--workspace --test broker" # the features of the ordinary tests
   [client]="-p weir-client --lib"
-  [store]="--workspace --test payloads --test both"
+  [store]="--workspace --test store"
 )
 # all_tests FILE: prints the tests of a file as SUITE/PATTERN, the cheapest first
 all_tests() {

@@ -1,0 +1,5 @@
+//! Tests of the stores through their public interface.
+
+mod both;
+mod damage;
+mod payloads;

@@ -1,0 +1,16 @@
+//! The end-to-end tests. Each module is a suite of `e2e/run.sh`.
+
+mod causes;
+mod chart;
+mod dashboards;
+mod helm;
+mod install;
+mod kubernetes;
+mod monitoring;
+mod platform;
+mod prometheus_stack;
+mod queues;
+mod release;
+mod repair;
+mod schema;
+mod tools;

@@ -1,0 +1,4 @@
+//! Tests of the settings file and of its reference.
+
+mod generated;
+mod settings;

@@ -1,0 +1,4 @@
+//! Histories with known verdicts.
+
+mod transactions;
+mod verdicts;

@@ -1,0 +1,6 @@
+//! Checks of the repository's files.
+
+mod imports;
+mod links;
+mod names;
+mod tags;

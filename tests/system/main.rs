@@ -24,7 +24,6 @@ mod messages;
 mod names;
 mod network;
 mod omitted;
-mod pages;
 mod prefetch;
 mod processes;
 mod queues;

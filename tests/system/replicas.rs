@@ -320,8 +320,10 @@ fn verify(database: &Path) -> serde_json::Value {
     let folder = tempfile::tempdir().unwrap();
     std::fs::copy(database.with_file_name("cluster"), folder.path().join("cluster")).unwrap();
     std::os::unix::fs::symlink(database, folder.path().join("db")).unwrap();
-    let report = weir_broker::verify::verify(folder.path()).unwrap();
-    serde_json::to_value(report).unwrap()
+
+    let mut broker = std::process::Command::new(weir_harness::programs().join("weir-broker"));
+    let output = broker.args(["verify", "-o", "json"]).arg(folder.path()).output().unwrap();
+    serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"))
 }
 
 /// Returns a single killed broker whose records are in payload files.

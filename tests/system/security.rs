@@ -1,7 +1,6 @@
 //! `weir serve --secure` with the real client and command line.
 
 mod administration;
-mod standalone;
 
 use crate::cluster;
 use serde_json::Value;
@@ -14,8 +13,8 @@ use weir_client::producer::Producer;
 use weir_client::subscriber::Subscriber;
 use weir_client::{Builder, Client, Credential, Error, Record};
 use weir_harness::{
-    Addresses, Cluster, PATIENCE, Process, eventually, eventually_blocking, eventually_is,
-    free_address, program, setting,
+    Cluster, PATIENCE, Process, eventually, eventually_blocking, eventually_is, free_address,
+    program, setting,
 };
 use weir_proto::now_ms;
 use weir_proto::v1::SubscriptionMode::Exclusive;

@@ -1,15 +1,12 @@
-//! Transports between client and broker: a Unix socket, the same process, and TLS.
+//! Transports between client and broker: a Unix socket, and TLS.
 
 use crate::cluster::{make_topic, spec, subscribe};
-use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
-use weir_broker::config::Config;
 use weir_client::producer::{Options, Producer};
 use weir_client::subscriber::Subscriber;
-use weir_client::{Client, Error, Record};
-use weir_harness::{Cluster, PATIENCE, Process, broker_config, program};
+use weir_client::{Client, Record};
+use weir_harness::{Cluster, PATIENCE, connections, program};
 use weir_proto::v1;
 
 /// Publishes ten records and reads them through a subscription.
@@ -26,45 +23,6 @@ async fn publish_and_read(client: &Client) {
         delivered.ack();
     }
     subscriber.close().await;
-}
-
-/// Counts the established connections to a port of the loopback interface.
-fn connections(to: SocketAddr) -> usize {
-    let wanted = format!("0100007F:{:04X} 01", to.port());
-    let list = Process::this().read("net/tcp");
-    assert!(!list.is_empty());
-    list.lines()
-        .filter(|line| {
-            line.split_whitespace().skip(2).take(2).collect::<Vec<_>>().join(" ") == wanted
-        })
-        .count()
-}
-
-fn config(data: &Path) -> Config {
-    Config { inproc: true, ..broker_config(data, &["--name=here", "--connections-max=100"]) }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_broker_of_the_same_process_is_reached_without_a_socket() {
-    let folder = tempfile::tempdir().unwrap();
-    let running = weir_broker::start(config(&folder.path().join("one"))).await.unwrap();
-    running.ready().await;
-    let client = Client::new("inproc:here").unwrap();
-    client.connect(PATIENCE).await.unwrap();
-    make_topic(&client, "t", 2, 1).await;
-    subscribe(&client, "s", spec("t", v1::SubscriptionMode::Shared)).await.unwrap();
-    publish_and_read(&client).await;
-    assert_eq!(connections(running.client), 0, "it went over TCP");
-    let twin = weir_broker::start(config(&folder.path().join("two"))).await;
-    assert!(
-        twin.err()
-            .unwrap()
-            .to_string()
-            .contains("another broker in this process has the name 'here'")
-    );
-    running.stop().await;
-    let gone = Client::new("inproc:here").unwrap().connect(Duration::from_millis(200)).await;
-    assert!(matches!(gone, Err(Error::Deadline { .. })), "{gone:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -17,7 +17,9 @@ mod wait;
 pub use broker::{Addresses, Broker, MEMORY_LIMIT, broker_config, is_ready};
 pub use cluster::{Builder, Cluster, Folder, disk_bytes};
 pub use environment::{Need, program, programs, requires, setting, unmet};
-pub use ports::{console_page, free_address, free_ports, http_get, http_get_blocking, metric};
+pub use ports::{
+    connections, console_page, free_address, free_ports, http_get, http_get_blocking, metric,
+};
 pub use process::{Process, Spawned};
 pub use rustix::process::Signal;
 pub use wait::{

@@ -77,3 +77,14 @@ pub fn metric(page: &str, prefix: &str) -> f64 {
     let lines = page.lines().filter(|line| line.starts_with(prefix));
     lines.fold(0.0, |sum, line| sum + line.rsplit(' ').next().unwrap().parse::<f64>().unwrap())
 }
+
+/// Counts the established connections to a port of the loopback interface.
+pub fn connections(to: SocketAddr) -> usize {
+    let wanted = format!("0100007F:{:04X} 01", to.port());
+    let list = std::fs::read_to_string("/proc/self/net/tcp").expect("a list of sockets");
+    list.lines()
+        .filter(|line| {
+            line.split_whitespace().skip(2).take(2).collect::<Vec<_>>().join(" ") == wanted
+        })
+        .count()
+}

@@ -1,8 +1,13 @@
 //! The page "Security without Kubernetes": its commands and settings, with brokers in this process.
 
-use super::*;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::PathBuf;
+use std::process::Command;
+use weir_harness::{Addresses, eventually, eventually_is, program};
+use weir_proto::now_ms;
+use weir_security::jwt::{Claims, Signer};
 
-const PAGE: &str = include_str!("../../../docs/security/standalone.md");
+const PAGE: &str = include_str!("../../../../docs/security/standalone.md");
 
 /// Returns the first code block of the page that contains `part`.
 fn block(part: &str) -> &'static str {

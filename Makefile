@@ -153,6 +153,9 @@ e2e-oldest: build deps-e2e ## do the same on the oldest supported Kubernetes, wi
 e2e-causes: build deps-e2e ## test that the status and `kubectl weir status` name each cause of trouble
 	SUITE=causes ./e2e/run.sh
 
+e2e-cert-manager: build deps-e2e ## test certificates from cert-manager
+	SUITE=cert_manager ./e2e/run.sh
+
 e2e-repair: build deps-e2e ## hibernate, restart, replace, change the storage and lose a node, under load; ONLY=NAME selects tests
 	SUITE=repair ./e2e/run.sh
 

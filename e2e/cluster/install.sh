@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Installs the programs of the end-to-end cluster from conda-forge into a cache outside the clone, unless they exist: Kubernetes
-# in the version $KUBERNETES, CoreDNS, Helm 3 and 4, grpcurl. Compiles cert-manager, kube-router's firewall and a "pause" for pods.
+# in the version $KUBERNETES, CoreDNS, Helm 3 and 4, grpcurl. Compiles kube-router's firewall, a "pause" for pods, and for
+# SUITE=cert_manager that program.
 #   install.sh CACHE [BIN]    BIN gets a link to each program; the default is CACHE
 # Versions are in the names of folders, so that a new version is installed.
 set -euo pipefail
@@ -31,6 +32,15 @@ ln -sfn "$out/helm-3.15.1/bin/helm" "$bin/helm"
 ln -sfn "$out/helm-4.2.0/bin/helm" "$bin/helm4"
 [ -x "$bin/pause" ] || printf 'int pause(void); int main(void) { for (;;) pause(); }' | cc -static -O2 -x c -o "$bin/pause" -
 
+program=$out/firewall-$(cat "$here"/firewall/* | cksum | cut -d' ' -f1)
+if [ ! -x "$program" ]; then
+  echo "compiling kube-router's firewall, once"
+  cd "$here/firewall"
+  compile "$program"
+fi
+ln -sfn "$program" "$bin/firewall"
+
+[ "${SUITE:-}" = cert_manager ] || exit 0
 module=github.com/cert-manager/cert-manager version=v1.21.3 source=$here/cert-manager/main.go
 folder=$out/cert-manager-$version-$(cksum < "$source" | cut -d' ' -f1)
 if [ ! -x "$folder/controller" ]; then
@@ -42,11 +52,3 @@ if [ ! -x "$folder/controller" ]; then
   mv built controller
 fi
 ln -sfn "$folder" "$bin/cert-manager"
-
-program=$out/firewall-$(cat "$here"/firewall/* | cksum | cut -d' ' -f1)
-if [ ! -x "$program" ]; then
-  echo "compiling kube-router's firewall, once"
-  cd "$here/firewall"
-  compile "$program"
-fi
-ln -sfn "$program" "$bin/firewall"

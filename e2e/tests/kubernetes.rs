@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use weir_crds::{Exchange, StreamCluster, Subscription, Topic};
 use weir_e2e::load::under_load;
 use weir_e2e::security::{
-    access, cert_manager, certificates, migration, network_policy, outage, quotas, strangers,
+    access, certificates, migration, network_policy, outage, quotas, strangers,
 };
 use weir_e2e::{
     Kubernetes, LONG, NAMESPACE, faults, feature_levels, invalid, kafka, notes, reach, steps,
@@ -71,7 +71,7 @@ async fn an_open_cluster_is_secured_and_its_feature_level_is_raised() -> anyhow:
 #[tokio::test]
 #[ignore = "needs a Kubernetes: make e2e"]
 async fn local_clients_need_grants_and_certificates_change() -> anyhow::Result<()> {
-    let (k, home) = local().await?;
+    let (k, _) = local().await?;
     notes::run(&k).await?;
     network_policy::run(&k).await?;
     access::suggest(&k).await?;
@@ -82,7 +82,6 @@ async fn local_clients_need_grants_and_certificates_change() -> anyhow::Result<(
     access::revoke(&k).await?;
     certificates::change_under_load(&k).await?;
     access::audit(&k).await?;
-    cert_manager::replace_ca(&k, &home).await?;
     quotas::run(&k).await
 }
 
@@ -95,7 +94,7 @@ async fn local_outage_of_the_api_server() -> anyhow::Result<()> {
 
 /// Installs Weir in the cluster that `make e2e` has started, or continues with the installation of
 /// the previous test. Also returns the folder of that cluster.
-async fn local() -> anyhow::Result<(Kubernetes, std::path::PathBuf)> {
+pub(crate) async fn local() -> anyhow::Result<(Kubernetes, std::path::PathBuf)> {
     let k = Kubernetes::connect().await?;
     let home = k.home.clone().context("this test needs the cluster of `make e2e`")?;
     k.namespace(NAMESPACE).await?;

@@ -1,6 +1,7 @@
 //! The end-to-end tests. Each module is a suite of `e2e/run.sh`.
 
 mod causes;
+mod cert_manager;
 mod chart;
 mod dashboards;
 mod helm;

@@ -129,7 +129,7 @@ joram: build ## run the JMS tests of Joram against Weir, or AGAINST=activemq; ON
 	./tests/compat/joram/run.sh '$(ONLY)'
 
 # Commit of the last release.
-RELEASED := 75e0bd3
+RELEASED := 8ddabaa2
 compat: build ## run the programs of the last release with the new ones: its client, and a roll there and back under load
 	released=$$(./tests/released/build.sh $(RELEASED)) && \
 	  WEIR_RELEASED_DIR=$$released $(TEST) --test system -- --ignored --nocapture --test-threads 1 compat::

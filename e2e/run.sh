@@ -53,9 +53,9 @@ offer_release() { # COMMIT
   local programs=${WEIR_RELEASED_DIR:-}
   [ -n "$programs" ] || programs=$("$root/tests/released/build.sh" "$1")
   mkdir "$home/released"
-  git -C "$root" archive "$1" charts image | tar -x -C "$home/released"
+  git -C "$root" archive "$1" | tar -x -C "$home/released"
   export WEIR_IMAGE_RELEASED=weir:released WEIR_CHART_RELEASED=$home/released/charts/weir
-  WEIR_BIN_DIR=$programs "$home/released/image/oci.sh" $WEIR_IMAGE_RELEASED "$home/images/released.tar"
+  WEIR_BIN_DIR=$programs "$home/released/packaging/oci.sh" $WEIR_IMAGE_RELEASED "$home/images/released.tar"
 }
 
 offer_python() { # pip reaches no registry from the cluster's network

@@ -95,7 +95,7 @@ struct Session<'a> {
 }
 
 impl Session<'_> {
-    /// Runs commands in which $OLD is the chart of the last release, and $NEW is this one.
+    /// Runs commands in which $OLD is the chart of version 0.1.0, and $NEW is this one.
     async fn shell(&self, commands: &str) -> anyhow::Result<String> {
         let home = self.server.kubeconfig.parent().context("a folder")?;
         let released = weir_e2e::repository().join("tests/released/interfaces/0.1.0/chart.tgz");

@@ -75,7 +75,6 @@ async fn there_and_back(helm: &str) -> anyhow::Result<()> {
         anyhow::Ok(())
     };
 
-    // The label reaches the brokers through a field that only the new definitions have.
     new.deploy(&k, "upgrade", &["--reuse-values", "--set", "podLabels.team=a"])?;
     arrives("upgrade", &new, "a").await?;
     k.helm(&["rollback", "weir", "-n", NAMESPACE])?;
@@ -120,9 +119,7 @@ async fn resources(k: &Kubernetes) -> anyhow::Result<Vec<String>> {
     let own = "streamclusters,wt,wsub,accesspolicies,streamusers";
     for kinds in [own, "persistentvolumeclaims,customresourcedefinitions"] {
         let table = k.kubectl(&["get", kinds, "-n", NAMESPACE, "-o", columns]).await?;
-        // the upgrade adds the definition of Exchanges
-        let is_new = |row: &str| row.starts_with("step-") || row.starts_with("exchanges.weir.dev");
-        let rows = table.lines().filter(|row| !is_new(row));
+        let rows = table.lines().filter(|row| !row.starts_with("step-"));
         found.extend(rows.map(|row| row.split_whitespace().collect::<Vec<_>>().join(" ")));
     }
     let status = k.cluster().await?.status.context("a status")?;

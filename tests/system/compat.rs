@@ -14,8 +14,6 @@ use weir_client::transaction::HalfMessage;
 use weir_client::{Client, Record, proto as v1};
 use weir_harness::{Addresses, Broker, PATIENCE, Spawned, eventually, eventually_is, free_address};
 
-/// Recording of the last release. Its topic `load` is empty.
-const RELEASE: &str = "0.1.0";
 const LOAD_PARTITIONS: u32 = 3;
 
 fn released() -> PathBuf {
@@ -23,6 +21,12 @@ fn released() -> PathBuf {
     let folder = Path::new(&folder).canonicalize().unwrap();
     assert_ne!(folder, current(), "the released programs are those of this build");
     folder
+}
+
+/// Returns the recording of the released programs. Its topic `load` is empty.
+fn recording() -> Recording {
+    let printed = Command::new(released().join("weir")).arg("--version").output().unwrap().stdout;
+    Recording::named(String::from_utf8(printed).unwrap().split_whitespace().nth(1).unwrap())
 }
 
 fn current() -> PathBuf {
@@ -117,7 +121,7 @@ fn assert_verified(mut verify: Spawned) {
 #[tokio::test]
 #[ignore = "needs the released programs: make compat"]
 async fn the_released_client_works_with_new_brokers() {
-    let recording = Recording::named(RELEASE);
+    let recording = recording();
     let cluster = recording.open();
     let shell = Shell { programs: released(), ..Shell::of(&cluster) };
     recording.is_served(&shell).await;
@@ -130,7 +134,7 @@ async fn the_released_client_works_with_new_brokers() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the released programs: make compat"]
 async fn a_roll_to_this_build_and_back_loses_no_record() {
-    let recording = Recording::named(RELEASE);
+    let recording = recording();
     let mut brokers = Brokers::start(&recording, &released());
     let shell = brokers.shell(released());
     recording.is_served(&shell).await;
@@ -184,7 +188,7 @@ async fn abort_batches(shell: &Shell, client: &Client, id: &str) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the released programs: make compat"]
 async fn the_released_client_sees_only_committed_records() {
-    let cluster = Recording::named(RELEASE).open();
+    let cluster = recording().open();
     let new = Shell::of(&cluster);
     new.settle().await;
     let client = Client::new(&new.servers).unwrap();
@@ -212,7 +216,7 @@ async fn the_released_client_sees_only_committed_records() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the released programs: make compat"]
 async fn transactions_are_refused_until_the_upgrade_is_finalized() {
-    let mut brokers = Brokers::start(&Recording::named(RELEASE), &released());
+    let mut brokers = Brokers::start(&Recording::named("0.1.0"), &released());
     let shell = brokers.shell(current());
     for at in 0..3 {
         shell.settle().await;

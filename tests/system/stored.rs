@@ -165,6 +165,24 @@ async fn the_data_of_0_1_0_opens_whole_and_is_finalized() {
 }
 
 #[tokio::test]
+async fn the_data_of_0_2_0_opens_whole_and_is_finalized() {
+    opens_whole_and_is_finalized("0.2.0", "2\n").await;
+}
+
+#[tokio::test]
+async fn the_backup_of_0_2_0_is_restored_whole() {
+    let settings = format!("--settings={FOLDER}/settings.yaml");
+    let cluster = Cluster::builder().brokers(3).kafka().arg(settings).start();
+    let shell = Shell::of(&cluster);
+    shell.settle().await;
+
+    shell.run(&format!("weir restore '{FOLDER}/0.2.0.backup' -o json")).unwrap();
+    for step in Recording::named("0.2.0").steps("restored") {
+        eventually("the backup is served", async || shell.check(step)).await;
+    }
+}
+
+#[tokio::test]
 async fn the_data_of_feature_level_7_opens_whole() {
     opens_whole_and_is_finalized("level-7", "1\n").await;
 }

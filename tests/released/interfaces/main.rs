@@ -1,6 +1,7 @@
 //! Checks that everything a release offered is still offered. `README.md` has the rules.
 
 mod facts;
+mod go;
 mod grpc;
 mod patterns;
 mod programs;

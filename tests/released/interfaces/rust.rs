@@ -1,14 +1,17 @@
-//! The public items of `weir-client`, read from its source: what its root exports, and the fields,
-//! variants, methods and traits of those types. Signatures are compared as they are written.
+//! The public items of `weir-client` and `weir-embed`, read from their source: what their roots export,
+//! and the fields, variants, methods and traits of those types. Signatures are compared as written.
 
 use crate::facts::{Facts, Mutation, Sources, check};
 use quote::{ToTokens, quote};
 use std::collections::BTreeMap;
 use syn::{Attribute, Fields, FnArg, ImplItem, Item, Signature, TraitItem, UseTree, Visibility};
 
-/// The folder of the client, and of the crate whose types it exports.
-const CRATES: [(&str, &str); 2] =
-    [("clients/rust/src/", "weir_client"), ("lib/records/src/", "weir_records")];
+/// The folders of the libraries, and of the crate whose types the client exports.
+const CRATES: [(&str, &str); 3] = [
+    ("broker/embed/src/", "weir_embed"),
+    ("clients/rust/src/", "weir_client"),
+    ("lib/records/src/", "weir_records"),
+];
 
 /// The items of each module, by its full path.
 struct Modules(BTreeMap<String, Vec<Item>>);
@@ -51,6 +54,10 @@ fn has(attributes: &[Attribute], text: &str) -> bool {
 fn imports(tree: &UseTree, prefix: &str) -> Vec<(String, String)> {
     match tree {
         UseTree::Path(path) => imports(&path.tree, &format!("{prefix}{}::", path.ident)),
+        UseTree::Name(name) if name.ident == "self" => {
+            let path = prefix.trim_end_matches("::");
+            vec![(path.rsplit("::").next().unwrap().to_owned(), path.to_owned())]
+        }
         UseTree::Name(name) => vec![(name.ident.to_string(), format!("{prefix}{}", name.ident))],
         UseTree::Rename(to) => vec![(to.rename.to_string(), format!("{prefix}{}", to.ident))],
         UseTree::Group(all) => all.items.iter().flat_map(|tree| imports(tree, prefix)).collect(),
@@ -131,7 +138,8 @@ impl Modules {
         let item = self.item(module, name)?;
         let Item::Use(import) = item else { return Some(format!("{module}::{name}")) };
         let (_, path) = imports(&import.tree, "").into_iter().find(|(new, _)| new == name)?;
-        Some(self.resolve(module, &path))
+        let is_crate = path == name;
+        Some(if is_crate { path } else { self.resolve(module, &path) })
     }
 
     /// A type may have the name of an imported macro, and a function that of its module.
@@ -242,10 +250,21 @@ fn add_trait(facts: &mut Facts, subject: &str, item: &syn::ItemTrait) {
     }
 }
 
-fn items(sources: &Sources) -> Facts {
+fn items(sources: &Sources, library: &str) -> Facts {
     let mut facts = Facts::default();
-    Modules::parse(sources).add(&mut facts, "weir_client", "weir_client");
+    Modules::parse(sources).add(&mut facts, library, library);
     facts
+}
+
+#[test]
+fn the_embedded_broker_keeps_its_public_items() {
+    let sources = crate::files("broker/embed/src/", ".rs");
+    let mutations = [
+        Mutation { from: "pub use bus::", to: "use bus::", reported: "::Bus: removed" },
+        Mutation { from: "pub fn body", to: "fn body", reported: "no longer fn body" },
+        Mutation { from: "{self, Error}", to: "Error", reported: "::weir_client: removed" },
+    ];
+    check("embed", &sources, |sources| items(sources, "weir_embed"), &mutations);
 }
 
 #[test]
@@ -265,5 +284,5 @@ fn the_rust_client_keeps_its_public_items() {
             reported: "Credentials: now requires fn name",
         },
     ];
-    check("rust", &sources, items, &mutations);
+    check("rust", &sources, |sources| items(sources, "weir_client"), &mutations);
 }

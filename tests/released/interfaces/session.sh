@@ -88,7 +88,7 @@ mkdir manifests
 manifest Topic wrong '{partitions: many}' >wrong.yaml
 manifest AccessPolicy orders '{rules: [{from: [{namespace: shop}], allow: [Read], topics: [orders]}]}' >manifests/policy.yaml
 
-weir serve --listen 127.0.0.1:0 --http-port 0 --kafka 0 --data open -o json >open.json 2>open.log &
+weir serve --listen 127.0.0.1:0 --http-port 0 --kafka 0 --amqp 0 --stomp 0 --zmtp sockets=0 --data open -o json >open.json 2>open.log &
 serving=$!
 await 'test -s open.json'
 step 'cat open.json # weir serve'
@@ -187,6 +187,68 @@ stop weir-operator "$operating"
 step 'KUBECONFIG=absent KUBERNETES_SERVICE_HOST= weir-operator --metrics-listen 127.0.0.1:0'
 step 'weir-operator --frobnicate'
 
+step 'weir lint all.yaml -o json'
+step 'weir lint wrong.yaml -o json'
+step 'weir apply -f all.yaml --dry-run -o json'
+step 'weir topic create jobs --partitions 1 -o json'
+step 'weir topic alter jobs --retention 1d -o json'
+step 'weir subscription create work --topic jobs --mode shared --start earliest -o json'
+step 'weir subscription alter work --ack-deadline 2m -o json'
+step 'weir publish jobs one --key k --header h=v -o json'
+step 'weir subscription pause work -o json'
+step 'weir subscription resume work -o json'
+step 'weir subscription peek work --max 1 -o json'
+step 'weir topic offsets jobs --at 2020-01-01T00:00:00Z -o json'
+step 'weir publish jobs later --delay 1h -o json'
+step 'weir scheduled list jobs -o json'
+step 'weir exchange create events --type topic -o json'
+step 'weir exchange bind events jobs --key job -o json'
+step 'weir exchange list -o json'
+step 'weir exchange describe events -o json'
+step 'weir backup --topic jobs jobs.backup -o json'
+step 'weir backup inspect jobs.backup -o json'
+step 'weir exchange unbind events jobs --key job -o json'
+step 'weir exchange delete events -o json'
+step 'weir subscription purge work -o json'
+step 'weir subscription purge work --yes -o json'
+step 'weir topic trim jobs --all --skip-backlogs --yes -o json'
+step 'weir subscription delete work -o json'
+step 'weir topic delete jobs -o json'
+step 'weir restore jobs.backup -o json'
+step 'weir restore --abort -o json'
+await 'weir group describe g -o json | jq -e ".members == []"'
+step 'weir group delete g --yes -o json'
+step 'weir cluster health --wait 100s -o json | jq -c "map_values(if type == \"array\" then [] else . end)"'
+step 'weir doctor -o json'
+step 'weir top --samples 1 --interval 1s -o json | jq -c "map_values(if type == \"array\" then [] else . end)"'
+step 'weir man --folder man -o json'
+step 'weir certificates --folder pki --broker b1 --client admin -o json'
+step 'weir context add local --server "$WEIR_SERVER" -o json'
+step 'weir context use local -o json'
+step 'weir context list -o json'
+step 'weir context use --none -o json'
+step 'weir context remove local -o json'
+
+step 'weir topic create prices --partitions 1 -o json'
+step 'weir subscription create pricing --topic prices --mode shared --start earliest -o json'
+weir reply prices 3 --subscription pricing --max 1 -o json >reply.json 2>reply.log &
+step 'weir request prices apples --timeout 100s -o json'
+wait $!
+step 'cat reply.json # weir reply'
+
+# kcat commits only at the end of its input, so its transaction stays open.
+mkfifo input
+kcat -P -b "$kafka" -t prices -X transactional.id=till <input 2>kcat.log &
+producer=$!
+exec 4>input
+seq 1000 >&4
+await 'weir transaction list -o json | grep till'
+step 'weir transaction list -o json'
+step 'weir transaction describe till -o json'
+step 'weir transaction rollback till --yes -o json'
+exec 4>&-
+wait "$producer" || true
+
 step 'weir subscription delete mail -o json'
 step 'weir topic delete addresses -o json'
 echo token >token
@@ -217,6 +279,16 @@ step 'echo one | WEIR_TOKEN_FILE=$application weir publish other/orders -o json'
 step 'weir access who-can Read orders -o json'
 step 'weir access suggest -o json'
 step 'weir security revoke --principal user:shop/erp -o json'
+manifest AccessPolicy jobs '{rules: [{from: [{namespace: shop}], allow: [Read], topics: [jobs]}]}' >policy.yaml
+step 'weir policy apply -f policy.yaml -o json'
+step 'weir policy list -o json'
+step 'weir policy delete jobs -o json'
+step 'weir user apply shop/till --new-password-file till.password -o json'
+step 'weir user list -o json'
+step 'weir user delete shop/till -o json'
+step 'weir issuer apply corp --iss https://login.example.org --audience weir --jwks-uri "https://$WEIR_SERVER/keys" -o json'
+step 'weir issuer list -o json'
+step 'weir issuer delete corp -o json'
 step 'WEIR_TLS_SERVER_NAME=other weir whoami -o json'
 step 'WEIR_CERT_FILE=absent weir whoami -o json'
 step 'WEIR_KEY_FILE=absent weir whoami -o json'

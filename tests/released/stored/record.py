@@ -2,6 +2,7 @@
 
 import json
 import lzma
+import shlex
 import subprocess
 import sys
 import tempfile
@@ -18,6 +19,11 @@ VOLATILE = {
     *("oldestUnackedMs", "lagSeconds", "logBytes", "backlogBytes", "holdsBytes"),
     *("inFlight", "skipped", "undecodable", "pushError", "pushErrorMs"),
 }
+# The commands that show what a backup contains begin with one of these.
+BACKED_UP = (
+    *("weir topic list", "weir consume --topic", "weir subscription describe"),
+    *("weir group list", "weir exchange"),
+)
 
 
 def lasting(value: Any) -> Any:
@@ -68,9 +74,18 @@ def record(name: str, parent: Path) -> None:
     with Brokers(data) as brokers:
         for before, after in zip(served, observe(brokers, contents.reads), strict=True):
             assert before == after, f"the release itself serves {before} as {after}"
+        backup = shlex.quote(str(HERE / f"{name}.backup"))
+        brokers.run(f"weir backup {backup} -o json")
         uses = observe(brokers, contents.uses)
+
+    with Brokers(parent / "restored") as brokers:
+        brokers.run(f"weir restore {backup} -o json")
+        brokers.settle()
+        restored = observe(brokers, [line for line in contents.reads if line.startswith(BACKED_UP)])
+
     (HERE / f"{name}.tar.xz").write_bytes(packed)
-    (HERE / f"{name}.json").write_text(formatted({"reads": served, "uses": uses}))
+    parts = {"reads": served, "uses": uses, "restored": restored}
+    (HERE / f"{name}.json").write_text(formatted(parts))
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Records the data of a release with its programs: NAME.tar.xz and NAME.json beside this script.
+# Records the data of a release with its programs: NAME.tar.xz, NAME.backup and NAME.json beside this script.
 set -euo pipefail
 usage='usage: record.sh FOLDER_OF_PROGRAMS NAME'
 programs=$(realpath "${1:?$usage}")

@@ -1,0 +1,3 @@
+module weir.dev/tests/go-names
+
+go 1.26

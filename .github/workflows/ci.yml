@@ -1,4 +1,4 @@
-# Runs .ci/run for every change. For a tag vVERSION, it also releases the programs that were tested: the files of `make dist` as a
+# Runs the stages of .ci/run for every change. For a tag vVERSION, it also releases the programs that were tested: the files of `make dist` as a
 # release, and the image and the chart in the owner's registry at ghcr.io.
 name: CI
 
@@ -21,6 +21,14 @@ defaults:
 
 jobs:
   test:
+    name: ${{ matrix.name }}
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { name: lint, targets: fast }
+          - { name: tests, targets: unit system }
+          - { name: e2e, targets: e2e }
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     # Programs that are built on Debian 12 also run on newer systems. The end-to-end tests start Kubernetes, whose containers
@@ -32,32 +40,17 @@ jobs:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # the tests of upgrades build the last release
-      - uses: actions/setup-go@v5
+      - uses: ./.github/actions/prepare
         with:
-          go-version: "1.26"
-          cache: false
-      - uses: actions/setup-node@v4
-        with:
-          node-version: 20
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          init-shell: none
-      - uses: actions/cache@v4
-        with:
-          path: |
-            ~/.cache/weir/rocksdb-*
-            ~/.cache/weir/tools
-            ~/.cache/weir/e2e
-          key: ${{ hashFiles('Cargo.lock', 'Makefile', 'e2e/cluster/**') }}
-      - run: git config --global --add safe.directory '*'
-      - run: .ci/run
-      - if: github.ref_type == 'tag'
+          cache: ${{ matrix.name }}
+      - run: .ci/run ${{ matrix.targets }}
+      - if: github.ref_type == 'tag' && matrix.name == 'e2e'
         env:
           REPOSITORY: ${{ github.server_url }}/${{ github.repository }}
         run: .ci/run dist DIST="$PWD/dist"
-      - if: github.ref_type == 'tag'
+      - if: github.ref_type == 'tag' && matrix.name == 'e2e'
         run: tar -cf dist.tar dist # an artifact loses the modes of its files
-      - if: github.ref_type == 'tag'
+      - if: github.ref_type == 'tag' && matrix.name == 'e2e'
         uses: actions/upload-artifact@v4
         with:
           name: dist

@@ -38,7 +38,7 @@ fn a_missing_need_fails_the_test() {
     requires(Need::Program("no-such-program"));
 }
 
-/// Returns the recipe of a target, with the variables and the scripts that it names.
+/// Returns the recipe of a target or the command of a suite, with the variables and the scripts that it names.
 fn recipe(root: &Path, target: &str) -> String {
     let makefile = std::fs::read_to_string(root.join("Makefile")).unwrap();
     let is_rule = |line: &str| line.starts_with(&format!("{target}:")) && line.contains("##");
@@ -47,6 +47,14 @@ fn recipe(root: &Path, target: &str) -> String {
     for (name, value) in makefile.lines().filter_map(|line| line.split_once("= ")) {
         text = text.replace(&format!("$({})", name.trim_end_matches([' ', ':', '?'])), value);
     }
+
+    let suites = std::fs::read_to_string(root.join("tests/suites.toml")).unwrap();
+    if let Some(suite) = suites.split("\n[").find(|suite| suite.starts_with(&format!("{target}]")))
+    {
+        let (_, command) = suite.split_once("\ncommand = ").unwrap();
+        text += &command.replace("ignored_system_tests", "--ignored").replace('\'', " ");
+    }
+
     for _ in 0..2 {
         let scripts = text.split([' ', '\t', '\n', '"']).filter(|word| word.ends_with(".sh"));
         let paths = scripts.map(|script| root.join(script.replace("$here/", "e2e/")));

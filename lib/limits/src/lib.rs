@@ -253,6 +253,11 @@ fn in_units(value: u64, units: &[(&str, u64)], smallest: &str) -> String {
     )
 }
 
+/// Name of the argument that says how the other arguments of a binding are combined.
+pub const MATCH: &str = "x-match";
+/// Its values. Without it, all arguments must match.
+pub const MATCH_MODES: [&str; 4] = ["all", "any", "all-with-x", "any-with-x"];
+
 #[cfg(test)]
 mod tests {
     use super::*;

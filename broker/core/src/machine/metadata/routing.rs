@@ -6,10 +6,7 @@ use crate::pattern;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Name of the argument that says how the other arguments of a binding are combined.
-pub const MATCH: &str = "x-match";
-/// Its values. Without it, all arguments must match.
-pub const MATCH_MODES: [&str; 4] = ["all", "any", "all-with-x", "any-with-x"];
+pub use weir_limits::{MATCH, MATCH_MODES};
 
 /// The parts of a message by which it is routed.
 #[derive(Clone, Copy, Debug)]

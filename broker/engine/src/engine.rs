@@ -45,6 +45,10 @@ pub(crate) const APPLIED_WITHIN: Duration = Duration::from_secs(2);
 const CUT_OFF_MAX: Duration = Duration::from_millis(1_500);
 /// Interval at which a call to the metadata leader checks whether that was replaced.
 const CONTROLLER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Time for which an administrator's change waits for the election of a metadata leader.
+const ELECTED_WITHIN: Duration = Duration::from_secs(5);
+/// Interval at which that change looks for the leader.
+const ELECTION_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Limit of repetitions of a command whose metadata changed concurrently.
 const STALE_MAX: u32 = 5;
 /// Default limit of a batch, in bytes. It is Kafka's, which its producers can fill by default.
@@ -366,6 +370,16 @@ impl Engine {
         // waits until the result is applied here, so that the caller's next request sees it
         self.await_version(applied.version).await;
         Ok(applied.number)
+    }
+
+    /// Waits for a metadata leader, but not for longer than an election takes.
+    pub(crate) async fn await_controller(&self) {
+        let elected = async {
+            while self.view.controller().is_none() {
+                tokio::time::sleep(ELECTION_CHECK_INTERVAL).await;
+            }
+        };
+        let _ = tokio::time::timeout(ELECTED_WITHIN, elected).await;
     }
 
     /// Waits until a broker no longer leads the metadata group. A failed machine ends no call.

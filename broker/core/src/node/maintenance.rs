@@ -486,7 +486,11 @@ pub(super) fn needed_from(meta: &Metadata, topic: TopicId, state: &PartitionStat
     let declared = readers.map(|id| (id, state.cursors.get(id).map_or(0, |c| c.position())));
     // The metadata here may be outdated, so the cursors in the log count, too.
     let positions = declared.chain(state.cursors.iter().map(|(id, c)| (id, c.position())));
-    let holds = |id| !meta.subscription_by_id(SubscriptionId(id)).is_some_and(is_exempt);
+    let holds = |id| match meta.subscription_by_id(SubscriptionId(id)) {
+        Some(subscription) => !is_exempt(subscription),
+        // Ids are never used again, so an earlier one is that of a deleted subscription.
+        None => id > meta.last_id,
+    };
     let held = positions.filter(|(id, _)| holds(*id)).map(|(_, position)| position);
     held.chain(state.transactions.first_open()).min()
 }

@@ -11,9 +11,10 @@ use crate::declarations::Object;
 use crate::engine::placements;
 use crate::error::{Error, ErrorKind};
 use crate::facade::broker::Broker;
+use crate::queues::visibility;
 use tokio::sync::MutexGuard;
 use weir_core::effects::Refusal;
-use weir_core::features::{LEVEL_KAFKA, LEVEL_PAUSE};
+use weir_core::features::{LEVEL_KAFKA, LEVEL_PAUSE, LEVEL_QUEUES};
 use weir_core::machine::metadata::command::{
     ApplySubscription, ApplyTopic, Command, CommandKind, Delete, MetadataError, OpenRedrive,
     RaiseFeatureLevel, SetPhase, TakeSnapshot,
@@ -115,8 +116,23 @@ impl Broker {
         Err(Error::new(ErrorKind::InternalName, text))
     }
 
+    /// Lets the caller's next request see a change at whichever broker it arrives. Below this level,
+    /// a broker may lack the call by which it is asked.
+    async fn spread(&self) {
+        if self.engine.view.metadata().feature_level() >= LEVEL_QUEUES {
+            Box::pin(visibility::spread(&self.engine)).await;
+        }
+    }
+
+    async fn propose(&self, command: impl Into<Command>) -> Result<u64, Error> {
+        self.engine.await_controller().await;
+        let number = self.engine.propose(command).await?;
+        self.spread().await;
+        Ok(number)
+    }
+
     async fn change(&self, change: impl Into<Command>) -> Result<u64, Error> {
-        self.engine.propose(change).await?;
+        self.propose(change).await?;
         Ok(self.engine.view.metadata().version)
     }
 
@@ -124,7 +140,9 @@ impl Broker {
         &self,
         decide: impl Fn(&Metadata) -> Result<Command, Error>,
     ) -> Result<u64, Error> {
+        self.engine.await_controller().await;
         self.engine.propose_with_retry(decide).await?;
+        self.spread().await;
         Ok(self.engine.view.metadata().version)
     }
 
@@ -429,7 +447,7 @@ impl Broker {
         }
         let open = OpenRedrive { subscription: subscription.clone() };
         let act = self.act(session, "OpenRedrive", &subscription);
-        act.end(self.engine.propose(CommandKind::OpenRedrive(open)).await)?;
+        act.end(self.propose(CommandKind::OpenRedrive(open)).await)?;
         let gone = || {
             let text = format!("subscription {subscription} was deleted in the meantime");
             self.engine.not_found(ErrorKind::NotFound, text)
@@ -445,7 +463,7 @@ impl Broker {
         self.engine.authorize(session, Action::Administer, Resource::Cluster)?;
         let broker = state::Broker { name, ..Default::default() };
         let act = self.act(session, "AddBroker", &broker.name);
-        act.end(self.engine.propose(CommandKind::Expect(broker)).await)
+        act.end(self.propose(CommandKind::Expect(broker)).await)
     }
 
     /// Moves everything off a broker and removes it, or cancels that.
@@ -495,9 +513,7 @@ impl Broker {
         self.engine.authorize(session, Action::Administer, Resource::Cluster)?;
         let to = self.engine.view.metadata().common_level().number();
         let act = self.act(session, "FinalizeUpgrade", &format!("feature level {to}"));
-        act.end(
-            self.engine.propose(CommandKind::RaiseFeatureLevel(RaiseFeatureLevel { to })).await,
-        )?;
+        act.end(self.propose(CommandKind::RaiseFeatureLevel(RaiseFeatureLevel { to })).await)?;
         Ok(to)
     }
 }

@@ -16,7 +16,7 @@ mod owners;
 mod route;
 mod state;
 mod supervisor;
-mod visibility;
+pub(crate) mod visibility;
 
 pub use declare::{FoundQueue, MESSAGE_BYTES_MAX, QueueSpec};
 pub use owners::Ownership;

@@ -90,7 +90,7 @@ impl Visibility {
 }
 
 /// Waits until every other broker has the metadata that this one has, or has no lease any more.
-pub(super) async fn spread(engine: &Engine) {
+pub(crate) async fn spread(engine: &Engine) {
     let meta = engine.view.metadata();
     let runs = |b: &&Broker| matches!(b.phase(), Phase::Active | Phase::Draining);
     let others = meta.brokers.values().filter(runs).filter(|b| b.id != engine.view.broker.0);

@@ -155,3 +155,14 @@ async fn records_are_deleted_only_before_the_first_pending_offset() {
     eventually("it is audited", async || acts(&broker).contains(&act)).await;
     broker.running.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_broker_knows_a_change_once_it_is_answered() {
+    let trio = crate::trio::Trio::open().await;
+    let spec = v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() };
+    for at in 0..30 {
+        let version = node::apply_topic(trio.channel(at % 3).await, &format!("t{at}"), spec).await;
+        assert!(trio.brokers.iter().all(|broker| broker.view.metadata().version >= version));
+    }
+    trio.stop().await;
+}

@@ -30,6 +30,32 @@ fn deleted_records_free_their_space_unless_a_subscription_needs_them() {
 }
 
 #[test]
+fn a_deleted_subscription_holds_no_records_but_one_that_is_not_known_yet_does() {
+    use weir_core::machine::metadata::command::Delete;
+
+    let mut meta = formed(1, TopicSpec::default());
+    meta.apply(&subscription(SubscriptionSpec::default())).unwrap();
+    let mut node = start(1, &meta, Limits::default());
+    let group = node.partition;
+    node.pass_time(50, 1_000);
+    node.produce(1, 10, b"value");
+    node.settle();
+
+    let subscription = meta.last_id + 100;
+    let cursors = vec![CursorUpdate { subscription, seek: Some(5), ..Default::default() }];
+    node.control(Ticket(1), group, &Control { cursors, ..Default::default() });
+    let delete = Delete { name: "default/s".into(), ..Default::default() };
+    node.command(Ticket(2), &CommandKind::DeleteSubscription(delete).into());
+    node.settle();
+
+    let refused = Reply::Refused(Refusal::Unacknowledged { offset: 5 });
+    for (offset, reply) in [(6, refused), (5, Reply::Done)] {
+        node.delete_records(Ticket(3), group, offset);
+        assert_eq!(node.settle(), [(Ticket(3), reply)]);
+    }
+}
+
+#[test]
 fn an_adopted_group_keeps_its_offsets_and_holds_records_only_on_request() {
     for holds_retention in [false, true] {
         let meta = formed(1, TopicSpec { retention_ms: 1_000, ..Default::default() });

@@ -2,6 +2,7 @@
 
 mod backlogs;
 mod compaction;
+mod counters;
 mod deliveries;
 mod fold;
 mod gateway;
@@ -87,7 +88,7 @@ table! {
         pub unfiltered: IntCounterVec = "weir_unfiltered_messages_total" ["subscription"],
         /// Messages skipped because the filter could not be evaluated, as for a header that is
         /// missing or is not a number
-        pub(crate) filter_failures: IntCounterVec = "weir_subscription_filter_failures_total"
+        pub(crate) filter_failures: counters::CounterMap = "weir_subscription_filter_failures_total"
             ["subscription", "topic", "partition"],
         /// Scheduled messages that are due and that their topic refuses; they are retained
         pub scheduled_refused: IntCounter = "weir_scheduled_refused_total",
@@ -523,5 +524,14 @@ mod tests {
             names_with(&metrics, "weir_records_in_total{topic=\"default/gone\"} 3").len(),
             1
         );
+    }
+
+    #[test]
+    fn partitions_whose_labels_read_alike_when_joined_count_their_own_filter_failures() {
+        let metrics = Metrics::default();
+        for labels in [["n/s", "n/t1", "10"], ["n/s", "n/t11", "0"]] {
+            metrics.filter_failures.with_label_values(&labels).inc();
+        }
+        assert_eq!(names_with(&metrics, "weir_subscription_filter_failures_total{").len(), 2);
     }
 }

@@ -1,5 +1,6 @@
 //! The series of all metrics, and how they are created.
 
+use super::counters::CounterMap;
 use super::histogram::{Histogram, HistogramVec};
 use super::sampled::SampledGauge;
 use parking_lot::Mutex;
@@ -47,6 +48,12 @@ impl<T: MetricVecBuilder> Labelled for MetricVec<T> {
                 let _ = self.remove(&labels); // somebody else removed it
             }
         }
+    }
+}
+
+impl Labelled for CounterMap {
+    fn keep(&self, keeps: &dyn Fn(&str, &str) -> bool) {
+        self.retain(keeps);
     }
 }
 
@@ -122,6 +129,14 @@ fn describe(name: &str, help: &str, labels: &[&str]) -> Desc {
 impl Register for SampledGauge {
     fn register(series: &Series, name: &str, help: &str, labels: &[&str]) -> Self {
         series.add(Self::new(describe(name, help, labels)))
+    }
+}
+
+impl Register for CounterMap {
+    fn register(series: &Series, name: &str, help: &str, labels: &[&str]) -> Self {
+        let metric = Self::new(describe(name, help, labels));
+        series.labelled.lock().push(Box::new(metric.clone()));
+        series.add(metric)
     }
 }
 

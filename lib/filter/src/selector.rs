@@ -13,6 +13,8 @@ const WORK_INLINE_MAX: usize = 200_000;
 const VALUE_BYTES_MAX: usize = 16 << 10;
 /// A selector sees only this number of the last headers, for the same reason.
 const HEADERS_MAX: usize = 4_096;
+/// Fields of JMS that change with each delivery, whereas a selector judges a message once.
+const DELIVERY_FIELDS: [&str; 2] = ["JMSRedelivered", "JMSXDeliveryCount"];
 
 /// A parsed selector.
 pub struct Selector(sql::Selector);
@@ -22,6 +24,19 @@ impl Selector {
     pub fn parse(text: &str) -> Result<Option<Self>, Error> {
         let parsed = (!text.is_empty()).then(|| sql::Selector::parse(text).map(Self));
         parsed.transpose().map_err(|why| Error::new(why.to_string()))
+    }
+
+    /// Checks a client's selector. Unlike a stored one, it must not name a field of the delivery.
+    pub fn check(text: &str) -> Result<(), Error> {
+        Self::parse(text)?;
+        match sql::Selector::properties(text).find(|name| DELIVERY_FIELDS.contains(&name.as_str()))
+        {
+            Some(name) => Err(Error::new(format!(
+                "a selector cannot read {name}, which changes with each delivery; \
+                 test it in the consumer, or set a delivery limit"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Returns true if the selector is TRUE for a message.
@@ -46,6 +61,7 @@ fn property<'a>(record: &'a Record, name: &str) -> Value<'a> {
     let text = match name {
         "JMSTimestamp" => return Value::Number(Number::Exact(record.timestamp_ms)),
         "JMSXGroupID" => record.key.as_deref(),
+        "JMSXGroupSeq" => header("weir-group-sequence").or_else(|| header(name)),
         "JMSPriority" => header("weir-priority").or(Some(b"0")),
         "JMSExpiration" => header("weir-expires-ms").or(Some(b"0")),
         "JMSMessageID" => header("message-id"),
@@ -66,6 +82,7 @@ fn property<'a>(record: &'a Record, name: &str) -> Value<'a> {
         Some(tag) if b"bBsuIilLfd".contains(&tag) => {
             untyped.number().map_or(untyped, Value::Number)
         }
+        _ if matches!(name, "JMSMessageID" | "JMSCorrelationID") => Value::Id(text),
         _ => untyped,
     }
 }
@@ -103,6 +120,28 @@ mod tests {
         assert!(selects("text = '2' AND n = 2 AND JMSType = 'car'"));
         assert!(selects("JMSDeliveryMode = 'PERSISTENT'"));
         assert!(!selects("text = 2") && !selects("n = '2'"));
+        assert!(selects("NOT (n = '2') AND NOT (n <> '2')") && !selects("NOT (missing = '2')"));
+    }
+
+    #[test]
+    fn ids_and_group_sequences_match_as_jms_shows_them() {
+        let headers =
+            [("message-id", "7"), ("weir-correlation-id", "k"), ("weir-group-sequence", "3")];
+        let headers = headers.map(|(name, value)| (name.into(), Some(value.into()))).into();
+        let record = Record { headers, ..Default::default() };
+        let selects = |text| Selector::parse(text).unwrap().unwrap().selects(&record);
+        assert!(selects(
+            "JMSMessageID = 'ID:AMQP_ULONG:7' AND JMSMessageID = '7' AND JMSMessageID = 7"
+        ));
+        assert!(selects("JMSCorrelationID IN ('ID:AMQP_BINARY:6B') AND JMSXGroupSeq = 3"));
+        assert!(!selects("JMSMessageID IN ('ID:AMQP_ULONG:17', 'ID:AMQP_BINARY:3737')"));
+    }
+
+    #[test]
+    fn a_field_of_the_delivery_is_refused_by_name_unless_the_selector_is_stored() {
+        let text = "a = 1 OR JMSXDeliveryCount < 3";
+        assert!(Selector::check(text).unwrap_err().message.contains("read JMSXDeliveryCount"));
+        assert!(Selector::parse(text).is_ok() && Selector::check("a = 'JMSRedelivered'").is_ok());
     }
 
     #[test]

@@ -3,10 +3,10 @@
 const PREFIX: &[u8] = b"weir-";
 /// The names after the prefix that mean something in a stored record, apart from `dead-*`.
 #[rustfmt::skip]
-const KNOWN: [&str; 20] = [
+const KNOWN: [&str; 21] = [
     "routing-key", "exchange", "delivery-mode", "types", "correlation-id", "expires-ms", "only-for",
     "priority", "reply-to", "rocketmq", "amqp-priority", "expiration", "timestamp", "type",
-    "user-id", "app-id", "cluster-id", "frame", "amqp10", "sender",
+    "user-id", "app-id", "cluster-id", "frame", "amqp10", "sender", "group-sequence",
 ];
 
 /// Returns true for a name that begins like a header of Weir, in any letter case, and that has no

@@ -2,7 +2,8 @@
 //!
 //! The logic has three values. A missing property, unlike types, an overflow and a division by zero
 //! give UNKNOWN, and only TRUE selects a message. Properties are text. A property counts as a
-//! number or a truth value only where the other operand is one. Evaluation does not allocate.
+//! number or a truth value only where the other operand is one. As in JMS, a property that has a type
+//! gives FALSE when it is compared with another type. Evaluation does not allocate.
 
 mod like;
 mod parser;
@@ -33,6 +34,14 @@ impl Selector {
         }
         let (root, nodes) = parser::parse(tokens::split(text)?)?;
         Ok(Self { root, nodes })
+    }
+
+    /// Returns the names of the properties that a selector reads; none if it is malformed.
+    pub fn properties(text: &str) -> impl Iterator<Item = String> {
+        tokens::split(text).into_iter().flatten().filter_map(|(token, _)| match token {
+            tokens::Token::Name(name) => Some(name),
+            _ => None,
+        })
     }
 
     /// Number of nodes. Evaluating one takes at most time linear in the size of the properties.

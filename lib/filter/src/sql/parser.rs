@@ -1,5 +1,5 @@
 //! Builds the tree of a selector by recursive descent. The operators bind in this order, weakest
-//! first: OR, AND, NOT, predicates, `+` and `-`, `*` and `/`, signs.
+//! first: OR, AND, NOT, predicates, `+` and `-`, `*`, `/` and `%`, signs.
 
 use super::like::Like;
 use super::tokens::{SelectorError, Token};
@@ -25,7 +25,8 @@ const COMPARISONS: [(&str, Comparison); 6] = [
     (">=", Ordering::is_ge),
 ];
 const SIGNS: [(&str, Operator); 2] = [("+", Operator::Add), ("-", Operator::Subtract)];
-const FACTORS: [(&str, Operator); 2] = [("*", Operator::Multiply), ("/", Operator::Divide)];
+const FACTORS: [(&str, Operator); 3] =
+    [("*", Operator::Multiply), ("/", Operator::Divide), ("%", Operator::Remainder)];
 
 /// Returns the tree and the number of its nodes.
 pub(super) fn parse(tokens: Vec<(Token, usize)>) -> Parsed<(Node, usize)> {

@@ -5,7 +5,8 @@ use super::value::Number;
 const KEYWORDS: [&str; 11] =
     ["AND", "OR", "NOT", "IS", "NULL", "TRUE", "FALSE", "BETWEEN", "IN", "LIKE", "ESCAPE"];
 /// Longer symbols come before their prefixes.
-const SYMBOLS: [&str; 13] = ["<>", "<=", ">=", "=", "<", ">", "+", "-", "*", "/", "(", ")", ","];
+const SYMBOLS: [&str; 14] =
+    ["<>", "<=", ">=", "=", "<", ">", "+", "-", "*", "/", "%", "(", ")", ","];
 
 /// Reason why a text is not a selector.
 #[derive(Debug, thiserror::Error)]
@@ -57,10 +58,13 @@ fn read(first: char, text: &str) -> Result<(Token, &str), &'static str> {
         '\'' => quoted(first, &text[1..]).map(|(text, rest)| (Token::Text(text), rest)),
         '"' => quoted(first, &text[1..]).map(|(name, rest)| (Token::Name(name), rest)),
         '0'..='9' | '.' => {
-            let is_sign = |at: usize, c| matches!(c, '+' | '-') && text[..at].ends_with(['e', 'E']);
+            let is_hex = text.starts_with("0x") || text.starts_with("0X");
+            let is_sign = |at: usize, c| {
+                !is_hex && matches!(c, '+' | '-') && text[..at].ends_with(['e', 'E'])
+            };
             let end = text.char_indices().find(|(at, c)| !is_in_name(*c) && !is_sign(*at, *c));
             let (digits, rest) = text.split_at(end.map_or(text.len(), |(at, _)| at));
-            let number = Number::parse(digits.as_bytes());
+            let number = Number::literal(digits);
             Ok((Token::Number(number.ok_or("use a number such as 7, 0.5 or 1e3")?), rest))
         }
         _ if is_in_name(first) => {

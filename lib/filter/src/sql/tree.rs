@@ -53,7 +53,13 @@ impl Node {
                 let result = of(first).number().and_then(|first| rest.iter().try_fold(first, step));
                 return result.map_or(Value::Null, Value::Number);
             }
-            Self::Compare(nodes, holds) => of(&nodes[0]).compare(of(&nodes[1])).map(holds),
+            Self::Compare(nodes, holds) => {
+                let [left, right] = nodes.each_ref().map(of);
+                left.compare(right).map(holds).or_else(|| {
+                    let has_property = nodes.iter().any(|node| matches!(node, Self::Property(_)));
+                    (has_property && left.is_typed() && right.is_typed()).then_some(false)
+                })
+            }
             Self::Between(nodes) => {
                 let [value, low, high] = nodes.each_ref().map(of);
                 let above = value.compare(low).map(Ordering::is_ge);

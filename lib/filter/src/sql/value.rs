@@ -27,6 +27,8 @@ pub enum Value<'a> {
     Text(&'a [u8]),
     /// Text that takes the type of the other operand, such as the value of a header.
     Untyped(&'a [u8]),
+    /// A message id. It is untyped, and also equals the text that JMS shows for it.
+    Id(&'a [u8]),
 }
 
 /// An arithmetic operator.
@@ -36,12 +38,28 @@ pub(super) enum Operator {
     Subtract,
     Multiply,
     Divide,
+    Remainder,
 }
 
 impl Number {
     pub(super) fn parse(text: &[u8]) -> Option<Self> {
         let text = str::from_utf8(Some(text).filter(|t| t.len() <= NUMBER_BYTES_MAX)?).ok()?;
         text.parse().ok().map(Self::Exact).or_else(|| Self::finite(text.parse().ok()?))
+    }
+
+    /// Parses a literal of Java, such as `7L`, `0x7` or `7f`. A leading zero does not mean octal.
+    pub(super) fn literal(text: &str) -> Option<Self> {
+        let text = text.to_ascii_lowercase();
+        let long = text.strip_suffix('l');
+        if let Some(digits) = long.unwrap_or(&text).strip_prefix("0x") {
+            i64::from_str_radix(digits, 16).ok().map(Self::Exact)
+        } else if let Some(digits) = long {
+            digits.parse().ok().map(Self::Exact)
+        } else if let Some(digits) = text.strip_suffix(['f', 'd']) {
+            Self::finite(digits.parse().ok()?)
+        } else {
+            Self::parse(text.as_bytes())
+        }
     }
 
     fn finite(value: f64) -> Option<Self> {
@@ -73,6 +91,7 @@ impl Number {
                 Operator::Subtract => left.checked_sub(right),
                 Operator::Multiply => left.checked_mul(right),
                 Operator::Divide => left.checked_div(right),
+                Operator::Remainder => left.checked_rem(right),
             };
             return result.map(Self::Exact);
         }
@@ -83,6 +102,7 @@ impl Number {
             Operator::Subtract => left - right,
             Operator::Multiply => left * right,
             Operator::Divide => left / right,
+            Operator::Remainder => left % right,
         })
     }
 }
@@ -91,8 +111,12 @@ impl<'a> Value<'a> {
     pub(crate) fn truth(self) -> Option<bool> {
         match self {
             Self::Truth(truth) => Some(truth),
-            Self::Untyped(text) if text.eq_ignore_ascii_case(b"true") => Some(true),
-            Self::Untyped(text) if text.eq_ignore_ascii_case(b"false") => Some(false),
+            Self::Untyped(text) | Self::Id(text) if text.eq_ignore_ascii_case(b"true") => {
+                Some(true)
+            }
+            Self::Untyped(text) | Self::Id(text) if text.eq_ignore_ascii_case(b"false") => {
+                Some(false)
+            }
             _ => None,
         }
     }
@@ -100,24 +124,44 @@ impl<'a> Value<'a> {
     pub(crate) fn number(self) -> Option<Number> {
         match self {
             Self::Number(number) => Some(number),
-            Self::Untyped(text) => Number::parse(text),
+            Self::Untyped(text) | Self::Id(text) => Number::parse(text),
             _ => None,
         }
     }
 
     pub(super) fn text(self) -> Option<&'a [u8]> {
         match self {
-            Self::Text(text) | Self::Untyped(text) => Some(text),
+            Self::Text(text) | Self::Untyped(text) | Self::Id(text) => Some(text),
             _ => None,
         }
+    }
+
+    pub(super) fn is_typed(self) -> bool {
+        matches!(self, Self::Truth(_) | Self::Number(_) | Self::Text(_))
     }
 
     /// Returns `None` for a missing value or unlike types. Texts are compared by their bytes.
     pub(super) fn compare(self, other: Self) -> Option<Ordering> {
         match (self, other) {
+            (Self::Id(id), Self::Text(text)) | (Self::Text(text), Self::Id(id))
+                if shows_id(text, id) =>
+            {
+                Some(Ordering::Equal)
+            }
             (Self::Number(_), _) | (_, Self::Number(_)) => self.number()?.compare(other.number()?),
             (Self::Truth(_), _) | (_, Self::Truth(_)) => Some(self.truth()?.cmp(&other.truth()?)),
             _ => Some(self.text()?.cmp(other.text()?)),
         }
     }
+}
+
+/// Returns true if JMS shows an id of AMQP 1.0 as this text, whose prefix names the id's type.
+fn shows_id(text: &[u8], id: &[u8]) -> bool {
+    let Some(typed) = text.strip_prefix(b"ID:AMQP_") else { return false };
+    if let Some(hex) = typed.strip_prefix(b"BINARY:") {
+        let digits =
+            id.iter().flat_map(|byte| [byte >> 4, byte & 15]).map(|digit| Some(digit.into()));
+        return hex.iter().map(|digit| char::from(*digit).to_digit(16)).eq(digits);
+    }
+    matches!(typed.strip_suffix(id), Some(b"UUID:" | b"ULONG:" | b"STRING:" | b"NO_PREFIX:"))
 }

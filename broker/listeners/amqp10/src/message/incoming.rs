@@ -161,6 +161,7 @@ pub fn read_message<'a>(bytes: &'a [u8], user: &str) -> Result<Message<'a>, Faul
     add(names::CORRELATION_ID, text_of(correlation_id).1);
     add(names::TYPE, text_of(subject).1);
     add(names::USER_ID, claimed);
+    add("weir-group-sequence", text_of(sequence).1.filter(|_| group.text().is_some()));
     // other protocols do not read the annotation, so the address gets its kind
     let reply_topic =
         reply_to.text().filter(|name| replies_to_topic && Address::parse(name).is_none());

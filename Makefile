@@ -163,6 +163,7 @@ docs: ## build the documentation as a book: target/book/index.html
 generate: export WEIR_BLESS := 1
 generate: check-generated ## write the gRPC code, the resource definitions and the tables of the book's reference
 	./clients/generate.sh
+	./tests/differential/intended.py
 check-generated: rocksdb
 	./tests/suites.py check
 	$(TEST) --test generated

@@ -6,7 +6,7 @@ mod template;
 pub(crate) use printer::{print, print_bytes};
 
 use crate::redrive::{self, Progress};
-use crate::{Output, args, position, usage};
+use crate::{Output, args, held_back, position, usage};
 use clap::Args;
 use printer::{Line, Printer};
 use std::io::IsTerminal as _;
@@ -174,6 +174,7 @@ pub(crate) async fn consume(client: &Client, args: Consume, output: Output) -> a
     if let Some(from) = args.from.filter(|_| !weir_proto::is_pattern(topic)) {
         position::check_partition(client, topic, args.partition, from, output).await?;
     }
+    held_back::note(reader.held_back(), output);
     let printer = args.printer(topic, output);
     let mut left = args.max.unwrap_or(u64::MAX);
     while left > 0
@@ -246,6 +247,9 @@ async fn consume_subscription(
         output.note(format_args!(
             "subscription {name} is paused; `weir subscription resume` ends that"
         ));
+    }
+    if let Some(found) = client.cluster().subscription(name).filter(|_| args.until_end) {
+        held_back::note_of(client, &found.topics, None, output).await;
     }
     let printer = args.printer(&spec.topic, output);
     let (passed_over, mut skipped) = mpsc::channel(SKIPPED_MAX);

@@ -20,6 +20,7 @@ mod doctor;
 mod examples;
 mod group;
 mod health;
+mod held_back;
 mod kubectl;
 mod man;
 mod objects;

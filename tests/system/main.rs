@@ -43,3 +43,4 @@ mod stubs;
 mod subscriptions;
 mod transactions;
 mod transports;
+mod undecided;

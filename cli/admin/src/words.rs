@@ -8,6 +8,14 @@ pub fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
+/// Explains the records that readers do not see yet; `None` if there are none.
+pub fn held_back(records: u64) -> Option<String> {
+    let records = (records > 0).then(|| counted(records, "record"))?;
+    Some(format!(
+        "an open transaction hides {records} until it ends; `weir transaction list` shows it"
+    ))
+}
+
 /// Returns a duration in one unit, rounded down, such as `90s` or `5m`.
 pub fn age(ms: u64) -> String {
     match ms / 1_000 {

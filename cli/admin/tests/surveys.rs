@@ -192,6 +192,8 @@ fn each_cause_of_a_lag_is_told_from_the_others() {
         (|s| position(s).oldest_ms = Some(NOW_MS + 900), slow, ""),
         (|s| s.metadata.subscriptions[0].internal = true, slow, ""),
         (|s| position(s).consumers = 0, slow, "NoConsumers"),
+        (|s| partition(s).held_back = 100, slow, "OpenTransaction"),
+        (|s| partition(s).held_back = 99, slow, "ConsumersTooSlow"),
         (|s| position(s).acked_above = 101, slow, "MessageBlocks"),
         (|s| position(s).oldest_failures = 2, slow, "MessageBlocks"),
         (|s| position(s).oldest_failures = 1, slow, "ConsumersTooSlow"),

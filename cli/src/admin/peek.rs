@@ -1,6 +1,6 @@
 //! `weir subscription peek`.
 
-use crate::{Output, args, consume};
+use crate::{Output, args, consume, held_back};
 use weir_admin::messages::Event;
 use weir_admin::pending::Pending;
 use weir_client::Client;
@@ -37,6 +37,9 @@ pub(super) async fn peek(client: &Client, args: Peek, output: Output) -> anyhow:
             }
             Event::Gap(gap) => output.note(gap),
         }
+    }
+    if printed < args.max {
+        held_back::note_of(client, &found.topics, args.partition, output).await;
     }
     if printed == 0 {
         output.note(format_args!("no message waits for subscription {}", found.name));

@@ -92,6 +92,7 @@ pub(super) async fn purge(
     let topics = found.topics.iter().filter_map(|topic| cluster.topic(topic));
     let partitions: usize = topics.map(|topic| topic.partitions.len()).sum();
     anyhow::ensure!(logs.len() >= partitions, "a partition of {name} has no leader; retry");
+    crate::held_back::note(logs.iter().map(|log| log.held_back).sum(), output);
     // taken before the question, so that later messages are kept
     let ends: Offsets =
         logs.iter().map(|log| (log.group, log.high_watermark - log.held_back)).collect();

@@ -430,6 +430,7 @@ fn limit_lines(
     let resume = "nothing is delivered until `weir subscription resume`";
     let lines = [
         ("paused", spec.paused.then(|| resume.to_owned())),
+        ("held back", words::held_back(rows.iter().map(|(log, _)| log.held_back).sum())),
         ("push refused", refusal.cloned()),
         ("push error", push_error),
         ("skipped", (unselected + undecodable > 0).then_some(skipped)),
@@ -556,6 +557,7 @@ async fn describe_subscription(client: &Client, name: &str, output: Output) -> a
                 "end": p.high_watermark, "backlog": s.backlog, "backlogBytes": s.backlog_bytes,
                 "ackedAbove": s.acked_above, "oldestUnackedMs": age(s), "consumers": s.consumers,
                 "stalledBy": (!s.stalled_by.is_empty()).then_some(&s.stalled_by),
+                "heldBack": p.held_back,
                 "inFlight": s.in_flight, "skipped": s.skipped, "undecodable": s.undecodable,
                 "backlogFull": s.backlog_full, "expired": s.expired, "overflowed": s.overflowed})
         };

@@ -216,6 +216,9 @@ fn in_sync(status: &v1::PartitionStatus) -> Vec<u64> {
 async fn print_latest(client: &Client, get: Get, output: Output) -> anyhow::Result<()> {
     let Get { topic: TopicName { name }, key, partition } = get;
     let latest = consumer::latest(client, &name, partition, key.clone().into_vec()).await?;
+    let partition = latest.as_ref().map(|message| message.partition).or(partition);
+    crate::held_back::note_of(client, &[client.full_name(&name)], partition, output).await;
+
     let latest = latest.ok_or_else(|| Error::Refused {
         code: tonic::Code::NotFound,
         reason: "NO_KEY".to_owned(),

@@ -193,6 +193,9 @@ pub(super) async fn trim(client: &Client, args: Trim, output: Output) -> anyhow:
         return Err(refused(Code::FailedPrecondition, "CONFLICT", message));
     }
     let cuts = cuts(client, topic, &args).await?;
+    if args.all {
+        crate::held_back::note(cuts.iter().map(|cut| cut.log.held_back).sum(), output);
+    }
     let losses = losses(&client.cluster(), &cuts, &args)?;
     let records: u64 = cuts.iter().map(Cut::records).sum();
     let mut what = format!("This deletes {} of topic {name}.", counted(records, "record"));

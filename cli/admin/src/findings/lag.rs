@@ -164,7 +164,8 @@ impl Case<'_> {
     /// Explains an old backlog by the first cause that applies.
     fn lag(&self) -> Option<Finding> {
         self.summary.oldest_age_ms.filter(|ms| *ms >= LAGS_FROM_MS && self.summary.backlog > 0)?;
-        let cause = self.no_consumers().or_else(|| self.blocked()).or_else(|| self.rate_limited());
+        let cause = self.no_consumers().or_else(|| self.held_back());
+        let cause = cause.or_else(|| self.blocked()).or_else(|| self.rate_limited());
         Some(cause.or_else(|| self.at_in_flight_limit()).unwrap_or_else(|| self.pace()))
     }
 
@@ -178,6 +179,17 @@ impl Case<'_> {
         };
         let remedy = "start its consumers, or delete it if nobody needs it";
         Some(self.lags("NoConsumers", &cause, remedy))
+    }
+
+    /// Applies if the oldest message of the backlog is one that no consumer can get yet.
+    fn held_back(&self) -> Option<Finding> {
+        let behind = self.summary.positions.iter().filter(|(_, status)| status.backlog > 0);
+        let (log, status) =
+            behind.min_by_key(|(_, status)| status.oldest_ms.unwrap_or(u64::MAX))?;
+        let cause =
+            format!("an open transaction holds back partition {} of {}", log.partition, log.topic);
+        let remedy = "find it with `weir transaction list`; wait for its producer, or roll it back";
+        (status.backlog <= log.held_back).then(|| self.lags("OpenTransaction", &cause, remedy))
     }
 
     /// Finds a message that fails repeatedly, or has outlasted its deadline while most later ones

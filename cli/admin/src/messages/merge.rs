@@ -95,7 +95,7 @@ impl Merge {
                 continue;
             };
             self.buffered_bytes -= batch.batch.len();
-            let Span { log, offsets: unread } = &self.lanes[at].unread;
+            let Span { log, offsets: unread, .. } = &self.lanes[at].unread;
             let offsets = match self.direction {
                 Direction::Forward => unread.start..end_of(&batch).min(unread.end),
                 Direction::Backward => batch.base_offset.max(unread.start)..unread.end,
@@ -131,7 +131,7 @@ impl Merge {
                 }
                 Fetched::Batches(batches, _) => self.buffer(at, batches),
                 Fetched::StartsAt(start) => {
-                    let Span { log, offsets: unread } = &self.lanes[at].unread;
+                    let Span { log, offsets: unread, .. } = &self.lanes[at].unread;
                     let offsets = unread.start..start.min(unread.end);
                     let messages = Err(log.gap(offsets.clone(), Cause::Deleted));
                     self.advance(at, &offsets);

@@ -41,6 +41,8 @@ pub enum Position {
 pub(super) struct Span {
     pub(super) log: Log,
     pub(super) offsets: Range<u64>,
+    /// Records after these offsets that may belong to the query, and that an open transaction hides.
+    pub(super) held_back: u64,
 }
 
 impl Query {
@@ -98,7 +100,8 @@ impl Query {
         };
         log.topic_id = from.topic_id; // the client's metadata may be older
         let end = self.until.offset(&log, &until).min(until.high_watermark);
-        Ok(Span { offsets: self.from.offset(&log, &from)..end, log })
+        let held_back = if end == until.high_watermark { until.held_back } else { 0 };
+        Ok(Span { offsets: self.from.offset(&log, &from)..end, log, held_back })
     }
 }
 

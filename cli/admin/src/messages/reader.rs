@@ -22,6 +22,7 @@ pub struct Reader {
     query: Query,
     stored: Merge,
     tail: Option<Tail>,
+    held_back: u64,
     ready: std::vec::IntoIter<Event>,
 }
 
@@ -34,7 +35,13 @@ impl Reader {
             keep_last(client, query, &mut spans, count).await?;
         }
         let stored = Merge::new(client, &spans, Direction::Forward);
-        Ok(Self { query: query.clone(), stored, tail, ready: Vec::new().into_iter() })
+        let held_back = spans.iter().map(|span| span.held_back).sum();
+        Ok(Self { query: query.clone(), stored, tail, held_back, ready: Vec::new().into_iter() })
+    }
+
+    /// Returns the number of stored records that open transactions hid when the reader was opened.
+    pub fn held_back(&self) -> u64 {
+        self.held_back
     }
 
     /// Returns the next message or gap, or `None` at the end. This function is cancellation-safe.

@@ -1,0 +1,40 @@
+//! What the command line says about transactions that are not decided.
+
+use crate::cluster::{good, launch, run};
+use std::io::Write as _;
+use std::process::Command;
+use weir_harness::{Cluster, Spawned, eventually};
+
+/// Returns the output and the notes of a command line whose arguments have no spaces.
+fn said(cluster: &Cluster, line: &str) -> String {
+    let (_, printed, notes) = run(cluster, &Vec::from_iter(line.split(' ')), "");
+    printed + &notes
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_answer_that_lacks_the_records_behind_an_open_transaction_says_so() {
+    let (cluster, client) = launch(Cluster::builder().brokers(1).kafka());
+    good(&cluster, &["topic", "create", "t", "--cleanup-policy=compactAndDelete"], "");
+    good(&cluster, &["subscription", "create", "s", "--topic=t"], "");
+    let lines = [
+        "consume t --until-end",
+        "consume t --last 1",
+        "topic get t k",
+        "topic trim t --all --dry-run",
+        "subscription peek s",
+        "subscription describe s",
+        "subscription purge s --dry-run",
+    ];
+    let has_note = |line| said(&cluster, line).contains("an open transaction hides");
+    assert_eq!(lines.map(has_note), [false; 7]);
+
+    // kcat holds back the end of its input, and commits only when that is closed.
+    let mut kcat = Command::new("kcat");
+    kcat.args(["-P", "-b", &cluster.addresses("kafka")[0], "-t", "t", "-k", "k"]);
+    let (input, mut values) = std::io::pipe().unwrap();
+    let _producer = Spawned::new(kcat.args(["-X", "transactional.id=p"]).stdin(input));
+    values.write_all("open\n".repeat(2_000).as_bytes()).unwrap();
+    let log = async || weir_client::consumer::offsets(&client, "t", 0, None).await.unwrap();
+    eventually("records are held back", async || log().await.held_back > 0).await;
+    assert_eq!(lines.map(has_note), [true; 7]);
+}

@@ -34,8 +34,16 @@ pub(crate) fn is_healthy(found: &[Finding]) -> bool {
     })
 }
 
-/// Surveys the cluster; twice, if the cause of a lag depends on rates.
 pub(crate) async fn examine(client: &Client) -> Result<(Survey, Vec<Finding>), Error> {
+    let (survey, mut found) = survey(client).await?;
+    if !survey.assignments().any(|partition| survey.is_leaderless(partition)) {
+        found.extend(weir_admin::half_messages::parked(client).await);
+    }
+    Ok((survey, found))
+}
+
+/// Surveys the cluster; twice, if the cause of a lag depends on rates.
+async fn survey(client: &Client) -> Result<(Survey, Vec<Finding>), Error> {
     let first = Survey::take(client).await?;
     let found = findings(&first, None);
     if !found.iter().any(|finding| ["Behind", "RateLimited"].contains(&finding.reason)) {

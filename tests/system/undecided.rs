@@ -38,3 +38,24 @@ async fn an_answer_that_lacks_the_records_behind_an_open_transaction_says_so() {
     eventually("records are held back", async || log().await.held_back > 0).await;
     assert_eq!(lines.map(has_note), [true; 7]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deletion_and_a_restore_name_the_half_messages_of_their_topics() {
+    let (cluster, client) = launch(Cluster::builder().brokers(1));
+    for topic in ["deleted", "restored", "other"] {
+        crate::cluster::make_topic(&client, topic, 1, 1).await;
+    }
+    let backup = cluster.data.path().join("backup").display().to_string();
+    good(&cluster, &["backup", "--topic=restored", &backup], "");
+
+    let mut half = weir_client::transaction::HalfMessage::new("order");
+    half.publish("deleted", Default::default());
+    half.publish("restored", Default::default());
+    client.producer_group("shop").prepare(half).await.unwrap();
+
+    assert_eq!(said(&cluster, "topic delete other").trim(), "topic other deleted");
+    for line in ["topic delete deleted", &format!("restore {backup}")] {
+        let said = said(&cluster, line);
+        assert!(said.contains("even if they commit: order of default/shop"), "{line}: {said}");
+    }
+}

@@ -4,6 +4,7 @@ pub mod change;
 pub mod exchanges;
 pub mod findings;
 pub mod groups;
+pub mod half_messages;
 pub mod messages;
 pub mod modes;
 pub mod pending;

@@ -319,6 +319,12 @@ pub(crate) async fn topic(
         }
         Topic::Apply(apply) => apply_files(client, apply, output).await?,
         Topic::Delete { topic: TopicName { name }, confirm } => {
+            if cluster.topic(&name).is_some()
+                && let Some(warning) =
+                    weir_admin::half_messages::warning(client, &[client.full_name(&name)]).await
+            {
+                output.note(warning);
+            }
             if confirm.asks() {
                 confirm.require(removal::of_topic(client, &name).await?, output)?;
             }

@@ -173,6 +173,9 @@ impl Restore<'_> {
     ) -> anyhow::Result<Outcome> {
         seal::seal(self.client, self.id, &self.catalog, &mut self.sealed).await?;
         self.check_readers().await?;
+        if let Some(warning) = seal::half_messages(self.client, &self.catalog).await {
+            observer.note(warning);
+        }
         self.stage(options.replicas).await?;
         let (sender, parts) = mpsc::channel(1);
         let plan = parts::Plan {

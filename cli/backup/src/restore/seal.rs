@@ -48,6 +48,17 @@ pub(super) async fn seal(
     Ok(())
 }
 
+/// Warns of the half messages that wait for a topic which is replaced.
+pub(super) async fn half_messages(client: &Client, catalog: &Catalog) -> Option<String> {
+    let cluster = client.cluster();
+    let names = catalog.topics.iter().map(|topic| topic.name.clone());
+    let replaced = Vec::from_iter(names.filter(|name| cluster.topic(name).is_some()));
+    if replaced.is_empty() {
+        return None;
+    }
+    weir_admin::half_messages::warning(client, &replaced).await
+}
+
 fn has_records(topic: &str, found: &v1::BackupPartition) -> Error {
     let what = if found.topic == topic { "records" } else { "scheduled messages" };
     let message = format!(

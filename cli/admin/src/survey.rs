@@ -1,6 +1,6 @@
 //! The state of a cluster at one time: its metadata, and what the leaders of partitions report.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 use tonic::Status;
 use weir_client::{Client, Error};
@@ -62,6 +62,8 @@ pub struct SubscriptionSummary<'a> {
     pub oldest_age_ms: Option<u64>,
     /// Largest number of consumers in one partition.
     pub consumers: u32,
+    /// Share of its partitions, and so of a rate limit, at the brokers that have some of its backlog.
+    pub lagging_share: f64,
     /// Partitions without a report, which the sums lack.
     pub unreported: usize,
 }
@@ -200,6 +202,7 @@ impl Survey {
         let topics = self.metadata.topics.iter();
         let sizes: HashMap<&str, usize> =
             topics.map(|topic| (topic.name.as_str(), topic.partitions.len())).collect();
+        let leaders: HashMap<u64, u64> = self.assignments().map(|p| (p.group, p.leader)).collect();
         let mut all = Vec::new();
         for subscription in &self.metadata.subscriptions {
             let mut positions = reported.remove(subscription.name.as_str()).unwrap_or_default();
@@ -207,8 +210,13 @@ impl Survey {
                 .sort_by(|(a, _), (b, _)| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
             let read = subscription.topics.iter().filter_map(|topic| sizes.get(topic.as_str()));
             let oldest_ms = positions.iter().filter_map(|(_, s)| s.oldest_ms).min();
+            let behind = positions.iter().filter(|(_, status)| status.backlog > 0);
+            let lagging: HashSet<_> = behind.map(|(log, _)| leaders.get(&log.group)).collect();
+            let led =
+                positions.iter().filter(|(log, _)| lagging.contains(&leaders.get(&log.group)));
             all.push(SubscriptionSummary {
                 subscription,
+                lagging_share: led.count() as f64 / positions.len().max(1) as f64,
                 backlog: positions.iter().map(|(_, s)| s.backlog).sum(),
                 backlog_bytes: positions.iter().map(|(_, s)| s.backlog_bytes).sum(),
                 oldest_age_ms: oldest_ms.map(|ms| self.taken_ms.saturating_sub(ms)),

@@ -209,6 +209,15 @@ fn each_cause_of_a_lag_is_told_from_the_others() {
         ),
         (|s| position(s).acked_above = 5, slow, "ConsumersTooSlow"),
         (|s| spec(s).messages_per_second = Some(10), slow, "RateLimited"),
+        (|s| spec(s).messages_per_second = Some(20), slow, "ConsumersTooSlow"),
+        (
+            |s| {
+                spec(s).messages_per_second = Some(20);
+                s.metadata.topics[0].partitions[1].leader = 2;
+            },
+            slow,
+            "RateLimited",
+        ),
         (|s| spec(s).messages_per_second = Some(1_000), slow, "ConsumersTooSlow"),
         (|s| spec(s).bytes_per_second = Some(1_000), slow, "RateLimited"),
         (|s| spec(s).bytes_per_second = Some(100_000), slow, "ConsumersTooSlow"),

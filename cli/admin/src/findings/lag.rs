@@ -221,14 +221,20 @@ impl Case<'_> {
     fn rate_limited(&self) -> Option<Finding> {
         let average_bytes = self.summary.backlog_bytes as f64 / self.summary.backlog as f64;
         let reaches = |limit: u64, each: f64| {
-            self.rate.is_none_or(|rate| rate.acknowledged * each >= AT_LIMIT * limit as f64)
+            self.rate.is_none_or(|rate| {
+                rate.acknowledged * each >= AT_LIMIT * self.summary.lagging_share * limit as f64
+            })
         };
         let messages = self.spec.messages_per_second.filter(|limit| reaches(*limit, 1.0));
         let bytes = self.spec.bytes_per_second.filter(|limit| reaches(*limit, average_bytes));
         let limit = messages
             .map(|limit| counted(limit, "message"))
             .or(bytes.map(|limit| format!("{} bytes", BYTE_RATE.text(limit))))?;
-        let cause = format!("it is limited to {limit} a second");
+        let mut cause = format!("it is limited to {limit} a second");
+        if self.summary.lagging_share < 1.0 {
+            let percent = 100.0 * self.summary.lagging_share;
+            cause += &format!(", of which the brokers with its backlog have {percent:.0}%");
+        }
         Some(self.lags("RateLimited", &cause, "raise its rate, if the consumers can take more"))
     }
 

@@ -89,6 +89,10 @@ pub(crate) struct Consume {
     /// headers, %h{NAME} one header, %d append time, %T the publisher's time in ms, \t a tab.
     #[arg(long, value_parser = Template::parse, allow_hyphen_values = true)]
     format: Option<Template>,
+    /// With -o raw, print this text after each message instead of a line feed. With --delimiter=
+    /// and --max 1, the output is exactly the value.
+    #[arg(long, allow_hyphen_values = true)]
+    delimiter: Option<String>,
     /// Stop after this many messages.
     #[arg(long, value_parser = args::count)]
     max: Option<u64>,
@@ -109,7 +113,12 @@ impl Consume {
             None if self.name.is_some() || std::io::stdout().is_terminal() => Line::Full,
             None => Line::Short,
         };
-        Printer { output, line, has_topics: weir_proto::is_pattern(topic) }
+        Printer {
+            output,
+            line,
+            delimiter: self.delimiter.clone(),
+            has_topics: weir_proto::is_pattern(topic),
+        }
     }
 
     fn query(&self, topic: &str) -> anyhow::Result<Query> {
@@ -155,6 +164,9 @@ fn position_of(from: From) -> Position {
 pub(crate) async fn consume(client: &Client, args: Consume, output: Output) -> anyhow::Result<()> {
     if args.format.is_some() && output == Output::Json {
         return Err(usage("--format prints text; omit it or -o json"));
+    }
+    if args.delimiter.is_some() && output != Output::Raw {
+        return Err(usage("--delimiter separates raw values; add -o raw"));
     }
     if let Some(subscription) = &args.subscription {
         return consume_subscription(client, subscription, &args, output).await;

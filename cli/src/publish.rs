@@ -130,12 +130,14 @@ fn explain_refusal(mut error: Error) -> Error {
     error
 }
 
-pub(crate) async fn publish(client: &Client, args: Publish, output: Output) -> anyhow::Result<()> {
-    for (name, _) in &args.header {
-        if weir_records::is_ineffective_header(name.as_bytes()) {
-            output.note(weir_records::ineffective_header_warning(name));
-        }
+pub(crate) fn note_headers(headers: &[args::Header], output: Output) {
+    for warning in headers.iter().filter_map(|(name, _)| weir_admin::words::header_warning(name)) {
+        output.note(warning);
     }
+}
+
+pub(crate) async fn publish(client: &Client, args: Publish, output: Output) -> anyhow::Result<()> {
+    note_headers(&args.header, output);
     let key = args.key.clone().map(|key| Bytes::from(key.into_vec()));
     let record = |read: Record| args.complete(read, key.clone());
     let mut input = args.input()?;

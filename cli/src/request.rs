@@ -73,6 +73,7 @@ fn bytes(text: OsString) -> Bytes {
 
 pub(crate) async fn request(client: &Client, args: Request, output: Output) -> anyhow::Result<()> {
     client.topic(&args.topic, Action::Publish).await?;
+    publish::note_headers(&args.header, output);
     let value = match args.value {
         Some(value) => bytes(value),
         None => {
@@ -103,6 +104,7 @@ pub(crate) async fn request(client: &Client, args: Request, output: Output) -> a
 }
 
 pub(crate) async fn reply(client: &Client, args: Reply, output: Output) -> anyhow::Result<()> {
+    publish::note_headers(&args.header, output);
     let mut stop = Stop::new()?;
     let Some(name) = &args.subscription else {
         return tokio::select! {

@@ -331,3 +331,17 @@ async fn a_change_of_a_topic_keeps_its_memory_and_the_retention_of_a_queue() {
     assert_eq!(json_of(c, "topic describe m")["untilAcknowledged"], false);
     assert_eq!(json_of(c, "topic describe q")["untilAcknowledged"], true);
 }
+
+#[test]
+fn values_and_headers_are_read_back_as_they_were_meant() {
+    let c = &Cluster::start(1);
+    weir(c, "topic create t");
+    let value = r#"[{"city":"K\u00f6ln\/\ud83d\ude00"}]"#;
+    let (code, _, notes) = run(c, &["publish", "t", value, "--header", "signature:c2lnbg=="], "");
+    assert!(code == 0 && notes.contains("is named 'signature:c2lnbg'"), "{notes}");
+
+    assert_eq!(weir(c, "consume t --until-end -o raw --delimiter="), value);
+    fails(c, "consume t --until-end --delimiter=,", 2, "add -o raw");
+    assert_eq!(values(c, "consume t --until-end --contains Köln/😀"), value);
+    assert_eq!(values(c, "consume t --until-end --contains Käln"), "");
+}

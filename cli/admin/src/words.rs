@@ -43,3 +43,14 @@ pub fn listed(names: &[impl AsRef<str>]) -> String {
         others => format!("{first} and {others} more"),
     }
 }
+
+/// Warns of a header that a user has typed as `name=value`, and that may not do what was meant.
+pub fn header_warning(name: &str) -> Option<String> {
+    if let Some((meant, _)) = name.split_once(':') {
+        return Some(format!(
+            "the header is named '{name}', up to the first =; for the name '{meant}', write {meant}=VALUE"
+        ));
+    }
+    weir_records::is_ineffective_header(name.as_bytes())
+        .then(|| weir_records::ineffective_header_warning(name))
+}

@@ -19,13 +19,15 @@ pub(super) enum Line {
 pub(super) struct Printer {
     pub(super) output: Output,
     pub(super) line: Line,
+    /// Replaces the line feed of `-o raw`.
+    pub(super) delimiter: Option<String>,
     /// Whether text names the topic, because several are read.
     pub(super) has_topics: bool,
 }
 
 /// Prints a message. Text has the name of its topic only if several topics are read.
 pub(crate) fn print(message: &Message, output: Output, has_topics: bool) -> Result<(), Unwritten> {
-    Printer { output, line: Line::Full, has_topics }.print(message)
+    Printer { output, line: Line::Full, delimiter: None, has_topics }.print(message)
 }
 
 /// Prints bytes and a line feed. Only `-o raw` leaves control characters as they are.
@@ -42,10 +44,8 @@ impl Printer {
         let record = &message.record;
         match (self.output, &self.line) {
             (Output::Json, _) => output::line(to_json(message)),
-            (_, Line::Custom(template)) => print_bytes(&template.render(message), self.output),
-            (Output::Raw, _) => {
-                print_bytes(record.value.as_deref().unwrap_or_default(), Output::Raw)
-            }
+            (_, Line::Custom(template)) => self.delimited(&template.render(message)),
+            (Output::Raw, _) => self.delimited(record.value.as_deref().unwrap_or_default()),
             (_, Line::Short) => output::line(self.short(message)),
             (_, Line::Full) => {
                 let mut line =
@@ -58,6 +58,13 @@ impl Printer {
                 }
                 output::line(line)
             }
+        }
+    }
+
+    fn delimited(&self, bytes: &[u8]) -> Result<(), Unwritten> {
+        match &self.delimiter {
+            Some(delimiter) => output::write(&[bytes, delimiter.as_bytes()].concat()),
+            None => print_bytes(bytes, self.output),
         }
     }
 

@@ -1,5 +1,6 @@
 //! Conditions for the messages that are read.
 
+use serde_json::Value;
 use std::sync::Arc;
 use weir_client::consumer::Message;
 use weir_filter::expression::{self, Verdict};
@@ -7,6 +8,24 @@ use weir_filter::routing::is_routed_to;
 use weir_filter::selector::Selector;
 use weir_proto::v1;
 use weir_proto::v1::SubscriptionMode::{Exclusive, Failover, Group};
+
+/// Also looks into the strings of a JSON document, whose writer may have escaped any character.
+fn contains(part: &str, text: &str) -> bool {
+    part.contains(text)
+        || part.contains('\\')
+            && serde_json::from_str(part).is_ok_and(|json| has_string(&json, text))
+}
+
+fn has_string(json: &Value, text: &str) -> bool {
+    match json {
+        Value::String(string) => string.contains(text),
+        Value::Array(items) => items.iter().any(|item| has_string(item, text)),
+        Value::Object(fields) => {
+            fields.iter().any(|(name, value)| name.contains(text) || has_string(value, text))
+        }
+        _ => false,
+    }
+}
 
 type Condition = Arc<dyn Fn(&Message) -> bool + Send + Sync>;
 
@@ -69,7 +88,7 @@ impl Filter {
         self.and(move |Message { record, .. }| {
             let values = record.headers.iter().map(|(_, value)| value);
             let mut parts = values.chain([&record.key, &record.value]).flatten();
-            parts.any(|part| String::from_utf8_lossy(part).contains(&text))
+            parts.any(|part| contains(&String::from_utf8_lossy(part), &text))
                 || record.headers.iter().any(|(name, _)| name.contains(&text))
         })
     }

@@ -75,6 +75,9 @@ fn record(form: &Address) -> Result<Record, Failure> {
 pub(crate) async fn publish(visit: &Visit) -> Result<Address, Failure> {
     let topic = visit.name("topic")?;
     let record = record(&visit.address)?;
+    let warnings =
+        record.headers.iter().filter_map(|(name, _)| weir_admin::words::header_warning(name));
+    let notes = String::from_iter(warnings.map(|warning| format!(" Note: {warning}.")));
     let partition = visit.address.number("partition")?;
     let options = Options { deadline: PUBLISH_WITHIN, ..Options::default() };
     let producer = Producer::open(visit.client(), &topic, options).await?;
@@ -83,7 +86,7 @@ pub(crate) async fn publish(visit: &Visit) -> Result<Address, Failure> {
         None => producer.send(record).await?,
     };
     let Position { partition, offset } = receipt.await?;
-    let done = format!("Published to partition {partition} at offset {offset}.");
+    let done = format!("Published to partition {partition} at offset {offset}.{notes}");
     let notice = visit.console.notices.add(Notice::Done(done));
     Ok(record::address(&topic, partition, offset).with("notice", notice))
 }

@@ -10,6 +10,7 @@ import threading
 import time
 import uuid
 from collections.abc import Callable
+from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import Any
 
@@ -123,6 +124,8 @@ class Consumer:
         is_committed = self._handled[got.ack_id] = threading.Event()
         try:
             result = self._handler(got)
+            while isinstance(result, Future):  # the work goes on in another thread
+                result = result.result()
         except Reject as rejection:
             nack = v1.NackIdsRequest(**ids, reject=str(rejection)[:255])
         except Fenced:  # every further message would fail, too
@@ -134,7 +137,8 @@ class Consumer:
             log.exception("the handler has failed for %s", place)
             nack = v1.NackIdsRequest(**ids)
         else:
-            if inspect.isawaitable(result):  # its work is not done, so it must not be acknowledged
+            # Its work is not done, so it must not be acknowledged.
+            if inspect.isawaitable(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
                 raise TypeError("the handler is asynchronous; pass a function that waits for it")
         finally:
             self._lease = None

@@ -1,6 +1,7 @@
 """What only the Python package has."""
 
 import shutil
+import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -82,3 +83,24 @@ def test_the_message_of_an_asynchronous_handler_is_not_acknowledged(serve: Serve
     with weir.Client(server, ca_file=ca, token_file=token) as client, pytest.raises(TypeError, match="asynchronous"):
         client.subscribe("mailer", handle)
     assert cluster.position() == 0
+
+
+def test_the_future_that_a_handler_returns_decides_about_its_message(serve: Serve) -> None:
+    cluster = serve()
+    cluster.subscription("mailer")
+    cluster.publish("a")
+    stop = threading.Event()
+    attempts = []
+
+    def work(got: v1.ReceivedMessage) -> None:
+        attempts.append(got.offset)
+        if len(attempts) == 1:
+            raise ConnectionError("the database is down")
+        stop.set()
+
+    server, ca, token = cluster.variables.values()
+    with ThreadPoolExecutor(2) as pool, weir.Client(server, ca_file=ca, token_file=token) as client:
+        consumer = pool.submit(client.subscribe, "mailer", lambda got: pool.submit(work, got), stop=stop)
+        consumer.result(PATIENCE)
+    assert attempts == [0, 0]
+    assert cluster.position() == 1

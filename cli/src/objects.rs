@@ -6,9 +6,8 @@ pub(crate) mod policy;
 pub(crate) mod user;
 
 use crate::Output;
-use crate::admin::deletion;
+use crate::admin::{deletion, found, note_manifest};
 use serde_json::{Value, json};
-use tonic::{Code, Response, Status};
 use weir_client::transport::Transport;
 use weir_client::{Client, Error};
 use weir_proto::v1;
@@ -20,25 +19,10 @@ async fn broker(client: &Client) -> Result<Broker, Error> {
     Ok(SecurityClient::new(client.any_broker().await?))
 }
 
-/// Returns the object of an answer; `None` if it does not exist.
-fn found<T>(answer: Result<Response<T>, Status>) -> Result<Option<T>, Error> {
-    match answer {
-        Err(status) if status.code() == Code::NotFound => Ok(None),
-        answer => Ok(Some(answer?.into_inner())),
-    }
-}
-
 /// Returns what applying `new` does to the `stored` object, as a line and as JSON.
 fn applied<T: PartialEq>(kind: &str, name: &str, stored: Option<&T>, new: &T) -> (String, Value) {
     let result = crate::admin::result(stored, new);
     (format!("{kind} {name} {result}"), json!({"name": name, "result": result}))
-}
-
-/// Warns of a change of an object that the operator or `weir serve` has applied.
-fn note_owner(kind: &str, name: &str, owner_uid: &str, output: Output) {
-    if !owner_uid.is_empty() {
-        output.note(format_args!("a manifest declares {kind} {name}, and will undo this change"));
-    }
 }
 
 fn print_deleted(kind: &str, name: &str, output: Output) -> anyhow::Result<()> {

@@ -7,6 +7,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use weir_proto::limits::{MATCH, MATCH_MODES};
 use weir_proto::v1;
 
 /// Bindings of one resource.
@@ -183,6 +184,13 @@ impl Exchange {
         let to_exchange = exchange.is_some();
         if topic.is_some() == to_exchange {
             return Err(invalid("spec.bindings", ONE_DESTINATION));
+        }
+        let is_unknown = |mode: &String| !MATCH_MODES.contains(&mode.as_str());
+        if matches!(self.spec.kind, ExchangeType::Headers)
+            && arguments.get(MATCH).is_some_and(is_unknown)
+        {
+            let message = format!("{MATCH} must be one of {}", MATCH_MODES.join(", "));
+            return Err(invalid("spec.bindings", message));
         }
         let argument = |(name, value): (_, String)| v1::Header { name, value: Some(value.into()) };
         Ok(v1::Binding {

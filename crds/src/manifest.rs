@@ -11,7 +11,8 @@ use crate::access::{AccessPolicy, StreamUser};
 use crate::ineffective::Ineffective;
 use crate::wording::{self, InvalidValue};
 use crate::{
-    Exchange, Invalid, Subscription, Topic, ValidatedSubscription, ValidatedTopic, ValidatedUser,
+    Exchange, Invalid, StreamCluster, Subscription, Topic, ValidatedSubscription, ValidatedTopic,
+    ValidatedUser,
 };
 use serde::de::DeserializeOwned;
 use serde_yaml_ng::Value;
@@ -33,6 +34,8 @@ pub struct Declared {
     pub policies: Vec<weir_proto::v1::ApplyPolicyRequest>,
     /// Valid users.
     pub users: Vec<ValidatedUser>,
+    /// For each StreamCluster, its error if it has one. Only an operator can apply them.
+    pub clusters: Vec<Result<(), ManifestError>>,
     /// File and line of each resource, by kind and name, such as `topic default/orders`.
     pub origins: BTreeMap<String, (PathBuf, usize)>,
     /// Resources that are skipped, and fields that have no effect. They are no errors.
@@ -305,6 +308,9 @@ fn read_object(
     fail: &mut dyn FnMut(usize, String),
 ) {
     if let Some(message) = skipped(value) {
+        if kind_of(value) == Ok("StreamCluster") {
+            declared.clusters.push(check_cluster(file, start, value, text));
+        }
         let line = start + line_with(text, "kind");
         return declared.notes.push(ManifestError { file: file.to_owned(), line, message });
     }
@@ -315,7 +321,8 @@ fn read_object(
     if let Some(InvalidValue { at, message }) = pitfalls::misread(value, text) {
         return fail(line_of_field(text, &at), message);
     }
-    let Declared { topics, subscriptions, exchanges, policies, users, origins, notes } = declared;
+    let Declared { topics, subscriptions, exchanges, policies, users, origins, notes, .. } =
+        declared;
     let object = Object { file, start, value, text, origins, notes, fail };
     match kind {
         "Topic" => topics.extend(object.read("topic", Topic::validate, |t| &t.name)),
@@ -333,6 +340,24 @@ fn read_object(
         "StreamUser" => users.extend(object.read("user", StreamUser::validate, |u| &u.name)),
         _ => {} // a StreamCluster was skipped
     }
+}
+
+fn check_cluster(
+    file: &Path,
+    start: usize,
+    value: &Value,
+    text: &str,
+) -> Result<(), ManifestError> {
+    let mut result = Ok(());
+    let mut fail = |line: usize, message| {
+        result = Err(ManifestError { file: file.to_owned(), line: start + line, message });
+    };
+    if let Some(cluster) = parse::<StreamCluster>(value, text, &mut fail)
+        && let Err(error) = cluster.spec.validate()
+    {
+        fail(line_of_field(text, error.field), error.to_string());
+    }
+    result
 }
 
 /// Returns the note for a resource that is for Kubernetes or the operator, as in the output of

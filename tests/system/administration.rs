@@ -345,3 +345,39 @@ fn values_and_headers_are_read_back_as_they_were_meant() {
     assert_eq!(values(c, "consume t --until-end --contains Köln/😀"), value);
     assert_eq!(values(c, "consume t --until-end --contains Käln"), "");
 }
+
+#[test]
+fn lint_and_a_dry_run_find_what_applying_would_refuse() {
+    let c = &Cluster::start(1);
+    weir(c, "exchange create x --type direct");
+    let dry_run = "apply --dry-run -f -";
+    let policy = "rules: [{from: [{namespace: shop}], allow: [Read], topics: [t]}]";
+    let headers = "type: headers, bindings: [{topic: t, arguments: {x-match: some}}]";
+    for (line, kind, spec, code, text) in [
+        ("lint -", "StreamCluster", "brokers: 3, storage: {size: 1Gi}", 0, "1 valid resource"),
+        (
+            "lint -",
+            "StreamCluster",
+            "brokers: 3, storage: {size: 1Gi}, finalizeAfter: soon",
+            1,
+            "spec.finalizeAfter",
+        ),
+        ("lint -", "Subscription", "topic: 'a*.b'", 1, "spec.topic"),
+        ("lint -", "Subscription", "topic: t, routingKeys: ['a#']", 1, "spec.routingKeys"),
+        ("lint -", "Exchange", headers, 1, "x-match must be"),
+        (dry_run, "Exchange", "type: topic", 1, "type cannot change"),
+        (dry_run, "Exchange", "type: direct, bindings: [{topic: t}]", 1, "t does not exist"),
+        (dry_run, "Exchange", "type: direct, bindings: [{exchange: amq.topic}]", 0, "changed"),
+        ("apply -f -", "AccessPolicy", policy, 1, "add --with-policies"),
+        ("apply --with-policies --dry-run -f -", "AccessPolicy", policy, 0, "created (dry run)"),
+        ("apply --with-policies -f -", "AccessPolicy", policy, 0, "policy default/x created"),
+        ("apply --with-policies -f -", "AccessPolicy", policy, 0, "policy default/x unchanged"),
+    ] {
+        let manifest = format!(
+            "{{apiVersion: weir.dev/v1alpha1, kind: {kind}, metadata: {{name: x}}, spec: {{{spec}}}}}"
+        );
+        let (ended, printed, notes) = run(c, &Vec::from_iter(line.split(' ')), &manifest);
+        let said = printed + &notes;
+        assert!(ended == code && said.contains(text), "{line}: {spec}: {said}");
+    }
+}

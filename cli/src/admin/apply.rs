@@ -1,6 +1,6 @@
 //! Applies files of manifests.
 
-use super::common::{DEAD_MISSING, dry, is_missing, result};
+use super::common::{DEAD_MISSING, dry, found, is_missing, note_manifest, result};
 use super::differences::{MORE_PARTITIONS, differences};
 use super::resource::Resource;
 use crate::Output;
@@ -33,9 +33,12 @@ pub(crate) struct Apply {
     /// Manifest files, folders with manifest files, or - for standard input.
     #[arg(short, long, required = true, num_args = 1..)]
     file: Vec<PathBuf>,
-    /// Let the brokers check the topics and subscriptions, and change nothing.
+    /// Check the resources against the cluster, and change nothing.
     #[arg(long)]
     dry_run: bool,
+    /// Also apply the AccessPolicies of the files, which needs the grant Administer.
+    #[arg(long)]
+    with_policies: bool,
 }
 
 pub(crate) fn topic_request(topic: &ValidatedTopic) -> v1::ApplyTopicRequest {
@@ -227,10 +230,47 @@ fn note_subscription_changes(
     }
 }
 
-/// Returns the result for each exchange. The brokers do not check a dry run of them.
+/// Returns whether the policy is created, changed or unchanged.
+pub(crate) async fn apply_policy(
+    client: &Client,
+    policy: &v1::ApplyPolicyRequest,
+    is_dry_run: bool,
+    output: Output,
+) -> Result<&'static str, Error> {
+    let mut security = v1::security_client::SecurityClient::new(client.any_broker().await?);
+    let stored = found(security.get_policy(v1::GetRequest { name: policy.name.clone() }).await)?;
+    if !is_dry_run {
+        security.apply_policy(policy.clone()).await?;
+    }
+
+    if let Some(stored) = &stored {
+        note_manifest("policy", &policy.name, &stored.owner_uid, output);
+    }
+    Ok(result(stored.as_ref().map(|stored| &stored.rules), &policy.rules))
+}
+
+/// Makes the checks of an exchange that depend on the cluster, for a dry run.
+fn check_exchange(
+    wanted: &v1::ApplyExchangeRequest,
+    stored: Option<&v1::ExchangeSpec>,
+    has_destination: impl Fn(&v1::Binding) -> bool,
+) -> Result<(), tonic::Status> {
+    if stored.zip(wanted.spec.as_ref()).is_some_and(|(stored, new)| stored.r#type != new.r#type) {
+        return Err(tonic::Status::invalid_argument("its type cannot change; delete it first"));
+    }
+    match wanted.bindings.iter().find(|binding| !has_destination(binding)) {
+        Some(v1::Binding { destination, .. }) => {
+            Err(tonic::Status::not_found(format!("its destination {destination} does not exist")))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Returns the result for each exchange. A dry run would have created `planned_topics`.
 async fn apply_exchanges(
     client: &Client,
     wanted: Vec<v1::ApplyExchangeRequest>,
+    planned_topics: &[String],
     is_dry_run: bool,
     output: Output,
 ) -> Result<Vec<(String, Result<&'static str, Error>)>, Error> {
@@ -240,7 +280,7 @@ async fn apply_exchanges(
     let stored = client.exchanges().await.map_err(or_too_old)?;
     let find = |name: &str| stored.iter().find(|found| found.name == name);
     let names = Vec::from_iter(wanted.iter().map(|one| one.name.clone()));
-    let visible = Vec::from_iter(names.into_iter().filter(|name| find(name).is_some()));
+    let visible = Vec::from_iter(names.iter().filter(|name| find(name).is_some()).cloned());
     let mut lists = HashMap::<String, Vec<v1::Binding>>::new();
     for found in client.bindings(&visible).await?.into_iter().filter(|found| found.listed) {
         let binding = found.binding.unwrap_or_default();
@@ -256,6 +296,16 @@ async fn apply_exchanges(
             let _ = admin.apply_exchange(unbound).await;
         }
     }
+    let has_destination = |v1::Binding { destination, to_exchange, .. }: &v1::Binding| {
+        if *to_exchange {
+            // The list has the predefined exchanges of only some namespaces.
+            find(destination).is_some()
+                || names.contains(destination)
+                || destination.contains("/amq.")
+        } else {
+            client.cluster().topic(destination).is_some() || planned_topics.contains(destination)
+        }
+    };
     let mut results = Vec::new();
     for one in wanted {
         let name = one.name.clone();
@@ -263,7 +313,11 @@ async fn apply_exchanges(
         let list = lists.remove(&name).unwrap_or_default();
         let before = found.map(|found| (found.applied, &found.spec, &list));
         let result = result(before.as_ref(), &(true, &one.spec, &one.bindings));
-        let sent = if is_dry_run { Ok(()) } else { admin.apply_exchange(one).await.map(drop) };
+        let sent = if is_dry_run {
+            check_exchange(&one, found.and_then(|found| found.spec.as_ref()), has_destination)
+        } else {
+            admin.apply_exchange(one).await.map(drop)
+        };
         if sent.is_ok() {
             note_owner("exchange", &name, found.map(|found| &found.owner_uid), result, output);
         }
@@ -277,15 +331,27 @@ pub(crate) async fn apply_files(
     args: Apply,
     output: Output,
 ) -> anyhow::Result<()> {
-    let Apply { file, dry_run } = args;
+    let Apply { file, dry_run, with_policies } = args;
     let (declared, mut wrong) = read(&file);
-    let manifest::Declared { topics, subscriptions, exchanges, policies, users, origins, notes } =
-        declared;
+    let manifest::Declared {
+        topics,
+        subscriptions,
+        exchanges,
+        mut policies,
+        users,
+        origins,
+        notes,
+        ..
+    } = declared;
     notes.iter().for_each(|note| output.note(note));
-    if !policies.is_empty() || !users.is_empty() {
-        output.note("policies and users are skipped; use `weir policy` and `weir user`");
+    if !with_policies && !policies.is_empty() {
+        output.note("policies are skipped; add --with-policies, or use `weir policy apply`");
+        policies.clear();
     }
-    if wrong.is_empty() && topics.is_empty() && subscriptions.is_empty() && exchanges.is_empty() {
+    if !users.is_empty() {
+        output.note("users are skipped, because they need a password; use `weir user apply`");
+    }
+    if wrong.len() + policies.len() + topics.len() + subscriptions.len() + exchanges.len() == 0 {
         anyhow::bail!("the files of -f contain no Topic and no Subscription, and no Exchange");
     }
     let mut applied = Vec::new();
@@ -305,6 +371,10 @@ pub(crate) async fn apply_files(
             Ok(())
         }
     };
+    // first, because a subscription may need their grants
+    for policy in &policies {
+        took("policy", &policy.name, apply_policy(client, policy, dry_run, output).await)?;
+    }
     let applier = &Applier { client, admin: client.admin().await?, is_dry_run: dry_run };
     let before = client.cluster();
     // the topics that a dry run would have created
@@ -355,7 +425,7 @@ pub(crate) async fn apply_files(
         }
         took("subscription", name, done.map(|_| result))?;
     }
-    for (name, done) in apply_exchanges(client, exchanges, dry_run, output).await? {
+    for (name, done) in apply_exchanges(client, exchanges, &planned, dry_run, output).await? {
         took("exchange", &name, done)?;
     }
     if output == Output::Json {

@@ -1,6 +1,9 @@
 //! What the commands for topics and subscriptions share.
 
+use crate::Output;
 use serde_json::Value;
+use tonic::{Code, Response, Status};
+use weir_client::Error;
 use weir_proto::limits::Number;
 use weir_proto::v1;
 
@@ -47,4 +50,19 @@ pub(super) fn dry(is_dry_run: bool) -> &'static str {
 
 pub(crate) fn deletion(name: &str) -> v1::DeleteRequest {
     v1::DeleteRequest { name: name.to_owned(), ..Default::default() }
+}
+
+/// Returns the object of an answer; `None` if it does not exist.
+pub(crate) fn found<T>(answer: Result<Response<T>, Status>) -> Result<Option<T>, Error> {
+    match answer {
+        Err(status) if status.code() == Code::NotFound => Ok(None),
+        answer => Ok(Some(answer?.into_inner())),
+    }
+}
+
+/// Warns of a change of an object that the operator or `weir serve` has applied.
+pub(crate) fn note_manifest(kind: &str, name: &str, owner_uid: &str, output: Output) {
+    if !owner_uid.is_empty() {
+        output.note(format_args!("a manifest declares {kind} {name}, and will undo this change"));
+    }
 }

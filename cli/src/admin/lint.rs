@@ -18,6 +18,23 @@ pub(crate) struct Lint {
     file: Vec<PathBuf>,
 }
 
+fn check_patterns(spec: &weir_proto::v1::SubscriptionSpec) -> Result<(), String> {
+    let topic = spec
+        .topic
+        .split_once('/')
+        .map(|(_, name)| name)
+        .filter(|name| weir_pattern::is_pattern(name));
+    let keys = spec.routing_keys.iter().map(|key| ("spec.routingKeys", key.as_str()));
+    for (field, pattern) in topic.map(|name| ("spec.topic", name)).into_iter().chain(keys) {
+        if !weir_pattern::is_well_formed(pattern) {
+            return Err(format!(
+                "{field}: '{pattern}' is not a pattern: * and # replace whole words between dots"
+            ));
+        }
+    }
+    Ok(())
+}
+
 pub(crate) fn lint(args: &Lint, output: Output) -> anyhow::Result<()> {
     let (declared, wrong) = read(&args.file);
     // such a resource is valid in Kubernetes
@@ -25,13 +42,24 @@ pub(crate) fn lint(args: &Lint, output: Output) -> anyhow::Result<()> {
         wrong.into_iter().partition(|error| error.ends_with(NEEDS_OPERATOR));
     let mut valid = declared.origins.len() + for_operator.len();
     for subscription in &declared.subscriptions {
-        if let Err(why) = check_conditions(&subscription.spec) {
+        if let Err(why) =
+            check_conditions(&subscription.spec).and(check_patterns(&subscription.spec))
+        {
             let (file, line) = &declared.origins[&format!("subscription {}", subscription.name)];
             wrong.push(format!("{}:{line}: {why}", file.display()));
             valid -= 1;
         }
     }
-    declared.notes.iter().for_each(|note| output.note(note));
+    for cluster in &declared.clusters {
+        match cluster {
+            Ok(()) => valid += 1,
+            Err(error) => wrong.push(error.to_string()),
+        }
+    }
+
+    let notes =
+        declared.notes.iter().filter(|note| !note.message.starts_with("StreamCluster of weir"));
+    notes.for_each(|note| output.note(note));
     anyhow::ensure!(valid + wrong.len() > 0, "the files contain no resource that can be checked");
     let summary = format!(
         "{}, {}",

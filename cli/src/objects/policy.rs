@@ -1,10 +1,10 @@
 //! `weir policy`.
 
-use super::{Broker, applied, broker, deletion, found, list, note_owner, print_deleted};
+use super::{broker, deletion, found, list, note_manifest, print_deleted};
 use crate::confirm::Confirm;
 use crate::{Output, admin, args};
 use clap::Subcommand;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::path::PathBuf;
 use weir_client::{Client, Error};
 use weir_proto::v1;
@@ -38,7 +38,7 @@ If a policy is invalid, its stored rules stay in force, the others are applied, 
 pub(crate) async fn policy(client: &Client, command: Policy, output: Output) -> anyhow::Result<()> {
     let mut broker = broker(client).await?;
     match command {
-        Policy::Apply { file } => apply_files(&mut broker, &file, output).await,
+        Policy::Apply { file } => apply_files(client, &file, output).await,
         Policy::List => list(&mut broker, |page| page.policies, output).await,
         Policy::Delete { name, confirm } => {
             if confirm.asks() {
@@ -50,13 +50,13 @@ pub(crate) async fn policy(client: &Client, command: Policy, output: Output) -> 
             let name = client.full_name(&name);
             let stored = found(broker.get_policy(v1::GetRequest { name: name.clone() }).await)?;
             broker.delete_policy(deletion(&name)).await.map_err(Error::from)?;
-            note_owner("policy", &name, &stored.unwrap_or_default().owner_uid, output);
+            note_manifest("policy", &name, &stored.unwrap_or_default().owner_uid, output);
             print_deleted("policy", &name, output)
         }
     }
 }
 
-async fn apply_files(broker: &mut Broker, files: &[PathBuf], output: Output) -> anyhow::Result<()> {
+async fn apply_files(client: &Client, files: &[PathBuf], output: Output) -> anyhow::Result<()> {
     let (declared, mut wrong) = admin::read(files);
     declared.notes.iter().for_each(|note| output.note(note));
     if declared.origins.len() > declared.policies.len() {
@@ -69,10 +69,10 @@ async fn apply_files(broker: &mut Broker, files: &[PathBuf], output: Output) -> 
     let mut lines = Vec::new();
     let mut json = Vec::new();
     for policy in declared.policies {
-        match apply(broker, &policy, output).await {
-            Ok((line, result)) => {
-                lines.push(line);
-                json.push(result);
+        match admin::apply_policy(client, &policy, false, output).await {
+            Ok(result) => {
+                lines.push(format!("policy {} {result}", policy.name));
+                json.push(json!({"name": policy.name, "result": result}));
             }
             Err(error) if error.is_denied() => return Err(error.into()),
             Err(error) => wrong.push(format!("policy {}: {error}", policy.name)),
@@ -83,18 +83,4 @@ async fn apply_files(broker: &mut Broker, files: &[PathBuf], output: Output) -> 
     }
     anyhow::ensure!(wrong.is_empty(), "{}", wrong.join("\n"));
     Ok(())
-}
-
-async fn apply(
-    broker: &mut Broker,
-    policy: &v1::ApplyPolicyRequest,
-    output: Output,
-) -> Result<(String, Value), Error> {
-    let name = &policy.name;
-    let stored = found(broker.get_policy(v1::GetRequest { name: name.clone() }).await)?;
-    broker.apply_policy(policy.clone()).await?;
-    if let Some(stored) = &stored {
-        note_owner("policy", name, &stored.owner_uid, output);
-    }
-    Ok(applied("policy", name, stored.as_ref().map(|stored| &stored.rules), &policy.rules))
 }

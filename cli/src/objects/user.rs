@@ -1,6 +1,6 @@
 //! `weir user`. Brokers receive verifiers, and never the password.
 
-use super::{applied, broker, deletion, found, list, note_owner, print_deleted};
+use super::{applied, broker, deletion, found, list, note_manifest, print_deleted};
 use crate::confirm::Confirm;
 use crate::{Output, args, private};
 use base64::Engine as _;
@@ -86,7 +86,7 @@ pub(crate) async fn user(client: &Client, command: User, output: Output) -> anyh
     let name = client.full_name(&name);
     let stored = found(broker.get_user(v1::GetRequest { name: name.clone() }).await)?;
     if let Some(stored) = &stored {
-        note_owner("user", &name, &stored.owner_uid, output);
+        note_manifest("user", &name, &stored.owner_uid, output);
     }
     let Some(path) = password_file else {
         broker.delete_user(deletion(&name)).await.map_err(Error::from)?;

@@ -56,7 +56,10 @@ const IMPORTS: &[(&str, &str)] = &[
     ("backup", "admin client pattern proto records"),
     ("admin", "client filter pattern proto records"),
     ("console", "admin client crds proto"),
-    ("cli", "admin backup broker checker client console crds proto records security stderr tls"),
+    (
+        "cli",
+        "admin backup broker checker client console crds pattern proto records security stderr tls",
+    ),
     ("e2e", "crds harness proto tls"),
     ("sim", "checker core records store"),
     (

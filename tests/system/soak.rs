@@ -5,6 +5,8 @@
 //! it small. At the end, the memory, open files and disk usage of each broker are drawn. They must
 //! not have grown.
 
+mod queues;
+
 use crate::cluster;
 use crate::cluster::power::Power;
 use crate::cluster::writer::{Writer, check};
@@ -155,6 +157,7 @@ async fn round(
     let reader = tokio::spawn(consume(client.clone(), topic.clone(), stop.clone(), count.clone()));
     let writer = Writer::start_paced(client, &topic, Duration::from_millis(60)).await;
     let end = Instant::now() + Duration::from_secs(50);
+    let ledgers = tokio::spawn(queues::Ledgers::write(cluster.addresses("amqp"), number, end));
     while Instant::now() < end {
         tokio::time::sleep(Duration::from_secs(4)).await;
         let at = begun.elapsed().as_secs_f64();
@@ -178,6 +181,7 @@ async fn round(
     .await;
     stop.store(true, Ordering::Relaxed);
     reader.await.unwrap();
+    ledgers.await.unwrap().check(client).await;
     cluster::delete_subscription(client, &topic).await;
     cluster::delete_topic(client, &topic).await;
     (seen.acknowledged(), count.load(Ordering::Relaxed))
@@ -189,7 +193,7 @@ async fn soak() {
     let minutes: f64 = setting("MINUTES", 2.0);
     let seed = setting("SEED", 1);
     let power = Power::new();
-    let mut down = power.preload(Cluster::builder().brokers(3));
+    let mut down = power.preload(Cluster::builder().brokers(3).arg("--amqp=0"));
     let folder = down.data.path().to_owned();
     let begun = Instant::now();
     let watch = Arc::new(Mutex::new(Watch::default()));

@@ -214,6 +214,31 @@ spec:
                   - name
                   type: object
                 type: array
+              kafka:
+                description: Times of the transactions and consumer groups of Kafka's clients.
+                nullable: true
+                properties:
+                  initialRebalanceDelay:
+                    description: |-
+                      How long the first rebalance of a classic group waits for a further member; `0s` to `1m`.
+                      Default: `500ms`.
+                    maxLength: 64
+                    nullable: true
+                    pattern: ^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$
+                    type: string
+                  maxTransactionTimeout:
+                    description: 'Longest `transaction.timeout.ms` that a producer may ask for; `1s` to `24d`. Default: `1h`.'
+                    maxLength: 64
+                    nullable: true
+                    pattern: ^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$
+                    type: string
+                  offsetRetention:
+                    description: 'How long a group without members keeps its offsets; `1m` to `36500d`. Default: `7d`.'
+                    maxLength: 64
+                    nullable: true
+                    pattern: ^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$
+                    type: string
+                type: object
               listeners:
                 description: |-
                   Ports for clients; changes need no restart. Default: `grpc` on port 7420, which requires TLS

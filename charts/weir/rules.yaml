@@ -243,7 +243,7 @@ groups:
           description: '{{ $value }} half messages in cluster {{ or $labels.weir_cluster (print "in " $labels.namespace) }} are undecided, and no producer is asked about them any more.'
           runbook_url: docs/runbook.md#weirhalfmessagesparked
       - alert: WeirHalfMessageUndecided
-        # Kafka's transactions end after 15 minutes. The longest series of checks ends after 41 hours, if a producer takes them.
+        # Kafka's transactions end within an hour by default. The longest series of checks ends after 41 hours, if a producer takes them.
         expr: max by (namespace, weir_cluster) (weir_transaction_oldest_seconds) > 48 * 3600
         for: 5m
         labels:

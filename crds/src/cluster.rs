@@ -145,6 +145,9 @@ pub struct StreamClusterSpec {
     /// Values for Topics that do not set them.
     #[serde(default)]
     pub topic_defaults: TopicDefaults,
+    /// Times of the transactions and consumer groups of Kafka's clients.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kafka: Option<Kafka>,
     /// Limits of Subscriptions that set none of their own. A change applies to existing ones.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subscription_defaults: Option<crate::backlog::SubscriptionDefaults>,
@@ -322,6 +325,25 @@ pub struct TopicDefaults {
     /// How long records are kept.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retention: Option<Retention>,
+}
+
+/// Times of the transactions and consumer groups of Kafka's clients.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Kafka {
+    /// Longest `transaction.timeout.ms` that a producer may ask for; `1s` to `24d`. Default: `1h`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = DURATION_PATTERN))]
+    pub max_transaction_timeout: Option<String>,
+    /// How long a group without members keeps its offsets; `1m` to `36500d`. Default: `7d`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = DURATION_PATTERN))]
+    pub offset_retention: Option<String>,
+    /// How long the first rebalance of a classic group waits for a further member; `0s` to `1m`.
+    /// Default: `500ms`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = DURATION_PATTERN))]
+    pub initial_rebalance_delay: Option<String>,
 }
 
 /// Observed state of a cluster.

@@ -2,7 +2,7 @@
 
 use crate::cluster::access::{self, Quota, Rate};
 use crate::cluster::listeners::{self, Listener, ORDINAL, Rotation};
-use crate::cluster::{Storage, StreamClusterSpec, TopicDefaults};
+use crate::cluster::{Kafka, Storage, StreamClusterSpec, TopicDefaults};
 use crate::wire::{Invalid, bytes, check_replicas, invalid, millis};
 use crate::{duration, quantity};
 use std::collections::BTreeSet;
@@ -105,6 +105,7 @@ impl StreamClusterSpec {
             audit_sessions: self.audit.sessions,
             metrics_topics_max: self.monitoring.topics_max,
             declare: self.declare,
+            kafka: self.kafka.clone().unwrap_or_default().settings()?,
             topic_defaults: self.defaults_for_brokers(),
             ..Default::default()
         };
@@ -171,6 +172,25 @@ impl TopicDefaults {
         let path = "spec.topicDefaults.retention.bytes";
         bytes(Limit { path, ..limits::RETENTION_BYTES }, &retention.bytes)?;
         Ok(())
+    }
+}
+
+impl Kafka {
+    fn settings(&self) -> Result<settings::Kafka, Invalid> {
+        let mut kafka = settings::Kafka::default();
+        if let Some(text) = &self.max_transaction_timeout {
+            kafka.max_transaction_timeout_ms =
+                millis_within(text, "1s", "24d").map_err(at("spec.kafka.maxTransactionTimeout"))?;
+        }
+        if let Some(text) = &self.offset_retention {
+            kafka.offset_retention_ms =
+                millis_within(text, "1m", "36500d").map_err(at("spec.kafka.offsetRetention"))?;
+        }
+        if let Some(text) = &self.initial_rebalance_delay {
+            kafka.initial_rebalance_delay_ms =
+                millis_within(text, "0s", "1m").map_err(at("spec.kafka.initialRebalanceDelay"))?;
+        }
+        Ok(kafka)
     }
 }
 
@@ -275,6 +295,21 @@ mod tests {
     }
 
     #[test]
+    fn the_times_of_kafka_reach_the_brokers_and_are_omitted_unless_they_are_set() {
+        let longest = "kafka: {maxTransactionTimeout: 24d, offsetRetention: 36500d, \
+            initialRebalanceDelay: 1m}";
+        let expected = settings::Kafka {
+            max_transaction_timeout_ms: 24 * 86_400_000,
+            offset_retention_ms: 36_500 * 86_400_000,
+            initial_rebalance_delay_ms: 60_000,
+        };
+        assert_eq!(spec(longest).settings("a").unwrap().kafka, expected);
+
+        let unset = spec("kafka: {}").settings("a").unwrap();
+        assert!(!serde_yaml_ng::to_string(&unset).unwrap().contains("kafka"));
+    }
+
+    #[test]
     fn omitted_fields_are_secure() {
         let expected = "listeners: [{name: grpc, port: 7420, tls: Required, \
             authentication: [serviceAccount, certificate]}]\n\
@@ -376,6 +411,10 @@ mod tests {
             (
                 "{topicDefaults: {replicas: 2}}",
                 "spec.topicDefaults.replicas: must be 1, 3, 5 or 7, not 2",
+            ),
+            (
+                "{kafka: {maxTransactionTimeout: 25d}}",
+                "spec.kafka.maxTransactionTimeout: must be 1s to 24d, not 25d",
             ),
             ("{finalizeAfter: 40d}", "spec.finalizeAfter: must be 0ms to 30d, not 40d"),
             ("{logLevel: inof}", "spec.logLevel: 'inof' is not a log level; use off, error, "),

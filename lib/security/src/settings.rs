@@ -5,10 +5,12 @@
 mod check;
 mod declare;
 mod forms;
+mod kafka;
 mod protocols;
 mod unused;
 
 pub use declare::{Declare, DeclaredLimits, TopicDefaults};
+pub use kafka::Kafka;
 pub use protocols::{Protocol, ProtocolRow};
 
 use crate::action::Action;
@@ -59,6 +61,9 @@ pub struct Settings {
     /// label `topic="other"`. Default: 1000.
     #[serde(skip_serializing_if = "is_default")]
     pub metrics_topics_max: Option<u32>,
+    /// Times of the transactions and consumer groups of Kafka's clients.
+    #[serde(skip_serializing_if = "is_default")]
+    pub kafka: Kafka,
 }
 
 /// Returns true if a field can be omitted. Older brokers refuse fields that they do not know.

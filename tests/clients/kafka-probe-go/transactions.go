@@ -82,7 +82,7 @@ func transactions(c *cluster) {
 	id = 1
 	end("unknown-id", true)
 	start("no-timeout", 0)
-	start("long-timeout", 900_001)
+	start("long-timeout", 3_600_001)
 	id = start("new", timeoutMs).ProducerID
 	if !isSecond {
 		end("not-begun", true)

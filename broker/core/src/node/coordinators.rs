@@ -3,6 +3,7 @@
 use crate::effects::{Now, Refusal};
 use crate::features::LEVEL_ASSIGNORS;
 use crate::ids::{RaftGroupId, Ticket, TopicId};
+use crate::limits::GroupLimits;
 use crate::machine::coordinator::requests::GroupRequest;
 use crate::node::Node;
 
@@ -23,6 +24,12 @@ impl Node {
             return self.with_group(ticket, id, |_| Err(Refusal::DiskFull));
         }
         self.with_group(ticket, id, |replica| replica.coordinate(ticket, name, ask, now, seed));
+    }
+
+    /// Changes the times of consumer groups. Deadlines that have begun remain.
+    pub fn set_group_limits(&mut self, limits: GroupLimits) {
+        self.limits.groups = limits;
+        self.groups.values_mut().for_each(|replica| replica.set_group_limits(limits));
     }
 
     /// Ends overdue sessions, rebalances and transactions, also in quiescent Raft groups, and

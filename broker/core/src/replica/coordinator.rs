@@ -5,6 +5,7 @@ use crate::effects::{Now, Refusal, Reply};
 use crate::entry::{Control, EntryKind};
 use crate::hash::mix;
 use crate::ids::Ticket;
+use crate::limits::GroupLimits;
 use crate::machine::channel::{ChannelMessage, Content, Receipt, Step, Steps};
 use crate::machine::coordinator::leader::{Coordinator, GroupSummary, Output};
 use crate::machine::coordinator::records::{Change, Record};
@@ -130,6 +131,14 @@ impl Replica {
             let mut out = Output::default();
             act(coordinator, &mut out);
             self.execute(out, now);
+        }
+    }
+
+    /// Changes the times of consumer groups, also in a running coordinator.
+    pub(crate) fn set_group_limits(&mut self, limits: GroupLimits) {
+        self.limits.groups = limits;
+        if let Some(coordinator) = self.started() {
+            coordinator.limits = limits;
         }
     }
 

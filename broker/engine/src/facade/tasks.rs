@@ -16,6 +16,7 @@ pub fn tasks(broker: &Broker) -> Vec<(&'static str, BoxFuture<'static, ()>)> {
         ("the supervisor of queues", broker.queues.clone().supervise().boxed()),
         ("compaction", engine().compact_topics().boxed()),
         ("the adoption of groups", engine().follow_adopted_groups().boxed()),
+        ("the settings of groups", engine().follow_group_settings().boxed()),
         ("the policy compiler", grants::follow(engine()).boxed()),
         ("the division of quotas", engine().report_demand().boxed()),
         ("the readiness monitor", catch_up::watch(engine()).boxed()),

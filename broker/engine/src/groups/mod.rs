@@ -7,6 +7,7 @@
 
 mod consumers;
 pub(crate) mod positions;
+mod settings;
 
 use crate::auth::audit::Act;
 use crate::engine::{Engine, no_partition};

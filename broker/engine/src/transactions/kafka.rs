@@ -34,8 +34,12 @@ impl Transactions {
     ) -> BoxFuture<'a, Result<ProducerEpoch, Error>> {
         Box::pin(async move {
             self.admit(session, Action::Publish, name).await?;
-            if !(1..=TIMEOUT_MS_MAX).contains(&timeout_ms) {
-                let text = "the timeout of transactions is out of bounds; use at most 15 min";
+            let max_ms = self.engine.settings.borrow().kafka.max_transaction_timeout_ms;
+            if !(1..=max_ms).contains(&timeout_ms) {
+                let text = format!(
+                    "the timeout of transactions is out of bounds; use 1 to {max_ms} ms, or raise \
+                     kafka.maxTransactionTimeoutMs"
+                );
                 return Err(Error::new(ErrorKind::InvalidTransaction, text));
             }
             let spare_id = self.engine.next_producer_id(session).await?;

@@ -35,10 +35,22 @@ fn of_broker(cx: &RequestContext) -> Result<Vec<Config>, AdminError> {
     let defaults = Configs::new(topics::defaults(cx)?);
     let own = |name, of_type, value| Config { name, value, of_type, is_set: false };
     let creates = topics::creates_automatically(cx);
+    let kafka = cx.broker.settings().borrow().kafka;
     let mut all = vec![
         own("auto.create.topics.enable", Type::Boolean, creates.to_string()),
         own("default.replication.factor", Type::Int, defaults.spec.replicas.to_string()),
+        own(
+            "group.initial.rebalance.delay.ms",
+            Type::Int,
+            kafka.initial_rebalance_delay_ms.to_string(),
+        ),
         own("num.partitions", Type::Int, defaults.spec.partitions.to_string()),
+        own(
+            "offsets.retention.minutes",
+            Type::Int,
+            (kafka.offset_retention_ms / 60_000).to_string(),
+        ),
+        own("transaction.max.timeout.ms", Type::Int, kafka.max_transaction_timeout_ms.to_string()),
     ];
     all.extend(defaults.all().filter_map(|config| {
         let (_, name) = BROKER_NAMES.iter().find(|(of_topic, _)| *of_topic == config.name)?;

@@ -50,6 +50,7 @@ impl Settings {
             "authorization.sameNamespace: Administer applies to the cluster; use administrators",
         )?;
         check_quotas(&self.quotas)?;
+        self.kafka.check()?;
         require(
             self.topic_defaults.partitions != Some(0),
             "topicDefaults.partitions: use at least 1",

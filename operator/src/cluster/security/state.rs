@@ -5,6 +5,7 @@ use crate::reason::Reason;
 use k8s_openapi::api::core::v1::Secret;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use weir_crds::cluster::Kafka;
 use weir_crds::cluster::access::{Audit, Authorization, Monitoring, PushRules, Quotas};
 use weir_crds::cluster::listeners::{Listener, Tls};
 use weir_crds::{Invalid, StreamCluster, StreamClusterSpec};
@@ -84,6 +85,8 @@ pub(super) struct Accepted {
     push: PushRules,
     audit: Audit,
     monitoring: Monitoring,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kafka: Option<Kafka>,
 }
 
 impl State {
@@ -125,6 +128,7 @@ impl State {
                 audit: spec.audit.clone(),
                 per_address: spec.per_address,
                 monitoring: spec.monitoring.clone(),
+                kafka: spec.kafka.clone(),
             },
             Err(invalid) => self.accepted.clone().ok_or(invalid)?,
         };
@@ -137,6 +141,7 @@ impl State {
             audit,
             per_address,
             monitoring,
+            kafka,
         } = self.accepted.insert(accepted).clone();
         self.is_open &= listeners.is_empty();
         let mut spec = StreamClusterSpec {
@@ -148,6 +153,7 @@ impl State {
             audit,
             per_address,
             monitoring,
+            kafka,
             ..spec.clone()
         };
         spec.listeners = spec.listeners_or_default();

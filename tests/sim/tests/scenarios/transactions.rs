@@ -4,7 +4,10 @@ use super::*;
 use weir_core::batch::in_transaction;
 use weir_core::compaction::Pass;
 use weir_core::features::LEVEL_TRANSACTIONS;
+use weir_core::limits::GroupLimits;
 use weir_core::machine::channel::{ChannelMessage, Content, Step, Steps};
+use weir_core::machine::coordinator::records::Offset;
+use weir_core::machine::coordinator::requests::{Caller, GroupRequest};
 use weir_core::machine::coordinator::transactions::records::{CheckPolicy, ProducerEpoch};
 use weir_core::machine::coordinator::transactions::requests::*;
 use weir_core::replica::tail::Isolation;
@@ -152,6 +155,23 @@ fn transactions_are_refused_below_their_feature_level() {
     let stamp = Stamp { id: 7, epoch: 0, sequence: 0 };
     till.node.produce_batch(Ticket(1), in_transaction(&keyed("early", Some(stamp))));
     assert_eq!(till.reply(), Reply::Refused(Refusal::NotEnlisted));
+}
+
+#[test]
+fn a_running_coordinator_follows_a_change_of_the_offset_retention() {
+    let mut till = Till::with(TopicSpec::default());
+    let coordinator = till.node.metadata().coordinators().next().unwrap();
+    let topic = till.node.metadata().topic_of(till.node.partition).unwrap().id;
+    let caller = Caller { generation: -1, ..Default::default() };
+    let commit = GroupRequest::Commit(caller, vec![Offset { topic, ..Default::default() }]);
+    till.node.coordinate(Ticket(1), coordinator, "default/g", commit);
+
+    for (retention_ms, kept) in [(600_000, 1), (60_000, 0)] {
+        till.node.set_group_limits(GroupLimits { retention_ms, ..Default::default() });
+        till.wait(130_000);
+        let groups = till.node.group(coordinator).unwrap().consumer_groups("").unwrap();
+        assert_eq!(groups.len(), kept);
+    }
 }
 
 #[test]

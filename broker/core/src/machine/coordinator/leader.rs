@@ -80,7 +80,7 @@ pub(crate) struct Coordinator {
     active_deadlines: Deadlines,
     consumer_deadlines: Deadlines,
     active_bytes: Shares,
-    limits: GroupLimits,
+    pub(crate) limits: GroupLimits,
     /// Source of member ids.
     seed: u64,
 }

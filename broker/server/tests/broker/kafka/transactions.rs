@@ -355,6 +355,19 @@ async fn a_new_producer_aborts_the_transaction_of_its_predecessor_and_fences_it(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_longest_timeout_is_an_hour_until_the_settings_change_it() {
+    let broker = single().await;
+    let mut client = Client::of(&broker.running).await;
+    let mut init = async |ms| client.init(5, ms, (-1, -1)).await.error_code;
+    assert_eq!(init(3_600_000).await, Code::NONE);
+
+    broker.change(|settings| settings.kafka.max_transaction_timeout_ms = 86_400_000).await;
+    assert_eq!(init(86_400_000).await, Code::NONE);
+    assert_eq!(init(86_400_001).await, Code::INVALID_TRANSACTION_TIMEOUT);
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_is_aborted_at_its_timeout() {
     let broker = single().await;
     let mut reader = with_topic(&broker, 1).await;
@@ -380,7 +393,7 @@ async fn invalid_requests_have_the_codes_of_kafka_and_begin_no_transaction() {
         sequences: [0; 2],
     };
     assert_eq!(producer.end(true).await, Code::INVALID_PRODUCER_ID_MAPPING);
-    for ms in [-1, 0, 900_001] {
+    for ms in [-1, 0, 3_600_001] {
         assert_eq!(
             client.init(5, ms, (-1, -1)).await.error_code,
             Code::INVALID_TRANSACTION_TIMEOUT

@@ -11,8 +11,8 @@ use thiserror::Error;
 pub const PARTICIPANTS_MAX: usize = 1_000;
 /// Limit of the batches that a coordinator holds for one transaction, bytes.
 pub const STAGED_BYTES_MAX: usize = 8 << 20;
-/// Longest duration of a transaction of Kafka's protocol, ms.
-pub const TIMEOUT_MS_MAX: u64 = 15 * 60_000;
+/// Longest duration of a transaction that Kafka's protocol can state, ms. Settings allow less.
+pub const TIMEOUT_MS_MAX: u64 = i32::MAX as u64;
 /// Longest time between two checks of a half message, ms.
 pub const CHECK_INTERVAL_MS_MAX: u64 = 10 * 60_000;
 /// Highest epoch of a producer of Kafka's protocol. After it, the producer gets another id.

@@ -354,7 +354,12 @@ impl Coordinator {
                 self.admit(name, caller, now)?;
             }
         }
-        let offsets = self.fitting(name, offsets, now)?;
+        let mut offsets = self.fitting(name, offsets, now)?;
+        for new in &mut offsets {
+            // The clock may have gone back since the last commit.
+            let old = self.state.group(name).and_then(|g| g.offset(new.topic, new.partition));
+            new.committed_ms = new.committed_ms.max(old.map_or(0, |old| old.committed_ms));
+        }
         if records::bytes_of(&offsets) > self.state.bytes.growth_max(name, STATE_BYTES_MAX) {
             return Err(GroupError::TooManyOffsets);
         }
@@ -372,6 +377,9 @@ impl Coordinator {
         let last = self.state.taken.last(source);
         for mut step in steps.into_iter().filter(|step| step.number > last) {
             let name = std::mem::take(&mut step.group);
+            if let Some(newer) = self.state.group(&name).and_then(|g| g.newer_than_commit(&step)) {
+                self.record(&name, Change::Pend(newer), out);
+            }
             self.record(&name, Change::Step(TakenStep { source, step }), out);
         }
         self.state.taken.last(source)
@@ -397,7 +405,10 @@ impl Coordinator {
         {
             return Err(GroupError::TooManyOffsets);
         }
-        offsets.iter_mut().for_each(|offset| offset.committed_ms = now.log_ms);
+        for offset in &mut offsets {
+            let earliest_ms = stored.map_or(0, |group| group.after_pending_ms(offset));
+            offset.committed_ms = now.log_ms.max(earliest_ms);
+        }
         Ok(offsets)
     }
 
@@ -428,12 +439,18 @@ impl Coordinator {
             {
                 return Err(GroupError::Subscribed);
             }
-            keys.extend(
-                of.partitions.iter().filter_map(|p| Some(stored?.offset(of.topic, *p)?.key())),
-            );
+            keys.extend(of.partitions.iter().map(|partition| (of.topic, *partition)));
             Ok(())
         };
         let results = topics.iter().map(remove).collect();
+        let voided = stored.map(|group| group.void_pending(&keys)).unwrap_or_default();
+        keys.retain(|&(topic, partition)| {
+            stored.and_then(|g| g.offset(topic, partition)).is_some()
+        });
+
+        for pending in voided {
+            self.record(name, Change::Pend(pending), out);
+        }
         if !keys.is_empty() {
             let offsets = keys.into_iter().map(Offset::of_key).collect();
             self.record(name, Change::Remove(Offsets { offsets }), out);

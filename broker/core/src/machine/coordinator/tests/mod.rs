@@ -5,6 +5,7 @@ mod members;
 mod model;
 mod offsets;
 mod owners;
+mod pending;
 
 use super::leader::{Coordinator, Output};
 use super::records::*;

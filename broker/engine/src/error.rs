@@ -195,7 +195,7 @@ kinds! {
     Decided = "DECIDED",
     /// The transaction was aborted at its deadline or by an operator.
     TransactionExpired = "TXN_EXPIRED",
-    /// The transactional id was never initialized, or was not used for 7 days.
+    /// The transactional id was never initialized, or was forgotten while it was idle.
     TransactionalIdExpired = "TXN_ID_EXPIRED",
     /// The transaction is aborted, because another one has reserved a message that it acknowledges.
     Reserved = "RESERVED",

@@ -31,7 +31,18 @@ impl Shares {
 
     /// Bytes by which the group with a full name may grow.
     pub(super) fn growth_max(&self, group: &str, bytes_max: usize) -> usize {
-        let own = self.by_namespace.get(namespace(group)).copied().unwrap_or(0);
-        bytes_max.saturating_sub(self.total + own) / 2
+        bytes_max.saturating_sub(self.total + self.own(group)) / 2
+    }
+
+    /// Bytes that its namespace must free before the group may grow by `growth`.
+    pub(super) fn missing(&self, group: &str, growth: usize, bytes_max: usize) -> usize {
+        if growth == 0 {
+            return 0;
+        }
+        (self.total + self.own(group) + 2 * growth).saturating_sub(bytes_max).div_ceil(2)
+    }
+
+    fn own(&self, group: &str) -> usize {
+        self.by_namespace.get(namespace(group)).copied().unwrap_or(0)
     }
 }

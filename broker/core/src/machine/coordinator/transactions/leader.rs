@@ -7,22 +7,22 @@ mod kafka;
 mod native;
 
 use super::TransactionTable;
+use super::idle::{self, KEPT_MS};
 use super::links::{Links, Outgoing};
 use super::records::*;
 use super::requests::*;
 use super::table::{head_bytes, steps_bytes};
 use crate::ids::{Now, Ticket};
 use crate::machine::channel::{Receipt, Step, StepKind};
+use crate::pattern::name::namespace;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 /// Limit of the state of all transactions, of which a namespace can take half, bytes. A checkpoint
 /// has it beside the consumer groups, and must fit into one message.
 const STATE_BYTES_MAX: usize = 24 << 20;
-/// Time for which an unused transactional id is remembered, and a half message is checked, ms.
-const KEPT_MS: u64 = 7 * 86_400_000;
-/// Time after which an unused transactional id is forgotten if its namespace needs the space, ms.
-const KEPT_MS_MIN: u64 = 60 * 60_000;
+/// Space that a search for idle ids frees beyond the need, bytes, so that searches are rare.
+const SPARE_BYTES: usize = 512 << 10;
 /// Age of an unconfirmed step from which its partition gets no new messages, ms. They would take
 /// the space of all other transactions.
 const STALLED_MS: u64 = 10_000;
@@ -66,6 +66,8 @@ pub(crate) struct TransactionLeader {
     ticked_ms: u64,
     /// Time from which it may search for unused ids again, monotonic ms.
     sweep_ms: u64,
+    /// What the last futile search could have freed. A smaller need does not wait for `sweep_ms`.
+    idle_bytes: usize,
     /// Time of the last input.
     now: Now,
     out: TransactionOutput,
@@ -83,6 +85,7 @@ impl TransactionLeader {
             asked: BTreeMap::new(),
             ticked_ms: u64::MAX,
             sweep_ms: 0,
+            idle_bytes: 0,
             now,
             out: TransactionOutput::default(),
         }
@@ -175,27 +178,36 @@ impl TransactionLeader {
         let new_bytes = if self.table.head(name).is_some() { 0 } else { head_bytes(name) };
         let bytes = new_bytes + steps_bytes(name, steps) + self.attempts.bytes();
         // A namespace without transactions gets half of what is free.
-        let fits =
-            |table: &TransactionTable| bytes <= table.bytes.growth_max(name, STATE_BYTES_MAX);
-        if !fits(&self.table) && self.sweep_ms <= self.now.mono_ms {
-            self.forget_unused_beside(name);
-        }
-        if fits(&self.table) { Ok(()) } else { Err(TransactionError::Full) }
+        let missing_bytes = self.table.bytes.missing(name, bytes, STATE_BYTES_MAX);
+        if missing_bytes == 0 { Ok(()) } else { self.forget_idle_beside(name, missing_bytes) }
     }
 
-    /// Forgets other transactional ids of a name's namespace that were not used for some time.
-    fn forget_unused_beside(&mut self, name: &str) {
-        let namespace = &name[..name.find('/').map_or(0, |at| at + 1)];
-        let due = self.table.due.iter();
-        let old = due.take_while(|(ms, _)| *ms <= self.now.log_ms + KEPT_MS - KEPT_MS_MIN);
-        let own = old.map(|(_, id)| id).filter(|id| id.starts_with(namespace) && *id != name);
-        let unused = own.filter(|id| self.table.head(id).is_some_and(|head| !head.is_undecided()));
-        let forget = Vec::from_iter(unused.take(DUE_MAX).cloned());
-        if forget.is_empty() {
-            self.sweep_ms = self.now.mono_ms + 1_000;
-        } else {
-            self.record("", TransactionUpdate { forget, ..Default::default() });
+    /// Frees bytes by forgetting other transactional ids of a name's namespace. Forgets none if
+    /// they would not suffice.
+    fn forget_idle_beside(&mut self, name: &str, bytes: usize) -> Result<(), TransactionError> {
+        if self.now.mono_ms < self.sweep_ms && bytes > self.idle_bytes {
+            return Err(TransactionError::Full);
         }
+
+        let mut forgotten = Vec::new();
+        let mut found_bytes = 0;
+        for id in idle::dispensable(&self.table, namespace(name), self.now.log_ms) {
+            let is_in_use = id == name || self.attempts.by_name.contains_key(id);
+            if found_bytes < bytes + SPARE_BYTES && !is_in_use {
+                found_bytes += head_bytes(id);
+                forgotten.push(id.to_owned());
+            }
+        }
+        if found_bytes < bytes {
+            self.sweep_ms = self.now.mono_ms + 1_000;
+            self.idle_bytes = found_bytes;
+            return Err(TransactionError::Full);
+        }
+
+        for ids in forgotten.chunks(DUE_MAX) {
+            self.record("", TransactionUpdate { forget: ids.to_vec(), ..Default::default() });
+        }
+        Ok(())
     }
 
     fn init(&mut self, name: &str, init: Init) -> Result<ProducerEpoch, TransactionError> {

@@ -9,9 +9,11 @@
 //! | `table.rs` | the replicated state |
 //! | `leader.rs` | what only the leader knows: waiting requests, deadlines and confirmations |
 //! | `leader/native.rs`, `leader/kafka.rs`, `leader/halves.rs` | the three kinds of transactions |
+//! | `idle.rs` | which ids are forgotten when a namespace needs space |
 //! | `links.rs` | when steps are sent, and sent again |
 
 pub mod errand;
+mod idle;
 pub(crate) mod leader;
 mod links;
 pub mod records;

@@ -257,7 +257,7 @@ pub enum TransactionError {
     #[error("the transaction does not exist, or has ended long ago; check its name and its id")]
     Unknown,
     /// The transactional id of a producer is not remembered.
-    #[error("the transactional id is unknown, or was not used for 7 days; start a new producer")]
+    #[error("the transactional id is unknown, or was forgotten while idle; start a new producer")]
     Forgotten,
     /// Another producer has the transactional id.
     #[error("a newer producer has the transactional id; stop this one, or give each its own id")]
@@ -290,7 +290,8 @@ pub enum TransactionError {
     TooManyParticipants,
     /// The transactions of a namespace are at their limit in this coordinator.
     #[error(
-        "the coordinator holds up to 12 MiB for a namespace; decide its half messages, or retry"
+        "the coordinator holds up to 12 MiB for a namespace; decide its half messages, use fewer \
+         transactional ids, or retry"
     )]
     Full,
     /// A partition takes no messages.

@@ -392,8 +392,10 @@ fn a_partition_that_does_not_answer_gets_no_new_messages_and_delays_a_flush() {
 #[test]
 fn a_full_namespace_forgets_its_ids_that_were_unused_for_an_hour() {
     let mut shard = Shard::new();
+    // Without digits, each id counts as that of another application.
+    let id = |n: usize| format!("{n:0250b}").replace('0', "a").replace('1', "b");
     let init = |shard: &mut Shard, namespace: &str, n: usize| {
-        shard.ask(&format!("{namespace}/{n:0250}"), TransactionCall::Init(Init::default())).is_ok()
+        shard.ask(&format!("{namespace}/{}", id(n)), TransactionCall::Init(Init::default())).is_ok()
     };
     assert!(init(&mut shard, "b", 0));
     shard.prepare("a/g/open", vec![append(1, 7)]).unwrap();
@@ -403,8 +405,33 @@ fn a_full_namespace_forgets_its_ids_that_were_unused_for_an_hour() {
     shard.wait(1_000);
     assert!(init(&mut shard, "a", count));
     let is_known = |name: String| shard.phase(&name).is_some();
-    let names = [format!("a/{:0250}", 0), format!("b/{:0250}", 0), "a/g/open".to_owned()];
+    let names = [format!("a/{}", id(0)), format!("b/{}", id(0)), "a/g/open".to_owned()];
     assert_eq!(names.map(is_known), [false, true, true]);
+}
+
+#[test]
+fn abandoned_ids_give_way_to_new_work_and_displace_no_other_application() {
+    let mut shard = Shard::new();
+    let quiet_epoch = shard.init();
+    shard.wait(2 * 3_600_000);
+
+    let sink = |checkpoint: usize| format!("default/sink-{checkpoint:0245}");
+    let init = TransactionCall::Init(Init::default());
+    let epoch = shard.ask(&sink(0), init.clone()).unwrap().producer.epoch;
+    let repeated = TransactionCall::Commit(commit(epoch, 1, vec![append(1, 7)]));
+    shard.ask(&sink(0), repeated.clone()).unwrap();
+    for checkpoint in 1..=13_000 {
+        shard.ask(&sink(checkpoint), init.clone()).unwrap();
+    }
+
+    let largest = Step { batch: vec![0; STAGED_BYTES_MAX].into(), ..append(2, 0) };
+    shard.prepare(HALF, vec![largest.clone()]).unwrap();
+    assert_eq!(shard.prepare("default/g/2", vec![largest]), Err(TransactionError::Full));
+    assert_eq!([1, 12_000].map(|at| shard.phase(&sink(at)).is_some()), [false, true]);
+
+    shard.ask(&sink(0), repeated).unwrap();
+    shard.ask(ID, TransactionCall::Commit(commit(quiet_epoch, 1, vec![append(1, 8)]))).unwrap();
+    assert_eq!(shard.values(1), [7, 8]);
 }
 
 #[test]

@@ -73,7 +73,16 @@ pub(crate) async fn produce(
     Reply::Later(Box::pin(async move {
         let throttle_time_ms = throttle_time(submitted.pause_ms);
         let acks = request.acks;
-        let response = respond(&cx, request, sent, submitted.outcomes().await);
+        let outcomes = submitted.outcomes().await;
+        let mut if_fenced = Code::INVALID_PRODUCER_EPOCH;
+        if let Some(id) = &request.transactional_id
+            && let Some(batch) = first_fenced(&sent, &outcomes)
+        {
+            // boxed, so that other requests do not pay for the size of the future
+            if_fenced = Box::pin(transactions::code_of_fenced(&cx, id, batch)).await;
+        }
+
+        let response = respond(&cx, request, sent, outcomes, if_fenced);
         let mut partitions = response.responses.iter().flat_map(|t| &t.partition_responses);
         match acks {
             // Only the end of its connection makes such a client refresh its metadata.
@@ -82,6 +91,15 @@ pub(crate) async fn produce(
             _ => Reply::Now(ProduceResponse { throttle_time_ms, ..response }),
         }
     }))
+}
+
+/// All transactional batches of a request have one producer, so the first stands for the others.
+fn first_fenced<'a>(sent: &'a [Sent], outcomes: &[Result<Stored, Error>]) -> Option<&'a Bytes> {
+    let is_fenced = |outcome: &Result<Stored, Error>| {
+        outcome.as_ref().is_err_and(|error| error.kind == ErrorKind::Fenced)
+    };
+    let (_, batch) = sent.iter().flatten().nth(outcomes.iter().position(is_fenced)?)?;
+    Some(batch)
 }
 
 fn overdue(cx: &RequestContext) -> Reply<ProduceResponse> {
@@ -101,6 +119,7 @@ fn respond(
     request: ProduceRequest,
     sent: Vec<Sent>,
     outcomes: Vec<Result<Stored, Error>>,
+    if_fenced: Code,
 ) -> ProduceResponse {
     let mut sent = sent.into_iter();
     let mut outcomes = outcomes.into_iter();
@@ -117,7 +136,7 @@ fn respond(
                     response.log_append_time_ms = timestamp_ms.map_or(-1, |ms| ms as i64);
                 }
                 Err(error) => {
-                    response.error_code = code(&error, &data);
+                    response.error_code = code(&error, &data, if_fenced);
                     response.error_message = Some(error.message.into());
                     response.current_leader =
                         leader_hint(cx, response.error_code, &at, &mut node_endpoints);
@@ -134,8 +153,9 @@ fn respond(
     ProduceResponse { responses: responses.collect(), node_endpoints, throttle_time_ms: 0 }
 }
 
-fn code(error: &Error, batch: &[u8]) -> Code {
+fn code(error: &Error, batch: &[u8], if_fenced: Code) -> Code {
     match error.kind {
+        ErrorKind::Fenced => if_fenced,
         // The batch must be repeated as it is. Clients do that after this code; after
         // UNKNOWN_PRODUCER_ID, librdkafka can fail permanently.
         ErrorKind::UnknownProducer => Code::NOT_ENOUGH_REPLICAS,

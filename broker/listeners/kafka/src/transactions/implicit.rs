@@ -44,6 +44,21 @@ fn producer_of(batch: &[u8]) -> Option<(i64, i16)> {
     (producer.0 >= 0).then_some(producer)
 }
 
+/// Returns the code for a transactional batch that its partition has refused as fenced. The
+/// partition cannot tell a replaced producer from one that it has never known, as after its topic
+/// was created again. The coordinator can, and a current producer only has to abort.
+pub(crate) async fn code_of_fenced(cx: &RequestContext, id: &str, batch: &[u8]) -> Code {
+    let Some((producer_id, epoch)) = producer_of(batch) else {
+        return Code::INVALID_PRODUCER_EPOCH;
+    };
+    // Without participants, this only checks the producer.
+    let checked = async { Producer::new(cx, id, producer_id, epoch)?.enlist(&[], None).await };
+    match checked.await {
+        Ok(()) => Code::INVALID_TXN_STATE,
+        Err(code) => at_participant(code, Code::NOT_ENOUGH_REPLICAS),
+    }
+}
+
 impl Enlisted {
     /// Adds the partitions of the transactional batches of a request. A batch that must not be
     /// submitted is replaced by its code.

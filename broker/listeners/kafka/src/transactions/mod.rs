@@ -8,7 +8,7 @@ mod implicit;
 mod marker;
 
 pub(crate) use admin::{describe, describe_producers, list, write_markers};
-pub(crate) use implicit::{Enlisted, Sent};
+pub(crate) use implicit::{Enlisted, Sent, code_of_fenced};
 pub(crate) use marker::mark_if_emptied;
 
 use crate::codec::*;

@@ -1,7 +1,7 @@
 //! Transactions of producers, in both versions of their protocol, and what readers see of them.
 
 use super::groups::{self, GROUP};
-use super::logs::{batch, batches_of, fetching, producing, timed, with_topic};
+use super::logs::{batch, batches_of, delete_topic, fetching, producing, timed, with_topic};
 use super::{Client, single, trio, with_kafka};
 use crate::secured::Secured;
 use crate::trio::Trio;
@@ -317,8 +317,30 @@ async fn an_end_can_be_repeated_but_not_reversed_and_no_batch_follows_it() {
         }
         assert_eq!(reader.committed(0).await, [1]);
         producer.sequences[0] = 1;
-        assert_eq!(producer.produce(0, 2).await, Code::INVALID_PRODUCER_EPOCH, "{version:?}");
+        let late =
+            if version == First { Code::INVALID_TXN_STATE } else { Code::INVALID_PRODUCER_EPOCH };
+        assert_eq!(producer.produce(0, 2).await, late, "{version:?}");
         assert_eq!(reader.offset_at(UNCOMMITTED, -1).await, 1);
+        broker.running.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_producer_whose_topic_is_created_again_aborts_and_continues() {
+    for version in [First, Second] {
+        let broker = single().await;
+        with_topic(&broker, 1).await;
+        let mut producer = Producer::start(&broker.running, version, LONG_MS).await;
+        producer.send(0, 1).await;
+
+        delete_topic(&broker).await;
+        let mut reader = with_topic(&broker, 1).await;
+        assert_eq!(producer.produce(0, 2).await, Code::INVALID_TXN_STATE, "{version:?}");
+        assert_eq!(producer.end(false).await, Code::NONE);
+
+        producer.send(0, 3).await;
+        assert_eq!(producer.end(true).await, Code::NONE);
+        assert_eq!(reader.committed(0).await, [3]);
         broker.running.stop().await;
     }
 }
@@ -404,7 +426,7 @@ async fn invalid_requests_have_the_codes_of_kafka_and_begin_no_transaction() {
     let mut producer = Producer::start(&broker.running, First, LONG_MS).await;
     let codes = [Code::OPERATION_NOT_ATTEMPTED, Code::UNKNOWN_TOPIC_OR_PARTITION];
     assert_eq!(producer.add(3, &[0, 1]).await, codes);
-    assert_eq!(producer.produce(0, 1).await, Code::INVALID_PRODUCER_EPOCH);
+    assert_eq!(producer.produce(0, 1).await, Code::INVALID_TXN_STATE);
     let unnamed = transactional(1, Stamp { id: producer.id, epoch: producer.epoch, sequence: 0 });
     let refused = client.append(0, unnamed).await;
     assert_eq!(refused.error_code, Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);

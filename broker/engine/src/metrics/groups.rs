@@ -39,7 +39,7 @@ impl GroupMetrics {
             self.members
                 .with_label_values(&[&*group.name, group.phase.name()])
                 .set(group.members as i64);
-            for offset in offsets {
+            for offset in offsets.iter().filter(|offset| offset.is_position()) {
                 let Some(topic) = metadata.topic(TopicId(offset.topic)) else { continue };
                 let labels = [&*group.name, &topic.name, &offset.partition.to_string()];
                 self.offset.add(&labels, offset.offset as f64);

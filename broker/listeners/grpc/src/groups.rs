@@ -24,13 +24,14 @@ pub(crate) fn group_name(session: &Session, name: &str) -> Result<GroupName, Err
     GroupName::new(full.split('/').next().unwrap_or_default(), &GroupName::id_of(&full))
 }
 
+/// Leaves out offsets that mean none, from which tools would compute a lag.
 fn to_wire(topics: Vec<TopicOffsets>) -> Vec<v1::GroupTopic> {
     let offset = |o: &Offset| v1::GroupOffset { partition: o.partition, offset: o.offset };
     let topic = |of: TopicOffsets| v1::GroupTopic {
         name: of.topic,
-        offsets: of.offsets.iter().map(offset).collect(),
+        offsets: of.offsets.iter().filter(|o| o.is_position()).map(offset).collect(),
     };
-    topics.into_iter().map(topic).collect()
+    topics.into_iter().map(topic).filter(|topic| !topic.offsets.is_empty()).collect()
 }
 
 /// `held` is the assignment of a member of the consumer protocol.

@@ -315,6 +315,11 @@ pub struct Offset {
 }
 
 impl Offset {
+    /// Returns false for a negative offset, with which Kafka's clients store that they have none.
+    pub fn is_position(&self) -> bool {
+        self.offset >= 0
+    }
+
     pub(super) fn key(&self) -> (u64, u32) {
         (self.topic, self.partition)
     }

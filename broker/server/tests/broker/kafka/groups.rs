@@ -138,7 +138,7 @@ pub(super) async fn commit(
         partition_index,
         committed_offset: offset,
         committed_leader_epoch: 3,
-        committed_metadata: Some("m".repeat(offset as usize).into()),
+        committed_metadata: Some("m".repeat(offset.max(0) as usize).into()),
     }];
     let request = OffsetCommitRequest {
         group_id: GROUP.into(),
@@ -378,5 +378,25 @@ async fn an_answer_about_several_groups_does_not_grow_without_its_memory() {
     assert_eq!(client.frame().await, None);
     drop(all);
     assert_eq!(reached_last().await, 1.0);
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_offset_of_minus_one_is_shown_to_no_tool_and_in_no_metric() {
+    let broker = single().await;
+    let all = std::slice::from_ref(&broker.running);
+    create_topic(&broker, "t").await;
+    let mut tool = v1::groups_client::GroupsClient::new(broker.channel().await);
+
+    for (offset, is_shown) in [(0, true), (-1, false)] {
+        assert_eq!(commit(all, NOBODY, ("t", 0), offset).await, Code::NONE);
+        let request = v1::DescribeGroupRequest { name: "billing%2F%231".into() };
+        let group = tool.describe_group(request).await.unwrap().into_inner().group.unwrap();
+        assert_eq!(group.topics.len(), usize::from(is_shown));
+
+        let metrics = crate::node::metrics(&broker.running).await;
+        let is_position = |line: &str| line.contains("/billing") && line.contains("topic=");
+        assert_eq!(metrics.lines().any(is_position), is_shown);
+    }
     broker.running.stop().await;
 }

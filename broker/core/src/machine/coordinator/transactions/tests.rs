@@ -248,6 +248,19 @@ fn a_delayed_request_of_one_transaction_does_not_act_on_the_next() {
 }
 
 #[test]
+fn a_producer_without_a_transaction_can_abort_but_not_commit() {
+    let mut shard = Shard::new();
+    let mut producer = shard.init_kafka(None).unwrap().producer;
+    for commits in [false, true] {
+        assert_eq!(shard.end(producer, true, true), Err(TransactionError::NotOpen));
+        shard.enlist(producer, &[1]).unwrap();
+        producer = shard.end(producer, commits, true).unwrap().producer;
+    }
+    assert_eq!(shard.end(producer, true, true), Err(TransactionError::NotOpen));
+    assert_eq!(shard.end(producer, false, true).unwrap().producer.epoch, producer.epoch + 1);
+}
+
+#[test]
 fn a_producer_at_the_highest_epoch_gets_another_id() {
     let mut shard = Shard::new();
     let mut producer = shard.init_kafka(None).unwrap().producer;

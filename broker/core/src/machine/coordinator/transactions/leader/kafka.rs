@@ -64,7 +64,10 @@ impl TransactionLeader {
             _ if !is_current => return Err(TransactionError::Fenced),
             // With a new epoch, nothing of the expired transaction can reach the next one.
             Expired if commits || !bumps => return Err(TransactionError::Expired),
-            Idle if !bumps => return Err(TransactionError::NotOpen),
+            // A producer that aborts may not know whether its first batch has begun a transaction.
+            Idle | Committed | Aborted if commits || !bumps => {
+                return Err(TransactionError::NotOpen);
+            }
             _ => {}
         }
         let is_open = head.is_undecided();

@@ -59,7 +59,11 @@ impl Examined<'_> {
         let Some(log) = self.unread() else { return Ok(Vec::new()) };
         let read = log.read(self.offset, self.bytes_max.min(left)).await;
         let mut batches = read.map_err(|error| code(&error))?;
-        if let (Isolation::Committed, Some(last)) = (self.isolation, batches.last_mut()) {
+        // Only an abort empties the last batch of a log. So a client that knows no transactions gets
+        // no marker from a topic without them.
+        if let Some(last) = batches.last_mut()
+            && (self.isolation == Isolation::Committed || last.end_offset() >= log.visible_end())
+        {
             mark_if_emptied(last);
         }
         Ok(batches)

@@ -287,6 +287,26 @@ async fn a_log_that_ends_with_aborted_records_has_a_marker_at_its_last_offset() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_uncommitted_reader_gets_that_marker_once_the_aborted_records_are_removed() {
+    let broker = single().await;
+    let mut reader = with_topic(&broker, 1).await;
+    let mut producer = Producer::start(&broker.running, Second, LONG_MS).await;
+    producer.send(0, 1).await;
+    assert_eq!(producer.end(false).await, Code::NONE);
+
+    let policy = v1::CleanupPolicy::Compact.into();
+    let cleanup = Some(v1::Cleanup { policy, max_lag_ms: Some(1), ..Default::default() });
+    let spec = v1::TopicSpec { partitions: 1, replicas: 1, cleanup, ..Default::default() };
+    crate::node::apply_topic(broker.operator().await, "t", spec).await;
+    eventually_is("the log ends with a marker", Some((0, true)), async || {
+        let batches = batches_of(&reader.fetch_at(UNCOMMITTED, 0).await);
+        batches.last().map(|(offset, _, batch)| (*offset, is_control(batch)))
+    })
+    .await;
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_deletion_of_records_waits_for_the_end_of_their_transaction() {
     let broker = single().await;
     let mut tool = with_topic(&broker, 1).await;

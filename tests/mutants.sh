@@ -245,6 +245,9 @@ mutate "transaction: a deadline follows a clock that went back" core/transaction
 mutate "transaction: a receipt is sent before its steps are committed" seeds/a_transaction $core/replica/participant.rs 'self.waiters.add(self.last_index(), Waiter::Receipt' 'self.waiters.add(0, Waiter::Receipt'
 mutate "transaction: a new leader commits the attempt of an earlier one" core/transactions:: $txn/leader/native.rs '} else if known.is_none() {' '} else if false {'
 mutate "transaction: an older offset replaces a newer one" core/coordinator:: $core/machine/coordinator/pending.rs 'offset.committed_ms + 1' 'offset.committed_ms'
+mutate "transaction: its author is stored below level 11" scenarios/transactions:: $core/node/transactions.rs 'call.remove_author();' 'let _ = &mut call;'
+mutate "transaction: a lost grant aborts the next transaction" core/transactions:: $txn/leader/kafka.rs 'self.table.head(name) == Some(&open)' 'true'
+mutate "transaction: a half message forgets its author" core/transactions:: $txn/leader/halves.rs 'author: half.author,' 'author: None,'
 mutate "transaction: its entries are not synced with quorumMemory" scenarios/transactions:: $core/replica/mod.rs 'entries.iter().any(is_of_transaction)' 'entries.iter().take(0).any(is_of_transaction)'
 mutate "transaction: an aborted record supersedes a committed one" scenarios/transactions:: $core/compaction/pass.rs 'if self.is_aborted(entry, &context) {' 'if false {'
 origins=$core/machine/partition/origins.rs

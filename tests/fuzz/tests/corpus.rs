@@ -212,7 +212,7 @@ fn transactions() -> Vec<Vec<u8>> {
     let native = [
         ask("a/p", TransactionCall::Init(Init::default())),
         ask("a/p", TransactionCall::Commit(commit)),
-        ask("a/g/1", TransactionCall::Prepare(Prepare { appends, policy })),
+        ask("a/g/1", TransactionCall::Prepare(Prepare { appends, policy, author: None })),
         ask("a/g", TransactionCall::TakeChecks(())),
         ask("a/g/1", TransactionCall::Decide(Decide { commits: Some(true), waits: true })),
     ];
@@ -222,7 +222,7 @@ fn transactions() -> Vec<Vec<u8>> {
     let stamped = batch(Some(Stamp { id: 7, epoch: 0, sequence: 0 }));
     let kafka = [
         ask("a/p", TransactionCall::Init(init)),
-        ask("a/p", TransactionCall::Enlist(Enlist { producer, participants })),
+        ask("a/p", TransactionCall::Enlist(Enlist { producer, participants, author: None })),
         frame(2, &weir_core::batch::in_transaction(&stamped)),
         ask("a/p", TransactionCall::End(End { producer, commits: true, bumps: true, spare_id: 8 })),
     ];

@@ -3,10 +3,13 @@
 
 use crate::effects::{PeerMessage, Refusal};
 use crate::entry::ENTRY_BYTES_MORE;
-use crate::features::LEVEL_TRANSACTIONS;
+use crate::features::{LEVEL_SAFEGUARDS, LEVEL_TRANSACTIONS};
 use crate::ids::{RaftGroupId, Ticket};
 use crate::machine::channel::{ChannelMessage, Content, Pressure, Settled, Source, Steps};
-use crate::machine::coordinator::transactions::requests::{TransactionCall, TransactionCounts};
+use crate::machine::coordinator::transactions::TransactionTable;
+use crate::machine::coordinator::transactions::requests::{
+    TransactionCall, TransactionCounts, TransactionSummary,
+};
 use crate::node::Node;
 use crate::replica::Outbox;
 
@@ -15,10 +18,20 @@ const SETTLED_RANGES_MAX: usize = 256;
 
 impl Node {
     /// Passes a request about the transaction with a name to its coordinator `id`.
-    pub fn transact(&mut self, ticket: Ticket, id: RaftGroupId, name: &str, call: TransactionCall) {
+    pub fn transact(
+        &mut self,
+        ticket: Ticket,
+        id: RaftGroupId,
+        name: &str,
+        mut call: TransactionCall,
+    ) {
         let now = self.stamped_now();
         let seed = self.seed;
         let level = self.meta.feature_level();
+        if level < LEVEL_SAFEGUARDS {
+            call.remove_author();
+        }
+
         let refusal = if level < LEVEL_TRANSACTIONS {
             Some(Refusal::FeatureNotEnabled { level: level.number() })
         } else {
@@ -30,12 +43,28 @@ impl Node {
         });
     }
 
+    /// Returns the applied transactions of a coordinator that this broker serves.
+    pub fn served_transactions(&self, id: RaftGroupId) -> Option<&TransactionTable> {
+        let replica = self.groups.get(&id).filter(|replica| replica.serves())?;
+        Some(&replica.machine().coordinator()?.transactions)
+    }
+
+    /// Aborts an open transaction of a Kafka producer at its coordinator `id`, unless it has ended
+    /// since it was read.
+    pub fn abort_if_open(&mut self, id: RaftGroupId, open: TransactionSummary) {
+        let now = self.stamped_now();
+        let Some(replica) = self.groups.get_mut(&id) else { return };
+        replica.run_coordinator(now, self.seed, |leader, _| {
+            leader.transactions.abort_if_open(&open.name, open.head, now);
+        });
+        self.dirty.insert(id);
+    }
+
     /// Counts the transactions of the coordinators and partitions that this broker leads.
     pub fn transaction_counts(&self) -> TransactionCounts {
         let mut counts = TransactionCounts::default();
-        let led = self.meta.coordinators().filter_map(|id| self.groups.get(&id));
-        let states = led.filter(|g| g.serves()).filter_map(|g| g.machine().coordinator());
-        states.for_each(|state| state.transactions.count(&mut counts));
+        let tables = self.meta.coordinators().filter_map(|id| self.served_transactions(id));
+        tables.for_each(|table| table.count(&mut counts));
         let led = self.groups.values().filter(|g| g.serves());
         for state in led.filter_map(|g| g.machine().partition()) {
             counts.reservations += state.transactions.reservations().count() as u64;

@@ -83,7 +83,7 @@ impl Transactions {
                     ..Default::default()
                 });
             }
-            let enlist = Enlist { producer, participants };
+            let enlist = Enlist { producer, participants, author: self.grantee(session) };
             self.ask(name, TransactionCall::Enlist(enlist)).await.map(drop)
         })
     }
@@ -110,7 +110,7 @@ impl Transactions {
                 false => 0,
             };
             let end = End { producer, commits, bumps, spare_id };
-            Ok(self.ask(name, TransactionCall::End(end)).await?.producer)
+            Ok(self.ask_to_decide(session, name, TransactionCall::End(end)).await?.producer)
         })
     }
 

@@ -9,8 +9,10 @@
 //! | `kafka.rs` | producers of Kafka's protocol |
 //! | `status.rs` | lists, descriptions, and what operators do |
 //! | `stage.rs` | the checks and the encoding of messages that a coordinator holds |
+//! | `grants.rs` | what happens to an open transaction when its producer loses a grant |
 //! | `route.rs` | the way to a leader, and the reservations that precede a commit |
 
+mod grants;
 mod kafka;
 mod native;
 mod route;
@@ -132,6 +134,18 @@ impl Transactions {
     /// Returns the coordinator of a name. The first call creates the coordinators.
     async fn coordinator(&self, name: &TransactionName) -> Result<RaftGroupId, Error> {
         self.groups.shard_or_create(name.scope()).await
+    }
+
+    /// As [`Self::ask`], for a decision. Only the coordinator knows which grants a commit needs.
+    async fn ask_to_decide(
+        &self,
+        session: &Session,
+        name: &TransactionName,
+        call: TransactionCall,
+    ) -> Result<TransactionAnswer, Error> {
+        let committer = self.grantee(session).filter(|_| call.commits_stored());
+        let errand = Errand::new(self.coordinator(name).await?, name.0.clone(), call);
+        self.send(Errand { committer, ..errand }).await
     }
 
     /// Passes an authorized request to its coordinator.

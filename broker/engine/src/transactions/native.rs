@@ -167,7 +167,8 @@ impl Transactions {
                 return Err(Error::new(ErrorKind::Empty, "publishes must not be empty"));
             }
             let (appends, _memory) = self.stage(session, publishes).await?;
-            self.ask(half, TransactionCall::Prepare(Prepare { appends, policy })).await.map(drop)
+            let prepare = Prepare { appends, policy, author: self.grantee(session) };
+            self.ask(half, TransactionCall::Prepare(prepare)).await.map(drop)
         })
     }
 
@@ -182,7 +183,8 @@ impl Transactions {
     ) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
             self.admit(session, Action::Publish, half).await?;
-            let answer = self.ask(half, TransactionCall::Decide(Decide { commits, waits })).await?;
+            let decide = TransactionCall::Decide(Decide { commits, waits });
+            let answer = self.ask_to_decide(session, half, decide).await?;
             let is_parked = |s: &TransactionSummary| s.head.phase() == TransactionPhase::Parked;
             let Some(commits) = commits.filter(|_| answer.summaries.iter().any(is_parked)) else {
                 return Ok(());

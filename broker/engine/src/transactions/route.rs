@@ -100,8 +100,12 @@ impl Transactions {
     }
 
     async fn serve(&self, errand: Errand) -> Result<TransactionAnswer, Error> {
-        let Errand { group, name, call, wanted, source, attempt } = errand;
+        let Errand { group, name, call, wanted, source, attempt, committer } = errand;
         let group = RaftGroupId(group);
+        if let Some(committer) = committer {
+            self.authorize_commit(group, &name, &committer).await?;
+        }
+
         match call {
             None => {
                 for Wanted { subscription, offsets, leases, .. } in wanted {

@@ -118,7 +118,11 @@ impl Transactors {
                 let (target, group) = (self.coordinator(GROUP).0, GROUP.to_owned());
                 let mut participants = appends(None);
                 participants.push(Step { target, group, ..Default::default() });
-                call(TransactionCall::Enlist(Enlist { producer, participants }))
+                call(TransactionCall::Enlist(Enlist {
+                    producer,
+                    participants,
+                    author: Some(Box::default()),
+                }))
             }
             Stage::Publish { partition } => {
                 let (id, epoch, sequence) = (producer.id, producer.epoch as u16, sequence as i32);
@@ -139,9 +143,11 @@ impl Transactors {
                 let end = End { producer, commits: commits(), bumps, spare_id: 0 };
                 Request { decides: Some((number, commits())), ..call(TransactionCall::End(end)) }
             }
-            Stage::Prepare => {
-                half(TransactionCall::Prepare(Prepare { appends: appends(None), policy: CHECKS }))
-            }
+            Stage::Prepare => half(TransactionCall::Prepare(Prepare {
+                appends: appends(None),
+                policy: CHECKS,
+                author: Some(Box::default()),
+            })),
             Stage::Decide | Stage::Contradict => {
                 // Without a stored half message, its producer has not run its own transaction.
                 let is_known = self.ledger.get(number).is_prepared;

@@ -3,7 +3,7 @@
 use super::*;
 use weir_core::batch::in_transaction;
 use weir_core::compaction::Pass;
-use weir_core::features::LEVEL_TRANSACTIONS;
+use weir_core::features::{LEVEL_QUEUES, LEVEL_SAFEGUARDS, LEVEL_TRANSACTIONS};
 use weir_core::limits::GroupLimits;
 use weir_core::machine::channel::{ChannelMessage, Content, Step, Steps};
 use weir_core::machine::coordinator::records::Offset;
@@ -100,7 +100,12 @@ impl Till {
     /// Publishes a record in the producer's transaction, which it begins if necessary.
     fn write(&mut self, value: &str) -> Reply {
         let participants = vec![Step { target: self.node.partition.0, ..Default::default() }];
-        self.call(TransactionCall::Enlist(Enlist { producer: self.producer, participants }));
+        let author = Some(Box::default());
+        self.call(TransactionCall::Enlist(Enlist {
+            producer: self.producer,
+            participants,
+            author,
+        }));
         let stamp = Stamp { id: 7, epoch: self.producer.epoch as i16, sequence: self.sequence };
         self.node.produce_batch(Ticket(1), in_transaction(&keyed(value, Some(stamp))));
         let reply = self.reply();
@@ -155,6 +160,18 @@ fn transactions_are_refused_below_their_feature_level() {
     let stamp = Stamp { id: 7, epoch: 0, sequence: 0 };
     till.node.produce_batch(Ticket(1), in_transaction(&keyed("early", Some(stamp))));
     assert_eq!(till.reply(), Reply::Refused(Refusal::NotEnlisted));
+}
+
+#[test]
+fn the_author_of_a_transaction_is_stored_only_from_level_11_on() {
+    for (level, needed) in
+        [(LEVEL_QUEUES, LEVEL_TRANSACTIONS), (LEVEL_SAFEGUARDS, LEVEL_SAFEGUARDS)]
+    {
+        let mut till = Till::open(&with_coordinator(TopicSpec::default(), level)).started();
+        till.write("open");
+        let coordinator = till.node.metadata().coordinators().next().unwrap();
+        assert_eq!(till.node.group(coordinator).unwrap().machine().level(), needed);
+    }
 }
 
 #[test]
@@ -261,7 +278,7 @@ fn an_open_half_message_keeps_no_log_of_its_coordinator_and_is_committed_intact(
         |value: &str| vec![Step { target, batch: keyed(value, None), ..Default::default() }];
     let succeeds = |reply: Reply| matches!(reply, Reply::Transaction(outcome) if outcome.is_ok());
     let policy = CheckPolicy { after_ms: 600_000, interval_ms: 600_000, checks_max: 1 };
-    let half = Prepare { appends: append("half"), policy };
+    let half = Prepare { appends: append("half"), policy, author: None };
     assert!(succeeds(till.ask_about(HALF, TransactionCall::Prepare(half))));
 
     let epoch = till.call(TransactionCall::Init(Init::default())).producer.epoch;

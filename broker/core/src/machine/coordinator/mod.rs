@@ -35,7 +35,7 @@ mod tests;
 
 use crate::entry::{Control, EntryContext, EntryKind};
 use crate::features::{
-    FeatureLevel, LEVEL_ASSIGNORS, LEVEL_KAFKA, LEVEL_TRANSACTIONS, UnknownRecord,
+    FeatureLevel, LEVEL_ASSIGNORS, LEVEL_KAFKA, LEVEL_SAFEGUARDS, LEVEL_TRANSACTIONS, UnknownRecord,
 };
 use crate::machine::StateMachine;
 use crate::machine::channel::Taken;
@@ -168,6 +168,9 @@ impl StateMachine for CoordinatorState {
     }
 
     fn level(&self) -> FeatureLevel {
+        if self.transactions.has_authors() {
+            return LEVEL_SAFEGUARDS;
+        }
         if self.transactions.is_used() || self.taken != Taken::default() {
             return LEVEL_TRANSACTIONS;
         }

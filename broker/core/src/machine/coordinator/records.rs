@@ -2,7 +2,9 @@
 //! field needs a feature level in [`Record::level`].
 
 use super::transactions::records::{ProducerEpoch, TransactionUpdate};
-use crate::features::{FeatureLevel, LEVEL_ASSIGNORS, LEVEL_BASE, LEVEL_TRANSACTIONS};
+use crate::features::{
+    FeatureLevel, LEVEL_ASSIGNORS, LEVEL_BASE, LEVEL_SAFEGUARDS, LEVEL_TRANSACTIONS,
+};
 use crate::machine::channel::TakenStep;
 use bytes::Bytes;
 use prost::Message as _;
@@ -435,6 +437,9 @@ impl Change {
         match self {
             Self::Members(_) | Self::Commit(_) | Self::Remove(_) | Self::Delete(()) => LEVEL_BASE,
             Self::Update(_) => LEVEL_ASSIGNORS,
+            Self::Transaction(update) if update.head.iter().any(|head| head.author.is_some()) => {
+                LEVEL_SAFEGUARDS
+            }
             Self::Step(_) | Self::Pend(_) | Self::Transaction(_) => LEVEL_TRANSACTIONS,
         }
     }

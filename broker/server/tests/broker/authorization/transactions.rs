@@ -56,3 +56,37 @@ async fn a_check_shows_its_message_only_to_a_member_that_may_publish_to_its_topi
     }
     tenants.broker.running.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_half_message_is_committed_only_while_its_author_or_its_committer_may_publish_it() {
+    let tenants = Tenants::start(&["a/t"]).await;
+    let members = [(X, Publish, "shop"), (Y, Publish, "shop")];
+    let grant_topic = async |subject| {
+        tenants.grant("a", &[members[0], members[1], (subject, Publish, "t")]).await
+    };
+    let [mut x, mut y] = [&tenants.x, &tenants.y].map(|c| TransactionsClient::new(c.0.clone()));
+    let decide = |id: &str, decision: v1::Decision| {
+        message!(DecideRequest { group: "shop".into(), id: id.into(), decision: decision.into() })
+    };
+    let commit = |id: &str| decide(id, v1::Decision::Commit);
+
+    grant_topic(X).await;
+    for id in ["early", "late", "withdrawn"] {
+        let messages = vec![v1::Message::default()];
+        let all = vec![message!(TransactionPublish { topic: "t".into(), messages: messages })];
+        let half = message!(PrepareRequest { group: "shop".into(), id: id.into(), publishes: all });
+        available(async || x.prepare(half.clone()).await).await.unwrap();
+    }
+    y.decide(commit("early")).await.unwrap();
+
+    tenants.grant("a", &members).await;
+    for member in [&mut x, &mut y] {
+        assert!(denial(member.decide(commit("late")).await).contains("has lost a grant"));
+        member.decide(commit("early")).await.unwrap();
+    }
+    x.decide(decide("withdrawn", v1::Decision::Rollback)).await.unwrap();
+
+    grant_topic(Y).await;
+    y.decide(commit("late")).await.unwrap();
+    tenants.broker.running.stop().await;
+}

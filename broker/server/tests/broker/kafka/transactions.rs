@@ -675,27 +675,56 @@ async fn the_grant_of_a_transactional_id_reaches_no_topic_and_no_group() {
     settings.authorization.mode = AuthorizationMode::Enforce;
     let broker = Secured::start(settings).await;
     with_topic(&broker, 1).await;
-    let rule = v1::AccessRule {
-        subjects: vec!["anonymous".into()],
-        actions: vec![v1::Action::Publish.into()],
-        topics: vec!["orders.*".into()],
-        ..Default::default()
-    };
-    let rules = vec![rule];
-    let policy = v1::ApplyPolicyRequest { name: "default/p".into(), rules, ..Default::default() };
-    let mut security = v1::security_client::SecurityClient::new(broker.operator().await);
-    security.apply_policy(policy).await.unwrap();
+    grant(&broker, &[(v1::Action::Publish, "orders.*")]).await;
     let mut client = Client::of(&broker.running).await;
-    eventually_is("the policy is in force", Code::NONE, async || {
-        client.init(5, LONG_MS, (-1, -1)).await.error_code
-    })
-    .await;
     let mut producer = Producer::start(&broker.running, Second, LONG_MS).await;
     assert_eq!(producer.add(3, &[0]).await, [Code::TOPIC_AUTHORIZATION_FAILED]);
     assert_eq!(producer.produce(0, 1).await, Code::TOPIC_AUTHORIZATION_FAILED);
     assert_eq!(producer.add_group().await, Code::GROUP_AUTHORIZATION_FAILED);
     let other = client.describe("billing").await;
     assert_eq!(other.error_code, Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
+    broker.running.stop().await;
+}
+
+/// Replaces the grants of anonymous clients, and waits until they are in force.
+async fn grant(broker: &Secured, grants: &[(v1::Action, &str)]) {
+    let rule = |&(action, name): &(v1::Action, &str)| v1::AccessRule {
+        subjects: vec!["anonymous".into()],
+        actions: vec![action.into()],
+        topics: vec![name.into()],
+        subscriptions: vec![name.into()],
+    };
+    let rules = grants.iter().map(rule).collect();
+    let policy = v1::ApplyPolicyRequest { name: "default/p".into(), rules, ..Default::default() };
+    let mut security = v1::security_client::SecurityClient::new(broker.operator().await);
+    let version = security.apply_policy(policy).await.unwrap().into_inner().version;
+
+    eventually("the policy is in force", async || {
+        let report = security.get_security(v1::GetSecurityRequest {}).await.unwrap();
+        report.into_inner().policy_version >= version
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_transaction_ends_with_the_grant_of_its_id_of_its_topic_or_of_its_group() {
+    use v1::Action::{Consume, Publish, Read};
+    let mut settings = with_kafka(Settings::open());
+    settings.authorization.mode = AuthorizationMode::Enforce;
+    let broker = Secured::start(settings).await;
+    let mut reader = with_topic(&broker, 1).await;
+    let all = [(Publish, "orders.*"), (Publish, "t"), (Consume, "#"), (Publish, "u"), (Read, "t")];
+
+    for (lost, expected) in [(0, vec![]), (1, vec![]), (2, vec![]), (3, vec![7])] {
+        grant(&broker, &all).await;
+        let mut producer = Producer::start(&broker.running, First, LONG_MS).await;
+        producer.send(0, 7).await;
+        assert_eq!(producer.add_group().await, Code::NONE);
+
+        grant(&broker, &[&all[..lost], &all[lost + 1..]].concat()).await;
+        assert_eq!(producer.end(true).await == Code::NONE, !expected.is_empty());
+        assert_eq!(reader.committed(0).await, expected, "without {:?}", all[lost]);
+    }
     broker.running.stop().await;
 }
 

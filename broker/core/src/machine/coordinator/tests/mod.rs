@@ -11,7 +11,7 @@ use super::leader::{Coordinator, Output};
 use super::records::*;
 use super::requests::*;
 use super::*;
-use crate::features::{LEVEL_MAX, LEVEL_REACH};
+use crate::features::{LEVEL_MAX, LEVEL_QUEUES, LEVEL_REACH};
 use crate::ids::{Now, Ticket};
 use crate::limits::GroupLimits;
 
@@ -161,4 +161,17 @@ fn records_of_other_machines_and_of_newer_versions_stop_the_broker() {
     for newer in [Record { level: 99, ..known.clone() }, Record { change: None, ..known }] {
         assert!(apply(EntryKind::Coordinator, &newer, LEVEL_MAX).is_err());
     }
+}
+
+#[test]
+fn a_broker_of_level_10_stops_at_the_author_of_a_transaction() {
+    use transactions::records::{Head, TransactionUpdate};
+    let head = Some(Head { author: Some(Box::default()), ..Default::default() });
+    let change = Change::Transaction(Box::new(TransactionUpdate { head, ..Default::default() }));
+    let record =
+        Record { group: GROUP.into(), level: change.level().stored(), change: Some(change) };
+
+    let entry = entry(EntryKind::Coordinator, record.encode_to_vec());
+    let refusal = UnknownRecord::Level { needed: 11, supported: 10 };
+    assert_eq!(CoordinatorState::default().apply(&entry, LEVEL_QUEUES), Err(refusal));
 }

@@ -1,5 +1,6 @@
 //! Requests about transactions on their way from any broker to a leader.
 
+use super::records::Grantee;
 use super::requests::{TransactionAnswer, TransactionCall};
 use crate::ids::RaftGroupId;
 use crate::machine::partition::cursor::OffsetRange;
@@ -45,6 +46,9 @@ pub struct Errand {
     /// The attempt that reserves.
     #[prost(fixed64, tag = "52")]
     pub attempt: u64,
+    /// The client that commits a stored transaction, if it needs grants.
+    #[prost(message, optional, boxed, tag = "53")]
+    pub committer: Option<Box<Grantee>>,
 }
 
 impl Errand {

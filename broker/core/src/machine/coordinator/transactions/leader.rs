@@ -11,7 +11,7 @@ use super::idle::{self, KEPT_MS};
 use super::links::{Links, Outgoing};
 use super::records::*;
 use super::requests::*;
-use super::table::{head_bytes, steps_bytes};
+use super::table::{author_bytes, head_bytes, steps_bytes};
 use crate::ids::{Now, Ticket};
 use crate::machine::channel::{Receipt, Step, StepKind};
 use crate::pattern::name::namespace;
@@ -159,13 +159,19 @@ impl TransactionLeader {
     /// Records the decision that the phase of `head` states, with further steps.
     fn decide(&mut self, name: &str, head: Head, stage: Vec<Step>) {
         self.count(head.phase(), &head);
+        let head = Head { author: None, ..head };
         let decision = Some(head.phase() == TransactionPhase::Committed);
         let update = TransactionUpdate { head: Some(head), stage, decision, ..Default::default() };
         self.record(name, update);
     }
 
     /// Refuses further steps, and a new name, that the coordinator or a partition cannot take.
-    fn admit(&mut self, name: &str, steps: &[Step]) -> Result<(), TransactionError> {
+    fn admit(
+        &mut self,
+        name: &str,
+        steps: &[Step],
+        author: Option<&Grantee>,
+    ) -> Result<(), TransactionError> {
         for Step { target, .. } in steps.iter().filter(|step| step.kind() == StepKind::Append) {
             if let Some(pressure) = self.links.pressure(*target) {
                 return Err(TransactionError::Pressure(pressure));
@@ -176,7 +182,8 @@ impl TransactionLeader {
             }
         }
         let new_bytes = if self.table.head(name).is_some() { 0 } else { head_bytes(name) };
-        let bytes = new_bytes + steps_bytes(name, steps) + self.attempts.bytes();
+        let bytes =
+            new_bytes + author_bytes(author) + steps_bytes(name, steps) + self.attempts.bytes();
         // A namespace without transactions gets half of what is free.
         let missing_bytes = self.table.bytes.missing(name, bytes, STATE_BYTES_MAX);
         if missing_bytes == 0 { Ok(()) } else { self.forget_idle_beside(name, missing_bytes) }
@@ -213,7 +220,7 @@ impl TransactionLeader {
     fn init(&mut self, name: &str, init: Init) -> Result<ProducerEpoch, TransactionError> {
         let old = self.table.head(name).cloned();
         match (&old, init.current) {
-            (None, _) => self.admit(name, &[])?,
+            (None, _) => self.admit(name, &[], None)?,
             (Some(old), Some(current)) if current != old.producer => {
                 let is_repeated = old.previous == Some(current) && !old.is_undecided();
                 return if is_repeated { Ok(old.producer) } else { Err(TransactionError::Fenced) };

@@ -69,6 +69,17 @@ pub struct ReserveConflict {
     pub text: String,
 }
 
+/// A client on whose grants a transaction depends.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Grantee {
+    /// Name of its principal.
+    #[prost(string, tag = "1")]
+    pub principal: String,
+    /// Groups of that principal.
+    #[prost(string, repeated, tag = "2")]
+    pub groups: Vec<String>,
+}
+
 /// A transactional id or a half message, without its steps. Times are log times in ms.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Head {
@@ -109,6 +120,9 @@ pub struct Head {
     /// Time of the next check.
     #[prost(uint64, tag = "12")]
     pub check_ms: u64,
+    /// The client that has begun the undecided transaction, if it needs grants; feature level 11.
+    #[prost(message, optional, boxed, tag = "13")]
+    pub author: Option<Box<Grantee>>,
 }
 
 impl Head {

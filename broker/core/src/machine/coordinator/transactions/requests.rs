@@ -3,7 +3,7 @@
 //!
 //! A transactional id is named `namespace/id`, and a half message `namespace/group/id`.
 
-use super::records::{CheckPolicy, Head, ProducerEpoch, ReserveConflict};
+use super::records::{CheckPolicy, Grantee, Head, ProducerEpoch, ReserveConflict};
 use crate::machine::channel::{Pressure, Step};
 use thiserror::Error;
 
@@ -91,6 +91,21 @@ pub enum TransactionCall {
 }
 
 impl TransactionCall {
+    /// Returns true if it commits what earlier requests have stored.
+    pub fn commits_stored(&self) -> bool {
+        matches!(
+            self,
+            Self::End(End { commits: true, .. }) | Self::Decide(Decide { commits: Some(true), .. })
+        )
+    }
+
+    /// Removes what a cluster below feature level 11 cannot store.
+    pub(crate) fn remove_author(&mut self) {
+        if let Self::Enlist(Enlist { author, .. }) | Self::Prepare(Prepare { author, .. }) = self {
+            *author = None;
+        }
+    }
+
     /// Returns true if the request may add to the replicated state.
     pub(crate) fn needs_space(&self) -> bool {
         matches!(self, Self::Init(_) | Self::Begin(_) | Self::Enlist(_) | Self::Prepare(_))
@@ -158,6 +173,9 @@ pub struct Enlist {
     /// The participants, as the fields `target` and `group` of steps.
     #[prost(message, repeated, tag = "2")]
     pub participants: Vec<Step>,
+    /// See [`Head::author`].
+    #[prost(message, optional, boxed, tag = "3")]
+    pub author: Option<Box<Grantee>>,
 }
 
 /// See [`TransactionCall::End`].
@@ -186,6 +204,9 @@ pub struct Prepare {
     /// Its checks.
     #[prost(message, required, tag = "2")]
     pub policy: CheckPolicy,
+    /// See [`Head::author`].
+    #[prost(message, optional, boxed, tag = "3")]
+    pub author: Option<Box<Grantee>>,
 }
 
 /// See [`TransactionCall::Decide`].

@@ -1,7 +1,7 @@
 //! The replicated transactions of a coordinator. Applying an update checks nothing.
 
-use super::records::{Head, Queued, Transaction, TransactionPhase, TransactionUpdate};
-use super::requests::{TransactionCounts, scope_of};
+use super::records::{Grantee, Head, Queued, Transaction, TransactionPhase, TransactionUpdate};
+use super::requests::{TransactionCounts, TransactionSummary, scope_of};
 use crate::machine::channel::{Step, StepKind};
 use crate::machine::coordinator::shares::Shares;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -25,6 +25,8 @@ pub struct TransactionTable {
     pub(super) ended: BTreeSet<(u64, String)>,
     /// Producer group, [`Head::check_ms`] and name of each open half message.
     pub(super) checks: BTreeSet<(String, u64, String)>,
+    /// Names of those with a [`Head::author`].
+    authored: BTreeSet<String>,
     pub(super) bytes: Shares,
 }
 
@@ -42,6 +44,17 @@ pub(crate) struct StoredTable {
 /// Size of a head with a name, in bytes. The indexes have copies of the name.
 pub(super) fn head_bytes(name: &str) -> usize {
     ITEM_BYTES + 3 * name.len()
+}
+
+/// Size of a [`Head::author`], in bytes.
+pub(super) fn author_bytes(author: Option<&Grantee>) -> usize {
+    let texts =
+        author.into_iter().flat_map(|author| author.groups.iter().chain([&author.principal]));
+    texts.map(|text| size_of::<String>() + text.len()).sum()
+}
+
+fn transaction_bytes(name: &str, Transaction { head, staged }: &Transaction) -> usize {
+    head_bytes(name) + author_bytes(head.author.as_deref()) + steps_bytes(name, staged)
 }
 
 /// Size of steps of the transaction with a name, in bytes.
@@ -67,6 +80,28 @@ impl TransactionTable {
     /// Returns the head with a name.
     pub fn head(&self, name: &str) -> Option<&Head> {
         self.by_name.get(name).map(|transaction| &transaction.head)
+    }
+
+    /// Returns a transaction that has an author, with its participants as steps without batches.
+    pub fn authored(&self, name: &str) -> Option<TransactionSummary> {
+        let Transaction { head, staged } = self.by_name.get(self.authored.get(name)?)?;
+        let participant = |step: &Step| Step { batch: Default::default(), ..step.clone() };
+        Some(TransactionSummary {
+            name: name.to_owned(),
+            head: head.clone(),
+            steps: staged.iter().map(participant).collect(),
+            ..Default::default()
+        })
+    }
+
+    /// As [`Self::authored`], for all open transactions of Kafka's producers.
+    pub fn authored_of_kafka(&self) -> impl Iterator<Item = TransactionSummary> {
+        let ids = self.authored.iter().filter(|name| scope_of(name) == *name);
+        ids.filter_map(|name| self.authored(name))
+    }
+
+    pub(crate) fn has_authors(&self) -> bool {
+        !self.authored.is_empty()
     }
 
     /// Returns true if a step of a transaction, up to a number, is not confirmed. The empty name
@@ -142,14 +177,14 @@ impl TransactionTable {
 
     fn insert(&mut self, name: &str, transaction: Transaction) {
         self.index(name, &transaction.head, true);
-        self.bytes.replace(name, 0, head_bytes(name) + steps_bytes(name, &transaction.staged));
+        self.bytes.replace(name, 0, transaction_bytes(name, &transaction));
         self.by_name.insert(name.to_owned(), transaction);
     }
 
     fn remove(&mut self, name: &str) -> Option<Transaction> {
         let transaction = self.by_name.remove(name)?;
         self.index(name, &transaction.head, false);
-        self.bytes.replace(name, head_bytes(name) + steps_bytes(name, &transaction.staged), 0);
+        self.bytes.replace(name, transaction_bytes(name, &transaction), 0);
         Some(transaction)
     }
 
@@ -157,6 +192,9 @@ impl TransactionTable {
         let is_half = head.policy.is_some();
         let times = if is_half && !head.is_undecided() { &mut self.ended } else { &mut self.due };
         set(times, (head.due_ms, name.to_owned()), is_member);
+        if head.author.is_some() {
+            set(&mut self.authored, name.to_owned(), is_member);
+        }
         if is_half && head.phase() == TransactionPhase::Open {
             let check = (scope_of(name).to_owned(), head.check_ms, name.to_owned());
             set(&mut self.checks, check, is_member);

@@ -33,6 +33,13 @@ fn append(target: u64, value: u64) -> Step {
     Step { target, batch: value.to_be_bytes().to_vec().into(), ..Default::default() }
 }
 
+fn author() -> Option<Box<Grantee>> {
+    Some(Box::new(Grantee {
+        principal: "oidc:corp:ann".into(),
+        groups: vec!["oidc:corp:sre".into()],
+    }))
+}
+
 fn commit(epoch: u64, sequence: u64, appends: Vec<Step>) -> Commit {
     Commit { numbered: Numbered { epoch, sequence }, appends, ..Default::default() }
 }
@@ -118,7 +125,8 @@ impl Shard {
 
     fn enlist(&mut self, producer: ProducerEpoch, targets: &[u64]) -> Result<(), TransactionError> {
         let participants = targets.iter().map(|&target| append(target, 0)).collect();
-        self.ask(ID, TransactionCall::Enlist(Enlist { producer, participants })).map(drop)
+        self.ask(ID, TransactionCall::Enlist(Enlist { producer, participants, author: author() }))
+            .map(drop)
     }
 
     fn end(&mut self, producer: ProducerEpoch, commits: bool, bumps: bool) -> TransactionOutcome {
@@ -126,7 +134,11 @@ impl Shard {
     }
 
     fn prepare(&mut self, name: &str, appends: Vec<Step>) -> Result<(), TransactionError> {
-        self.ask(name, TransactionCall::Prepare(Prepare { appends, policy: POLICY })).map(drop)
+        self.ask(
+            name,
+            TransactionCall::Prepare(Prepare { appends, policy: POLICY, author: author() }),
+        )
+        .map(drop)
     }
 
     fn decide(&mut self, name: &str, commits: Option<bool>) -> Result<(), TransactionError> {
@@ -258,6 +270,26 @@ fn a_producer_without_a_transaction_can_abort_but_not_commit() {
     }
     assert_eq!(shard.end(producer, true, true), Err(TransactionError::NotOpen));
     assert_eq!(shard.end(producer, false, true).unwrap().producer.epoch, producer.epoch + 1);
+}
+
+#[test]
+fn the_abort_of_a_transaction_that_has_lost_its_grant_spares_the_next_one() {
+    let mut shard = Shard::new();
+    shard.prepare(HALF, vec![append(1, 7)]).unwrap();
+    let first = shard.init_kafka(None).unwrap().producer;
+    shard.enlist(first, &[1]).unwrap();
+    let ended = shard.follower.authored_of_kafka().next().unwrap();
+    let second = shard.end(first, true, true).unwrap().producer;
+    shard.enlist(second, &[1]).unwrap();
+    shard.fail_over();
+    let open = shard.follower.authored_of_kafka().next().unwrap();
+
+    for (read, phase) in [(ended, TransactionPhase::Open), (open, TransactionPhase::Expired)] {
+        shard.leader.abort_if_open(ID, read.head, shard.now);
+        shard.settle();
+        assert_eq!(shard.phase(ID), Some(phase));
+    }
+    assert_eq!(shard.follower.authored_of_kafka().count(), 0);
 }
 
 #[test]
@@ -518,6 +550,11 @@ proptest! {
                     sequence = 0;
                 }
             }
+        }
+        for (name, (target, _, decision)) in halves {
+            let stored = shard.follower.authored(&name);
+            let stored = stored.map(|half| (half.head.author, half.steps[0].target));
+            prop_assert_eq!(stored, decision.is_none().then(|| (author(), target)));
         }
         shard.away.clear();
         (0..2).for_each(|_| shard.wait(1_000));

@@ -25,13 +25,14 @@ impl TransactionLeader {
         match self.table.head(name).map(Head::phase) {
             Some(TransactionPhase::Aborted) => return Err(TransactionError::Decided(false)),
             Some(_) => return Ok(()),
-            None => self.admit(name, &half.appends)?,
+            None => self.admit(name, &half.appends, half.author.as_deref())?,
         }
         let head = Some(Head {
             phase: TransactionPhase::Open.into(),
             started_ms: self.now.log_ms,
             due_ms: self.now.log_ms + KEPT_MS,
             policy: Some(half.policy),
+            author: half.author,
             check_ms: self.now.log_ms + half.policy.after_ms,
             ..Default::default()
         });

@@ -4,6 +4,7 @@
 use super::super::records::*;
 use super::super::requests::*;
 use super::{KEPT_MS, TransactionLeader};
+use crate::ids::Now;
 use crate::machine::channel::{Step, StepKind};
 use std::collections::BTreeSet;
 
@@ -14,7 +15,7 @@ impl TransactionLeader {
     }
 
     pub(super) fn enlist(&mut self, name: &str, enlist: Enlist) -> Result<(), TransactionError> {
-        let Enlist { producer, participants } = enlist;
+        let Enlist { producer, participants, author } = enlist;
         let head = self.kafka_head(name)?;
         if head.producer != producer {
             return Err(TransactionError::Fenced);
@@ -40,11 +41,12 @@ impl TransactionLeader {
         if stage.is_empty() {
             return Ok(());
         }
-        self.admit(name, &stage)?;
+        self.admit(name, &stage, author.as_deref())?;
         let head = (!head.is_undecided()).then(|| Head {
             phase: TransactionPhase::Open.into(),
             started_ms: self.now.log_ms,
             due_ms: self.now.log_ms + head.timeout_ms,
+            author,
             ..head
         });
         self.record(name, TransactionUpdate { head, stage, ..Default::default() });
@@ -96,6 +98,14 @@ impl TransactionLeader {
             TransactionPhase::Idle => return Err(TransactionError::NotOpen),
         }
         Ok(())
+    }
+
+    /// Aborts an open transaction, unless it has ended since its head was read.
+    pub(crate) fn abort_if_open(&mut self, name: &str, open: Head, now: Now) {
+        self.now = now;
+        if open.is_undecided() && self.table.head(name) == Some(&open) {
+            self.expire(name, open);
+        }
     }
 
     /// Aborts an open transaction. Its producer needs another epoch before it can begin the next.

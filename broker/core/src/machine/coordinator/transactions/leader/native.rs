@@ -42,7 +42,7 @@ impl TransactionLeader {
         if self.attempts.by_name.get(name).is_some_and(|other| other.numbered == numbered) {
             return Err(TransactionError::Concurrent);
         }
-        self.admit(name, &commit.appends)?;
+        self.admit(name, &commit.appends, None)?;
         let id = self.attempts.next_id();
         let releases = Vec::from_iter(commit.reserved.iter().map(|target| release(*target, id)));
         let bytes = steps_bytes(name, commit.appends.iter().chain(&releases));
@@ -66,7 +66,7 @@ impl TransactionLeader {
             }
         };
         if attempt == 0 {
-            self.admit(name, &appends)?;
+            self.admit(name, &appends, None)?;
         } else if known.is_none() {
             let text = "its coordinator has changed while its messages were reserved".to_owned();
             conflict.get_or_insert(ReserveConflict { text, ..Default::default() });

@@ -248,6 +248,7 @@ mutate "transaction: an older offset replaces a newer one" core/coordinator:: $c
 mutate "transaction: its author is stored below level 11" scenarios/transactions:: $core/node/transactions.rs 'call.remove_author();' 'let _ = &mut call;'
 mutate "transaction: a lost grant aborts the next transaction" core/transactions:: $txn/leader/kafka.rs 'self.table.head(name) == Some(&open)' 'true'
 mutate "transaction: a half message forgets its author" core/transactions:: $txn/leader/halves.rs 'author: half.author,' 'author: None,'
+mutate "transaction: an early end confirms the batch before it" scenarios/transactions:: $core/replica/participant.rs 'Step { number, ..step }' 'Step { number: number.max(step.number), ..step }'
 mutate "transaction: its entries are not synced with quorumMemory" scenarios/transactions:: $core/replica/mod.rs 'entries.iter().any(is_of_transaction)' 'entries.iter().take(0).any(is_of_transaction)'
 mutate "transaction: an aborted record supersedes a committed one" scenarios/transactions:: $core/compaction/pass.rs 'if self.is_aborted(entry, &context) {' 'if false {'
 origins=$core/machine/partition/origins.rs

@@ -4,6 +4,9 @@
 //! the oldest steps that it has not confirmed, and the participant skips those up to the last
 //! number that it has taken. So steps take effect once and in order, however late or often they
 //! arrive, and a participant remembers one number for each coordinator.
+//!
+//! Only a step that ends something may overtake a batch for which its partition has no space. It
+//! leaves the number as it is, and finds nothing to end when its turn comes.
 
 use crate::batch::{OWN_PRODUCERS, ProducerStamp};
 use bytes::Bytes;
@@ -79,6 +82,9 @@ pub struct Steps {
     /// The steps.
     #[prost(message, repeated, tag = "1")]
     pub steps: Vec<Step>,
+    /// For a partition that takes no batches: all later steps that end something, in order.
+    #[prost(message, repeated, tag = "2")]
+    pub later_ends: Vec<Step>,
 }
 
 /// Why a partition takes no further messages.

@@ -133,7 +133,7 @@ impl Node {
         match content {
             Some(Content::Steps(_) | Content::Settled(_)) if !self.disk.accepts_control() => {}
             Some(Content::Settled(settled)) => replica.take_settled(settled, now.log_ms),
-            Some(Content::Steps(Steps { steps })) if replica.machine().partition().is_some() => {
+            Some(Content::Steps(steps)) if replica.machine().partition().is_some() => {
                 let pressure = pressure.unwrap_or(Pressure::None);
                 // The transactions are committed, so their batches may use a part of the reserve.
                 let has_space = !self.disk.is_full();
@@ -144,7 +144,7 @@ impl Node {
                     self.react_to_disk();
                 }
             }
-            Some(Content::Steps(Steps { steps })) => {
+            Some(Content::Steps(Steps { steps, .. })) => {
                 replica.take_group_steps(source, steps, now, seed);
             }
             Some(Content::Receipt(receipt)) => replica.run_coordinator(now, seed, |leader, _| {

@@ -115,7 +115,8 @@ impl Replica {
         let Some(coordinator) = self.started() else { return };
         for due in coordinator.transactions.due_messages(committed) {
             self.outbox.events.extend(due.is_repeated.then_some(TransactionEvent::Retried));
-            let content = Some(Content::Steps(Steps { steps: due.steps }));
+            let content =
+                Some(Content::Steps(Steps { steps: due.steps, later_ends: due.later_ends }));
             self.outbox.messages.push(ChannelMessage { source: 0, target: due.target, content });
         }
     }

@@ -6,7 +6,7 @@ use crate::effects::Refusal;
 use crate::entry::{Control, EntryKind};
 use crate::ids::Ticket;
 use crate::machine::channel::{
-    ChannelMessage, Content, Pressure, Receipt, Step, StepKind, TakenStep,
+    ChannelMessage, Content, Pressure, Receipt, Step, StepKind, Steps, TakenStep,
 };
 use crate::machine::coordinator::transactions::requests::TransactionEvent;
 use crate::machine::partition::cursor::Cursors;
@@ -24,7 +24,7 @@ impl Replica {
     pub(crate) fn take_steps(
         &mut self,
         source: u32,
-        steps: Vec<Step>,
+        Steps { steps, later_ends }: Steps,
         pressure: Pressure,
         has_space: bool,
         now_ms: u64,
@@ -34,10 +34,15 @@ impl Replica {
         };
         let Some(last) = taken(self) else { return 0 };
         let mut appended_bytes = 0;
-        for step in steps.into_iter().filter(|step| step.number > last) {
+        let mut new = steps.into_iter().filter(|step| step.number > last);
+        while let Some(step) = new.next() {
             let bytes = step.batch.len();
             let result = match step.kind() {
-                StepKind::Append if !has_space => Err(Refusal::DiskFull),
+                StepKind::Append if !has_space => {
+                    let number = taken(self).expect("still leader");
+                    self.take_ends_early(source, number, new.chain(later_ends), now_ms);
+                    break;
+                }
                 StepKind::Append => self.append_step(source, &step, now_ms),
                 _ => self.propose_step(TakenStep { source, step }, now_ms),
             };
@@ -49,6 +54,30 @@ impl Replica {
         let number = taken(self).expect("still leader");
         self.send_receipt(source, Receipt { number, pressure: pressure.into() });
         appended_bytes
+    }
+
+    /// Takes the ends among steps that wait behind a batch. Their transactions hold back retention,
+    /// which may be the only way to make space for that batch.
+    ///
+    /// They get the `number` of the last step in order, so they are sent again. No join overtakes
+    /// the batch, so only the first end of a producer finds it enlisted, and only once.
+    fn take_ends_early(
+        &mut self,
+        source: u32,
+        number: u64,
+        waiting: impl Iterator<Item = Step>,
+        now_ms: u64,
+    ) {
+        for step in waiting {
+            let applied = self.machine().partition();
+            if !applied.is_some_and(|state| state.transactions.is_ended_by(source, &step)) {
+                continue;
+            }
+            let step = Step { number, ..step };
+            if self.propose_step(TakenStep { source, step }, now_ms).is_err() {
+                return;
+            }
+        }
     }
 
     /// Sends a receipt once everything that is proposed now is committed.

@@ -373,7 +373,7 @@ async fn a_caller_that_is_no_broker_can_neither_reserve_messages_nor_send_steps(
     let target = meta.topics["default/orders"].groups[0];
     let batch = synthetic(1, None, b"forged").into();
     let steps = vec![Step { number: 1_000, target, batch, ..Default::default() }];
-    let content = Some(Content::Steps(Steps { steps }));
+    let content = Some(Content::Steps(Steps { steps, ..Default::default() }));
     let channels = vec![ChannelMessage { source: 0, target, content }.encode_to_vec().into()];
     let step = v1::PeerFrame { channels, ..Default::default() };
 

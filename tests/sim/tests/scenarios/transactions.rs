@@ -5,9 +5,7 @@ use weir_core::batch::in_transaction;
 use weir_core::compaction::Pass;
 use weir_core::features::{LEVEL_QUEUES, LEVEL_SAFEGUARDS, LEVEL_TRANSACTIONS};
 use weir_core::limits::GroupLimits;
-use weir_core::machine::channel::{ChannelMessage, Content, Step, Steps};
-use weir_core::machine::coordinator::records::Offset;
-use weir_core::machine::coordinator::requests::{Caller, GroupRequest};
+use weir_core::machine::channel::{ChannelMessage, Content, Step, StepKind, Steps};
 use weir_core::machine::coordinator::transactions::records::{CheckPolicy, ProducerEpoch};
 use weir_core::machine::coordinator::transactions::requests::*;
 use weir_core::replica::tail::Isolation;
@@ -349,7 +347,10 @@ fn a_step_that_is_repeated_after_a_checkpoint_and_a_restart_does_nothing() {
             batch: keyed(&number.to_string(), None),
             ..Default::default()
         };
-        let content = Some(Content::Steps(Steps { steps: numbers.iter().map(step).collect() }));
+        let content = Some(Content::Steps(Steps {
+            steps: numbers.iter().map(step).collect(),
+            ..Default::default()
+        }));
         let message = ChannelMessage { source: 0, target, content };
         till.node.peer(BrokerId(1), PeerMessage::Channel(message));
         till.node.settle();
@@ -362,4 +363,61 @@ fn a_step_that_is_repeated_after_a_checkpoint_and_a_restart_does_nothing() {
     till.wait(10_000);
     send(&mut till, &[3, 5, 8]);
     assert_eq!(till.values(Isolation::Committed), ["3", "5", "8"]);
+}
+
+#[test]
+fn the_end_of_a_transaction_overtakes_batches_for_which_the_disk_has_no_space() {
+    const HALF: &str = "default/shop/order";
+    for commits in [true, false] {
+        let mut till = Till::with(TopicSpec::default());
+        till.write("open");
+        // more than one message of the channel holds
+        let batch = keyed(&"x".repeat(600_000), None);
+        let appends = vec![Step { target: till.node.partition.0, batch, ..Default::default() }; 3];
+        till.ask_about(HALF, TransactionCall::Prepare(Prepare { appends, ..Default::default() }));
+
+        till.node.set_disk(DiskSpace::Full, 0, 0);
+        till.ask_about(HALF, TransactionCall::Decide(Decide { commits: Some(true), waits: false }));
+        till.end(commits);
+        till.wait(3_000);
+        assert_eq!(till.node.replica().log().tail().ends(), (1, 0));
+        let written = till.node.replica().last_index();
+        till.wait(3_000);
+        assert_eq!(till.node.replica().last_index(), written, "repetitions take no space");
+
+        till.node.set_disk(DiskSpace::Available, u64::MAX, 0);
+        till.wait(3_000);
+        assert_eq!(till.values(Isolation::Committed).len(), 3 + usize::from(commits));
+    }
+}
+
+#[test]
+fn only_the_first_end_of_a_producer_takes_effect_early_and_never_on_its_next_transaction() {
+    let mut till = Till::with(TopicSpec::default());
+    till.write("committed");
+    let target = till.node.partition.0;
+    let step = |number, kind: StepKind| Step {
+        number,
+        target,
+        kind: kind.into(),
+        key: 7,
+        ..Default::default()
+    };
+    let steps = vec![
+        Step { batch: keyed("appended", None), ..step(11, StepKind::Append) },
+        Step { commits: true, ..step(12, StepKind::End) },
+        step(13, StepKind::Join),
+        step(14, StepKind::End),
+        step(15, StepKind::Join),
+    ];
+    let content = Some(Content::Steps(Steps { steps, ..Default::default() }));
+    let message = ChannelMessage { source: 0, target, content };
+
+    for (space, count) in [(DiskSpace::Full, 1), (DiskSpace::Available, 2), (DiskSpace::Full, 2)] {
+        till.node.set_disk(space, u64::MAX, 0);
+        till.node.peer(BrokerId(1), PeerMessage::Channel(message.clone()));
+        till.node.settle();
+        assert_eq!(till.values(Isolation::Committed), ["committed", "appended"][..count]);
+    }
+    assert!(till.node.replica().machine().partition().unwrap().transactions.is_enlisted(7, 0));
 }

@@ -4,7 +4,7 @@
 use super::cursor::{CursorUpdate, Cursors, OffsetRange};
 use crate::batch::{BatchHeader, HEADER_BYTES, is_transactional};
 use crate::entry::{Control, EntryContext, EntryKind, Reservation};
-use crate::machine::channel::{StepKind, Taken, TakenStep};
+use crate::machine::channel::{Step, StepKind, Taken, TakenStep};
 use prost::Message as _;
 use raft::eraftpb::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -114,6 +114,15 @@ impl PartitionTransactions {
     /// Returns true if a producer may write transactional batches in an epoch.
     pub fn is_enlisted(&self, producer: u64, epoch: u16) -> bool {
         self.enlisted.get(&producer).is_some_and(|enlisted| enlisted.epoch == u32::from(epoch))
+    }
+
+    /// Returns true if a step would end the transaction of a producer, or a reservation.
+    pub(crate) fn is_ended_by(&self, source: u32, step: &Step) -> bool {
+        match step.kind() {
+            StepKind::End => self.enlisted.contains_key(&step.key),
+            StepKind::Release => self.reservations.contains_key(&(source, step.key)),
+            StepKind::Append | StepKind::Join => false,
+        }
     }
 
     /// Returns true if it can remember no further transactional batch.

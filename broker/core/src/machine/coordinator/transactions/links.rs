@@ -2,7 +2,7 @@
 //! is repeated until its receipt arrives.
 
 use super::TransactionTable;
-use crate::machine::channel::{Pressure, Receipt, Step};
+use crate::machine::channel::{Pressure, Receipt, Step, StepKind};
 use std::collections::BTreeMap;
 
 /// Limit of the batches in one message, unless its first one is larger, bytes.
@@ -31,9 +31,11 @@ pub(super) struct Links {
 }
 
 /// A message to send.
+#[derive(Default)]
 pub(crate) struct Outgoing {
     pub(crate) target: u64,
     pub(crate) steps: Vec<Step>,
+    pub(crate) later_ends: Vec<Step>,
     pub(crate) is_repeated: bool,
 }
 
@@ -61,13 +63,24 @@ impl Links {
             let steps: Vec<Step> = steps.cloned().collect();
             let Some(last_number) = steps.last().map(|step| step.number) else { continue };
             let pause_ms = before.map_or(PAUSE_MS_MIN, |s| (2 * s.pause_ms).min(PAUSE_MS_MAX));
-            due.push(Outgoing { target, steps, is_repeated: before.is_some() });
+
+            let mut later_ends = Vec::new();
+            if self.pressure(target) == Some(Pressure::Disk) {
+                let later = channel.iter().map(|queued| &queued.step).skip(steps.len());
+                let is_end =
+                    |step: &&Step| matches!(step.kind(), StepKind::End | StepKind::Release);
+                later_ends.extend(
+                    later.take_while(|step| step.number <= committed).filter(is_end).cloned(),
+                );
+            }
+
+            due.push(Outgoing { target, steps, later_ends, is_repeated: before.is_some() });
             self.sent.insert(target, Sent { last_number, pause_ms, due_ms: now_ms + pause_ms });
         }
         for (&target, (_, due_ms)) in &mut self.pressed {
             if *due_ms <= now_ms && !self.sent.contains_key(&target) {
                 *due_ms = now_ms + PAUSE_MS_MIN;
-                due.push(Outgoing { target, steps: Vec::new(), is_repeated: false });
+                due.push(Outgoing { target, ..Default::default() });
             }
         }
         due

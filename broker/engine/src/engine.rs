@@ -2,6 +2,7 @@
 
 use crate::auth::access::Access;
 use crate::error::{Error, ErrorKind};
+use crate::groups::last_positions::LastPositions;
 use crate::memory::budget::Budget;
 use crate::memory::unpack::Unpacker;
 use crate::metrics::Metrics;
@@ -82,6 +83,8 @@ pub struct Engine {
     pub(crate) activities: Arc<Activities>,
     /// Append times of the records at the offsets of consumer groups, as of the last scrape.
     pub(crate) append_times: Arc<tokio::sync::Mutex<HashMap<(RaftGroupId, u64), u64>>>,
+    /// Offsets of consumer groups, as their coordinators last reported them for a scrape.
+    pub(crate) last_positions: Arc<LastPositions>,
     /// Indexes of the partitions in which keys were looked up.
     pub(crate) key_indexes: Arc<KeyIndexes>,
     /// Held while a client creates an object within `quotas.declared`.
@@ -250,6 +253,7 @@ impl Engine {
             activities: Arc::default(),
             key_indexes: Arc::new(KeyIndexes::new(budget.indexed_keys.clone())),
             append_times: Arc::default(),
+            last_positions: Arc::default(),
             declaring: Arc::default(),
             producer_block: Arc::default(),
             unpacker: Unpacker::new(&budget),

@@ -6,6 +6,7 @@
 //! its principal; removing that of another one needs `Seek`.
 
 mod consumers;
+pub(crate) mod last_positions;
 pub(crate) mod positions;
 mod settings;
 

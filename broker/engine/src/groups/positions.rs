@@ -1,10 +1,11 @@
 //! Brings the offsets of consumer groups from their coordinators to the leaders of the partitions,
 //! which alone know the end of a log and the age of its records. Leaders ask; nothing is pushed.
 
+use super::last_positions::Reports;
 use crate::engine::Engine;
 use crate::error::Error;
 use crate::metrics::status::{GroupLag, measured_groups};
-use crate::runtime::remote::{GroupPositions, ask};
+use crate::runtime::remote::{GroupPositions, try_ask};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,37 +59,64 @@ impl Engine {
         Ok(groups.into_iter().map(positions).collect())
     }
 
-    /// Asks coordinators for offsets in the partitions led here. `None` selects the groups that
-    /// have metrics. Groups whose coordinator does not answer are left out.
-    pub(crate) async fn collect_positions(
-        &self,
-        names: Option<&BTreeSet<String>>,
-    ) -> Vec<GroupPositions> {
-        let view = &self.view;
-        let meta = &self.view.metadata();
-        let coordinator = |name: &str| view.leader(meta.coordinator_of(name)?);
-        let of_broker = |id: BrokerId| async move {
-            let own = names.into_iter().flatten().filter(|name| coordinator(name) == Some(id));
-            let own: Vec<String> = own.cloned().collect();
-            let mut groups = match meta.broker(id) {
-                _ if names.is_some() && own.is_empty() => Vec::new(),
-                Some(to) if id != view.broker => {
-                    ask(to, "offsets of groups", self.remote.group_positions(to, own)).await
-                }
-                _ => self.group_positions(own, view.broker).await.unwrap_or_default(),
-            };
-            // A coordinator that was replaced may still answer.
-            groups.retain(|group| coordinator(&group.name) == Some(id));
-            groups
+    /// Asks coordinators for the offsets of groups in the partitions led here. Groups whose
+    /// coordinator does not answer are left out.
+    pub(crate) async fn collect_positions(&self, names: &BTreeSet<String>) -> Vec<GroupPositions> {
+        let meta = self.view.metadata();
+        let mut by_broker: BTreeMap<BrokerId, Vec<String>> = BTreeMap::new();
+        for name in names {
+            if let Some(leader) = meta.coordinator_of(name).and_then(|id| self.view.leader(id)) {
+                by_broker.entry(leader).or_default().push(name.clone());
+            }
+        }
+
+        let requests = by_broker.into_iter().map(|(id, names)| self.clone().reports_of(id, names));
+        let answers = futures::future::join_all(requests).await;
+        answers.into_iter().flat_map(Reports::into_values).flatten().collect()
+    }
+
+    /// Asks a broker for [`Self::group_positions`]. Returns no report if it does not answer.
+    async fn reports_of(self, broker: BrokerId, names: Vec<String>) -> Reports {
+        let meta = self.view.metadata();
+        let answer = match meta.broker(broker) {
+            Some(to) if broker != self.view.broker => {
+                try_ask(to, "offsets of groups", self.remote.group_positions(to, names)).await
+            }
+            _ => self.group_positions(names, self.view.broker).await.ok(),
         };
-        let brokers: BTreeSet<_> = meta.coordinators().filter_map(|id| view.leader(id)).collect();
-        let answers = futures::future::join_all(brokers.into_iter().map(of_broker)).await;
-        answers.into_iter().flatten().collect()
+        let Some(groups) = answer else { return Reports::new() };
+
+        // A coordinator that was replaced may still answer.
+        let led = meta.coordinators().filter(|id| self.view.leader(*id) == Some(broker));
+        let mut reports = Reports::from_iter(led.map(|id| (id, Vec::new())));
+        for group in groups {
+            if let Some(report) =
+                meta.coordinator_of(&group.name).and_then(|id| reports.get_mut(&id))
+            {
+                report.push(group);
+            }
+        }
+        reports
+    }
+
+    /// Returns the offsets of the groups that have metrics, in the partitions led here.
+    async fn measured_positions(&self) -> Vec<GroupPositions> {
+        let meta = self.view.metadata();
+        let mut leaders =
+            BTreeSet::from_iter(meta.coordinators().filter_map(|id| self.view.leader(id)));
+        let request = |broker| self.clone().reports_of(broker, Vec::new());
+        if leaders.remove(&self.view.broker) {
+            self.last_positions.record(request(self.view.broker)).await;
+        }
+
+        let requests = Vec::from_iter(leaders.into_iter().map(request));
+        self.last_positions.refresh(requests).await;
+        self.last_positions.groups()
     }
 
     /// Measures the lag of consumer groups in the partitions led here, by group and topic.
     pub(crate) async fn group_lags(&self) -> Vec<GroupLag> {
-        let groups = self.collect_positions(None).await;
+        let groups = self.measured_positions().await;
         let meta = self.view.metadata();
         let mut times = self.append_times.lock().await;
         let earlier = std::mem::take(&mut *times);

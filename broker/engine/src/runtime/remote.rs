@@ -106,12 +106,21 @@ pub(crate) async fn ask<T>(
     subject: &str,
     answer: BoxFuture<'_, Result<Vec<T>, Error>>,
 ) -> Vec<T> {
+    try_ask(leader, subject, answer).await.unwrap_or_default()
+}
+
+/// As [`ask`], but returns `None` without an answer.
+pub(crate) async fn try_ask<T>(
+    leader: &Broker,
+    subject: &str,
+    answer: BoxFuture<'_, Result<T, Error>>,
+) -> Option<T> {
     match tokio::time::timeout(ANSWER_TIMEOUT, answer).await {
-        Ok(Ok(groups)) => groups,
+        Ok(Ok(answer)) => Some(answer),
         Ok(Err(error)) => {
             tracing::debug!(peer = leader.id, %error, "cannot get {subject}");
-            Vec::new()
+            None
         }
-        Err(_) => Vec::new(),
+        Err(_) => None,
     }
 }

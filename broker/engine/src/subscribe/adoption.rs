@@ -37,7 +37,7 @@ impl Engine {
             let mut members = HashMap::new();
             if !adopted.is_empty() {
                 let names: BTreeSet<String> = adopted.iter().map(|(_, n)| n.clone()).collect();
-                let groups = self.collect_positions(Some(&names)).await;
+                let groups = self.collect_positions(&names).await;
                 let groups: BTreeMap<_, _> = groups.iter().map(|g| (&g.name, g)).collect();
                 let follow = |(key, name): &(Key, String)| {
                     self.follow_group(*key, groups.get(name).copied())

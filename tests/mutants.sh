@@ -177,7 +177,7 @@ mutate "consumer protocol: replicas keep a member that has left" core/coordinato
 mutate "a checkpoint forgets the consumer groups" core/coordinator:: $core/machine/coordinator/mod.rs 'self.groups.values().map(' 'self.groups.values().take(0).map('
 mutate "compaction: a rewritten batch has fewer sequences" core/machine::partition:: $core/machine/partition/mod.rs 'BatchHeader::check_stored(data)' 'BatchHeader::validate(data)'
 mutate "compaction: the last record of a key is removed" compaction/. $core/compaction/pass.rs 'last > offset' 'last >= offset'
-mutate "compaction: tombstones do not wait for the other replicas" compaction/. $core/node/compaction.rs 'reports.get(member).copied().unwrap_or(0)' 'reports.get(member).map_or(u64::MAX, |_| u64::MAX)'
+mutate "compaction: tombstones do not wait for the other replicas" compaction/. $core/node/cleaner.rs 'reports.get(member).copied().unwrap_or(0)' 'reports.get(member).map_or(u64::MAX, |_| u64::MAX)'
 mutate "compaction: tombstones do not wait for the limit" compaction/. $core/replica/compaction.rs 'tombstones_end: tombstones.offset' 'tombstones_end: records.offset'
 mutate "compaction: a pass counts before it is synced" seeds/acknowledged_records $core/node/compaction.rs '!self.rounds.is_synced(self.cleaner.round)' '!self.rounds.is_synced(self.cleaner.round) && false'
 mutate "compaction: a full table skips keys" compaction/. $core/compaction/pass.rs 'end = offset;' 'end = end.max(offset);'
@@ -249,6 +249,7 @@ mutate "transaction: its author is stored below level 11" scenarios/transactions
 mutate "transaction: a lost grant aborts the next transaction" core/transactions:: $txn/leader/kafka.rs 'self.table.head(name) == Some(&open)' 'true'
 mutate "transaction: a half message forgets its author" core/transactions:: $txn/leader/halves.rs 'author: half.author,' 'author: None,'
 mutate "transaction: an early end confirms the batch before it" scenarios/transactions:: $core/replica/participant.rs 'Step { number, ..step }' 'Step { number: number.max(step.number), ..step }'
+mutate "transaction: aborted batches are forgotten before all replicas have emptied them" compaction/transactions:: $core/node/cleaner.rs 'reached.min()' 'reached.max()'
 mutate "transaction: its entries are not synced with quorumMemory" scenarios/transactions:: $core/replica/mod.rs 'entries.iter().any(is_of_transaction)' 'entries.iter().take(0).any(is_of_transaction)'
 mutate "transaction: an aborted record supersedes a committed one" scenarios/transactions:: $core/compaction/pass.rs 'if self.is_aborted(entry, &context) {' 'if false {'
 origins=$core/machine/partition/origins.rs

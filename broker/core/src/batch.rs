@@ -301,6 +301,17 @@ pub fn emptied(count: u32) -> Bytes {
     with_checksum(out)
 }
 
+/// Removes the records of a batch without decoding them. Its header still has the same effect on a
+/// partition. Returns `None` if it has no records.
+pub(crate) fn without_records(batch: &[u8]) -> Option<Bytes> {
+    let (header, _) = batch.split_at_checked(HEADER_BYTES).filter(|(_, rest)| !rest.is_empty())?;
+    let mut out = header.to_vec();
+    out[8..12].copy_from_slice(&(HEADER_BYTES as i32 - 12).to_be_bytes());
+    out[22] &= !0b111; // no compression
+    out[57..].fill(0); // the number of records
+    Some(with_checksum(out))
+}
+
 /// Writes the base offset and leader epoch into a batch's first bytes, for a reader that wants
 /// plain Kafka bytes. Both lie outside the checksum.
 pub fn stamp(batch: &mut [u8], base_offset: u64, leader_epoch: u32) {

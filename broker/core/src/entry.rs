@@ -12,7 +12,7 @@
 
 use crate::features::{
     FeatureLevel, LEVEL_ADMINISTRATION, LEVEL_BASE, LEVEL_KAFKA, LEVEL_REACH, LEVEL_RESTORE,
-    LEVEL_TRANSACTIONS, UnknownRecord,
+    LEVEL_SAFEGUARDS, LEVEL_TRANSACTIONS, UnknownRecord,
 };
 use crate::machine::channel::{Settled, TakenStep};
 use bytes::Bytes;
@@ -304,6 +304,10 @@ pub struct Control {
     /// Forgets the clients' producers whose last batch begins before this offset; feature level 6.
     #[prost(uint64, tag = "35")]
     pub forget_producers_before: u64,
+    /// Forgets the aborted batches before this offset, which all replicas have emptied; feature
+    /// level 11.
+    #[prost(uint64, tag = "36")]
+    pub forget_aborted_before: u64,
     /// Moves the end of the log by this many offsets, and its start there; feature level 7.
     #[prost(uint32, tag = "60")]
     pub skip: u32,
@@ -333,6 +337,7 @@ impl Control {
             cut: None | Some(Cut { index: _, offset: _ }),
             compaction,
             forget_producers_before,
+            forget_aborted_before,
             skip,
             seal,
             reserve,
@@ -345,6 +350,7 @@ impl Control {
         let forgetting = (*forget_producers_before > 0).then_some(LEVEL_ADMINISTRATION);
         let levels =
             cursors.iter().map(CursorUpdate::required_level).chain(compaction).chain(forgetting);
+        let levels = levels.chain((*forget_aborted_before > 0).then_some(LEVEL_SAFEGUARDS));
         let restore = (*skip > 0 || seal.is_some()).then_some(LEVEL_RESTORE);
         let transactions = (reserve.is_some() || step.is_some() || settled.is_some())
             .then_some(LEVEL_TRANSACTIONS);

@@ -73,6 +73,8 @@ pub struct Limits {
     pub compaction_keys_max: usize,
     /// Entries that a pass of compaction reads at one time, bytes.
     pub compaction_step_bytes: u64,
+    /// Ranges of aborted batches beyond which a partition empties them, so that it can forget them.
+    pub aborted_ranges_kept: usize,
     /// Highest feature level that the node supports. Tests lower or raise it to run several
     /// versions together.
     pub feature_level_max: FeatureLevel,
@@ -138,6 +140,7 @@ impl Default for Limits {
             compaction_ticks: 20,
             compaction_keys_max: 2 << 20,
             compaction_step_bytes: 1 << 20,
+            aborted_ranges_kept: 100_000,
             feature_level_max: LEVEL_MAX,
         }
     }

@@ -8,9 +8,11 @@
 //! A record is removed only if the scan has found a later one with its key, if it is a tombstone
 //! before the replicated limit, or if its transaction is aborted. Other records without a key, and
 //! batches that cannot be read, remain.
+//!
+//! In a topic that is not compacted, a pass has no scan, and only empties aborted batches.
 
 use super::key_map::KeyMap;
-use crate::batch::is_transactional;
+use crate::batch::{is_transactional, without_records};
 use crate::entry::{EntryContext, EntryKind, entry_bytes};
 use crate::ids::{RaftGroupId, ReplicaId};
 use crate::machine::partition::transactions::AbortedRanges;
@@ -42,6 +44,8 @@ pub struct PassPlan {
     pub tombstones_end: u64,
     /// Batches whose records supersede nothing. No transaction before `records_end` is open.
     pub aborted: AbortedRanges,
+    /// Whether only these batches are emptied. The pass may then begin at a later checkpoint.
+    pub only_aborted: bool,
     /// Limit of the keys in memory.
     pub keys_max: usize,
     /// Bytes to read in each step, but at least one entry. A step that has written more ends.
@@ -78,6 +82,8 @@ pub struct Step {
     pub entries: Result<Vec<Entry>, StoreError>,
     /// The result of the pass, if this is its last step.
     pub cleaned: Option<Cleaned>,
+    /// For a pass that only empties aborted batches: the offset before which it does so.
+    pub empties_before: Option<u64>,
     /// For metrics and pacing.
     pub counts: Counts,
 }
@@ -102,10 +108,11 @@ impl<S: BuildHasher> Pass<S> {
     /// Begins a pass. Publishers must not be able to predict the hashes of `hasher`.
     pub fn new(plan: PassPlan, retain: Retain, hasher: S) -> Self {
         let dirty = plan.records_end.saturating_sub(plan.cleaned.offset);
+        let first = plan.checkpoints[0].0 + 1;
         Self {
             keys: KeyMap::new(hasher, dirty.min(plan.keys_max as u64) as usize),
-            next: plan.cleaned.index.max(plan.checkpoints[0].0 + 1),
-            result: None,
+            next: if plan.only_aborted { first } else { plan.cleaned.index.max(first) },
+            result: plan.only_aborted.then(|| plan.cleaned.clone()),
             stored_bytes: vec![0; plan.checkpoints.len()],
             keeps_tombstones: false,
             retain,
@@ -148,7 +155,8 @@ impl<S: BuildHasher> Pass<S> {
             rewritten
         });
         let cleaned = self.result.clone().filter(|_| self.next >= end).map(|c| self.with_sizes(c));
-        Step { group, replica, first_index, entries, cleaned, counts }
+        let empties_before = self.plan.only_aborted.then_some(self.plan.records_end);
+        Step { group, replica, first_index, entries, cleaned, empties_before, counts }
     }
 
     /// Index after the last entry of the pass.
@@ -204,6 +212,11 @@ impl<S: BuildHasher> Pass<S> {
     fn sweep_batch(&mut self, entry: &Entry, counts: &mut Counts) -> Option<Bytes> {
         let context = batch_context(entry)?;
         let is_aborted = self.is_aborted(entry, &context);
+        if self.plan.only_aborted {
+            let is_due = is_aborted && context.base_offset < self.plan.records_end;
+            return if is_due { without_records(&entry.data) } else { None };
+        }
+
         let result = self.result.as_mut().filter(|result| context.base_offset < result.offset)?;
         let rewritten = (self.retain)(&entry.data, &mut |delta, key, is_tombstone| {
             if is_aborted {
@@ -232,14 +245,18 @@ impl<S: BuildHasher> Pass<S> {
         rewritten.ok().flatten()
     }
 
-    fn with_sizes(&self, cleaned: Cleaned) -> Cleaned {
+    fn with_sizes(&self, mut cleaned: Cleaned) -> Cleaned {
         let parts = self.plan.checkpoints.windows(2).zip(&self.stored_bytes[1..]);
         let removed = parts.map(|(ends, stored)| {
             let (_, before) = ends[0];
             let (index, after) = ends[1];
             (index, after.saturating_sub(before).saturating_sub(*stored))
         });
-        Cleaned { removed_bytes: removed.filter(|(_, bytes)| *bytes > 0).collect(), ..cleaned }
+
+        let swept = self.plan.checkpoints[0].0 + 1..self.end_index();
+        cleaned.removed_bytes.retain(|index, _| !swept.contains(index));
+        cleaned.removed_bytes.extend(removed.filter(|(_, bytes)| *bytes > 0));
+        cleaned
     }
 }
 

@@ -74,6 +74,20 @@ pub enum Content {
     /// To a partition, from another one whose dead letters or results it stores.
     #[prost(message, tag = "6")]
     Settled(Settled),
+    /// To the leader of a partition, from a follower.
+    #[prost(message, tag = "7")]
+    Emptied(Emptied),
+}
+
+/// Reports that a replica has durably emptied its aborted batches before an offset.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Emptied {
+    /// Id of the replica.
+    #[prost(uint64, tag = "1")]
+    pub replica: u64,
+    /// The offset.
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
 }
 
 /// The oldest steps that a participant has not confirmed, in order.
@@ -149,7 +163,7 @@ pub struct ChannelMessage {
     #[prost(uint64, tag = "2")]
     pub target: u64,
     /// `None` if it is of a newer version.
-    #[prost(oneof = "Content", tags = "3, 4, 5, 6")]
+    #[prost(oneof = "Content", tags = "3, 4, 5, 6, 7")]
     pub content: Option<Content>,
 }
 

@@ -1,6 +1,7 @@
 //! What a node remembers about compaction: its compacted partitions, and the pass that runs.
 
 use crate::ids::{RaftGroupId, ReplicaId};
+use crate::replica::Replica;
 use crate::storage::Cleaned;
 use std::collections::BTreeMap;
 
@@ -9,12 +10,22 @@ use std::collections::BTreeMap;
 pub(super) struct Cleaner {
     /// The groups of compacted topics that have a replica here.
     pub(super) groups: BTreeMap<RaftGroupId, Compacted>,
+    /// The groups of other topics that remember too many aborted batches.
+    pub(super) emptying: BTreeMap<RaftGroupId, Compacted>,
     /// Group of the last pass; they take turns.
     pub(super) last_group: RaftGroupId,
     /// The last round with writes of a pass.
     pub(super) round: u64,
     /// The result of a pass, until that round is synced.
-    pub(super) finished: Option<(RaftGroupId, ReplicaId, Cleaned)>,
+    pub(super) finished: Option<FinishedPass>,
+}
+
+/// The fields of the last [`Step`](crate::compaction::Step) of a pass.
+pub(super) struct FinishedPass {
+    pub(super) group: RaftGroupId,
+    pub(super) replica: ReplicaId,
+    pub(super) cleaned: Cleaned,
+    pub(super) empties_before: Option<u64>,
 }
 
 #[derive(Default)]
@@ -26,6 +37,31 @@ pub(super) struct Compacted {
     pub(super) proposed: (u64, u64),
     /// Tick before which no pass begins.
     pub(super) paused_until: u64,
+}
+
+impl Compacted {
+    /// Records the offset that another replica of `group` has reported.
+    pub(super) fn record_report(&mut self, group: &Replica, replica: u64, offset: u64) {
+        self.reports.insert(replica, offset);
+        self.reports.retain(|id, _| group.raft.raft.prs().get(*id).is_some());
+    }
+
+    /// Returns the offset that all replicas have reached, given that of their `leader`. Returns
+    /// `None` while its last decision is not applied.
+    pub(super) fn reached_by_all(&self, leader: &Replica, own_offset: u64) -> Option<u64> {
+        let Self { reports, proposed: (term, index), .. } = self;
+        if *term == leader.term() && *index > leader.applied() {
+            return None;
+        }
+
+        // Raft sends entries only to these replicas. One that is added later receives them from
+        // these, and so without the records that they have removed.
+        let reached = leader.raft.raft.prs().iter().map(|(member, _)| {
+            let reported = reports.get(member).copied().unwrap_or(0);
+            if *member == leader.replica().0 { own_offset } else { reported }
+        });
+        reached.min()
+    }
 }
 
 impl Cleaner {

@@ -6,7 +6,7 @@ use crate::effects::{CleanedReplica, PeerMessage};
 use crate::entry::{Control, disk_bytes};
 use crate::ids::{BrokerId, RaftGroupId, Ticket, TopicId};
 use crate::node::Node;
-use crate::node::cleaner::Compacted;
+use crate::node::cleaner::FinishedPass;
 use crate::node::maintenance::needed_from;
 use crate::replica::Replica;
 use crate::storage::WriteOp;
@@ -23,6 +23,10 @@ impl Node {
         if self.awaits_rewrites() || self.disk.is_full() || !self.takes_part() {
             return None;
         }
+        if let Some(plan) = self.plan_emptying() {
+            return Some(plan);
+        }
+
         let groups = &self.cleaner.groups;
         let last = self.cleaner.last_group;
         let in_turn = groups.range(RaftGroupId(last.0 + 1)..).chain(groups.range(..=last));
@@ -40,8 +44,11 @@ impl Node {
 
     /// Writes the result of a step. Returns the first index of the log if the pass continues.
     pub fn rewrite(&mut self, step: Step) -> Option<u64> {
-        let Step { group: id, replica, first_index, entries, cleaned, .. } = step;
-        let compacted = self.cleaner.groups.get_mut(&id)?;
+        let Step { group: id, replica, first_index, entries, cleaned, empties_before, .. } = step;
+        let compacted = match empties_before {
+            Some(_) => self.cleaner.emptying.get_mut(&id)?,
+            None => self.cleaner.groups.get_mut(&id)?,
+        };
         let start = self.groups.get(&id).filter(|g| g.replica() == replica)?.first_index();
         let mut entries = match entries {
             Ok(entries) => entries,
@@ -67,16 +74,17 @@ impl Node {
             self.cleaner.round = self.rounds.next_id();
         }
         let Some(cleaned) = cleaned else { return Some(start) };
-        self.cleaner.finished = Some((id, replica, cleaned));
+        self.cleaner.finished = Some(FinishedPass { group: id, replica, cleaned, empties_before });
         None
     }
 
     fn record_finished_pass(&mut self) {
         if !self.awaits_rewrites()
-            && let Some((id, replica, cleaned)) = self.cleaner.finished.take()
+            && let Some(FinishedPass { group: id, replica, cleaned, empties_before }) =
+                self.cleaner.finished.take()
             && let Some(group) = self.groups.get_mut(&id).filter(|g| g.replica() == replica)
         {
-            group.set_cleaned(cleaned, &mut self.ops);
+            group.set_cleaned(cleaned, empties_before, &mut self.ops);
         }
     }
 }
@@ -106,8 +114,7 @@ impl Node {
         let Some(group) = self.groups.get(&id) else { return };
         let Some(compacted) = self.cleaner.groups.get_mut(&id) else { return };
         if group.brokers.get(&replica.0) == Some(&from) {
-            compacted.reports.insert(replica.0, offset);
-            compacted.reports.retain(|id, _| group.raft.raft.prs().get(*id).is_some());
+            compacted.record_report(group, replica.0, offset);
         }
     }
 
@@ -115,16 +122,7 @@ impl Node {
         let decides = |g: &&Replica| g.serves() && g.knows_cursors() && !self.is_outdated;
         let group = self.groups.get(&id).filter(decides)?;
         let topic = self.meta.topic_of(id)?;
-        let Compacted { reports, proposed: (term, index), .. } = self.cleaner.groups.get(&id)?;
-        if *term == group.term() && *index > group.applied() {
-            return None;
-        }
-        // Raft sends entries only to these replicas. One that is added later receives them from
-        // these, and so without the records that they have removed.
-        let cleaned = group.raft.raft.prs().iter().map(|(member, _)| {
-            let reported = reports.get(member).copied().unwrap_or(0);
-            if *member == group.replica().0 { group.cleaned_offset() } else { reported }
-        });
+        let compacted = self.cleaner.groups.get(&id)?;
         let state = group.machine().partition()?;
         let limits = group.compaction_limits();
         let situation = Situation {
@@ -133,7 +131,7 @@ impl Node {
             end_offset: state.stable_offset(),
             kept_bytes: group.kept_bytes(),
             dirty_bytes: group.bytes_from(limits.records.offset),
-            cleaned_offset: cleaned.min()?,
+            cleaned_offset: compacted.reached_by_all(group, group.cleaned_offset())?,
             position: needed_from(&self.meta, TopicId(topic.id), state),
         };
         let compaction = Some(decide(&topic.spec.compaction()?, &situation)?);

@@ -72,6 +72,7 @@ impl Node {
         }
         if is_due(self.limits.compaction_ticks, tick) {
             self.maintain_compaction();
+            self.maintain_aborted();
         }
     }
 

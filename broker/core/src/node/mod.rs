@@ -11,6 +11,7 @@
 //! | `disk_pressure.rs` | free space |
 //! | `catch_up.rs`, `pace.rs` | followers that are behind |
 //! | `cleaner.rs`, `compaction.rs` | compaction of topics |
+//! | `aborted.rs` | aborted batches that neither retention nor compaction removes |
 //! | `controller.rs` | what the metadata leader proposes on its own |
 //! | `coordinators.rs` | requests and deadlines of consumer groups |
 //! | `transactions.rs` | requests about transactions, and the messages of their channels |
@@ -21,6 +22,7 @@
 //! clients. `replicas.rs` opens and removes replicas, `maintenance.rs` runs what is due as time
 //! passes, and `status.rs` reports.
 
+mod aborted;
 mod catch_up;
 mod cleaner;
 mod clocks;

@@ -116,7 +116,9 @@ impl Node {
 
     fn receiver_of(&self, message: &ChannelMessage) -> Option<RaftGroupId> {
         match message.content.as_ref()? {
-            Content::Steps(_) | Content::Settled(_) => Some(RaftGroupId(message.target)),
+            Content::Steps(_) | Content::Settled(_) | Content::Emptied(_) => {
+                Some(RaftGroupId(message.target))
+            }
             _ => self.meta.coordinators().nth(message.source as usize),
         }
     }
@@ -146,6 +148,11 @@ impl Node {
             }
             Some(Content::Steps(Steps { steps, .. })) => {
                 replica.take_group_steps(source, steps, now, seed);
+            }
+            Some(Content::Emptied(report)) => {
+                if let Some(emptying) = self.cleaner.emptying.get_mut(&id) {
+                    emptying.record_report(replica, report.replica, report.offset);
+                }
             }
             Some(Content::Receipt(receipt)) => replica.run_coordinator(now, seed, |leader, _| {
                 leader.transactions.received(target, receipt, now);

@@ -19,6 +19,8 @@ pub(super) struct AppliedState {
     pub(super) conf_index: u64,
     /// Progress of compaction. It is not a result of the entries, but is stored with it.
     pub(super) cleaned: Option<Cleaned>,
+    /// Aborted batches before this offset are durably emptied. After a restart, a pass finds it again.
+    pub(super) emptied_offset: u64,
 }
 
 impl AppliedState {
@@ -39,6 +41,7 @@ impl AppliedState {
             conf: checkpoint.map(Checkpoint::conf_state).unwrap_or_default(),
             conf_index: index,
             cleaned: checkpoint.and_then(|c| c.cleaned.clone()),
+            emptied_offset: 0,
         })
     }
 

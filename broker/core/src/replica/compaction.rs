@@ -41,9 +41,31 @@ impl Replica {
         self.log().oldest().map_or(0, |c| c.index) + 1
     }
 
-    /// Prepares a pass if the limits allow more than the last one has done. All entries that the
-    /// pass reads are applied and in the store. Those that it may rewrite are no longer in memory,
-    /// and a restart does not apply them again.
+    /// Aborted batches before this offset are durably emptied here.
+    pub(crate) fn emptied_offset(&self) -> u64 {
+        self.applied.emptied_offset
+    }
+
+    /// Returns the first aborted offset if the partition remembers too many aborted batches.
+    pub(crate) fn first_excess_abort(&self) -> Option<u64> {
+        let aborted = self.machine().partition()?.transactions.aborted();
+        aborted.first_if_more_than(self.limits.aborted_ranges_kept)
+    }
+
+    /// Prepares a pass that empties aborted batches, once those of the last pass are forgotten.
+    pub(crate) fn plan_emptying(&mut self, ops: &mut Vec<WriteOp>) -> Option<PassPlan> {
+        let end = self.machine().partition()?.stable_offset();
+        let first =
+            self.first_excess_abort().filter(|at| (self.emptied_offset()..end).contains(at))?;
+        let mut plan = self.plan_until(end, ops)?;
+
+        let start = self.log().checkpoints().iter().rposition(|c| c.next_offset <= first);
+        plan.checkpoints.drain(..start.unwrap_or(0));
+        plan.cleaned.removed_bytes.retain(|index, _| *index >= self.first_index());
+        Some(PassPlan { only_aborted: true, keys_max: 1, ..plan })
+    }
+
+    /// Prepares a pass if the limits allow more than the last one has done.
     pub(crate) fn plan_pass(&mut self, ops: &mut Vec<WriteOp>) -> Option<PassPlan> {
         let CompactionLimits { records, tombstones } = self.compaction_limits();
         let first_tombstone = self.applied.cleaned.as_ref().and_then(|c| c.first_tombstone);
@@ -52,16 +74,26 @@ impl Replica {
         if !is_due {
             return None;
         }
-        if self.log().checkpoints().back()?.next_offset < records.offset {
+        Some(PassPlan {
+            tombstones_end: tombstones.offset,
+            ..self.plan_until(records.offset, ops)?
+        })
+    }
+
+    /// Prepares a pass over the records before `end`. All entries that it reads are applied and in
+    /// the store. Those that it may rewrite are no longer in memory, and a restart does not apply
+    /// them again.
+    fn plan_until(&mut self, end: u64, ops: &mut Vec<WriteOp>) -> Option<PassPlan> {
+        if self.log().checkpoints().back()?.next_offset < end {
             self.checkpoint(ops);
         }
         let points = self.log().checkpoints();
-        let last = points.iter().position(|c| c.next_offset >= records.offset)?;
+        let last = points.iter().position(|c| c.next_offset >= end)?;
         if points[last].index > self.raft.raft.raft_log.persisted {
             return None;
         }
         let tail = self.log().tail();
-        if let Some(index) = tail.index_of(records.offset.saturating_sub(1)) {
+        if let Some(index) = tail.index_of(end.saturating_sub(1)) {
             tail.evict(index, 0);
         }
         Some(PassPlan {
@@ -69,8 +101,9 @@ impl Replica {
             replica: self.replica,
             checkpoints: points.iter().take(last + 1).map(|c| (c.index, c.log_bytes)).collect(),
             cleaned: self.applied.cleaned.clone().unwrap_or_default(),
-            records_end: records.offset,
-            tombstones_end: tombstones.offset,
+            records_end: end,
+            tombstones_end: 0,
+            only_aborted: false,
             aborted: self.machine().partition()?.transactions.aborted().clone(),
             keys_max: self.limits.compaction_keys_max,
             step_bytes: self.limits.compaction_step_bytes,
@@ -78,7 +111,13 @@ impl Replica {
     }
 
     /// Records the result of a pass whose writes are synced, also in the newest checkpoint.
-    pub(crate) fn set_cleaned(&mut self, cleaned: Cleaned, ops: &mut Vec<WriteOp>) {
+    pub(crate) fn set_cleaned(
+        &mut self,
+        cleaned: Cleaned,
+        emptied_offset: Option<u64>,
+        ops: &mut Vec<WriteOp>,
+    ) {
+        self.applied.emptied_offset = emptied_offset.unwrap_or(self.applied.emptied_offset);
         self.applied.cleaned = Some(cleaned);
         let index = self.applied.index;
         if self.log().checkpoints().back().is_some_and(|newest| newest.index < index) {

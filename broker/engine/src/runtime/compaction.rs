@@ -12,7 +12,8 @@ use weir_core::compaction::{Pass, PassPlan};
 use weir_core::machine::metadata::state::MetadataState;
 use weir_core::node::Node;
 
-/// Interval at which the core is asked for a pass while a compacted topic exists.
+/// Interval at which the core is asked for a pass while a compacted topic exists, or a coordinator
+/// whose transactions may leave aborted batches.
 const PLAN_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval at which the core is asked whether the writes of a step are synced.
 const SYNC_INTERVAL: Duration = Duration::from_millis(5);
@@ -24,8 +25,10 @@ impl Engine {
     pub fn compact_topics(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let mut metadata = self.view.metadata.subscribe();
-            let is_needed =
-                |meta: &MetadataState| meta.topics.values().any(|t| t.spec.compaction().is_some());
+            let is_needed = |meta: &MetadataState| {
+                meta.coordinators().next().is_some()
+                    || meta.topics.values().any(|t| t.spec.compaction().is_some())
+            };
             loop {
                 sleep(PLAN_INTERVAL).await;
                 let has_work = is_needed(&metadata.borrow_and_update());

@@ -79,6 +79,7 @@ fn a_step_is_bounded_also_if_its_batches_grow() {
         records_end: 20,
         tombstones_end: 0,
         aborted: Default::default(),
+        only_aborted: false,
         keys_max: 20,
         step_bytes: 25_000,
     };
@@ -116,7 +117,7 @@ proptest! {
             cleaned: Cleaned::default(),
             records_end: 0,
             tombstones_end: 0,
-aborted: Default::default(),
+aborted: Default::default(), only_aborted: false,
             keys_max,
             step_bytes,
         };

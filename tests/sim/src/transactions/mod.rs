@@ -14,6 +14,9 @@ pub(crate) mod requests;
 pub(crate) mod state;
 mod verdict;
 
+#[cfg(test)]
+mod tests;
+
 use crate::state::Asked;
 use crate::{Faults, PARTITIONS, TOPIC, World, first_state, placed, small_limits};
 use ledger::Ledger;
@@ -25,6 +28,7 @@ use weir_core::effects::Reply;
 use weir_core::entry::{Control, Reservation};
 use weir_core::features::LEVEL_MAX;
 use weir_core::ids::{BrokerId, RaftGroupId};
+use weir_core::limits::Limits;
 use weir_core::machine::coordinator::transactions::requests::scope_of;
 use weir_core::machine::metadata::command::{ApplySubscription, CommandKind};
 use weir_core::machine::metadata::state::{Start, SubscriptionSpec, TopicSpec};
@@ -71,7 +75,8 @@ impl World {
             (Kind::Half, "default/h"),
             (Kind::Checker, "default/h"),
         ];
-        let mut world = Self::of(seed, meta.clone(), small_limits());
+        let limits = Limits { aborted_ranges_kept: 2, ..small_limits() };
+        let mut world = Self::of(seed, meta.clone(), limits);
         world.producers.truncate(1);
         world.transactors = Some(Transactors {
             meta,

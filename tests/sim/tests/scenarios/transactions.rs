@@ -421,3 +421,39 @@ fn only_the_first_end_of_a_producer_takes_effect_early_and_never_on_its_next_tra
     }
     assert!(till.node.replica().machine().partition().unwrap().transactions.is_enlisted(7, 0));
 }
+
+#[test]
+fn a_topic_that_keeps_everything_forgets_its_aborted_batches_from_level_11_on() {
+    for (level, remembered) in [(LEVEL_QUEUES, 6), (LEVEL_SAFEGUARDS, 0)] {
+        let meta = with_coordinator(TopicSpec::default(), level);
+        let limits = Limits { aborted_ranges_kept: 2, ..Default::default() };
+        let mut till = Till::with_limits(&meta, limits).started();
+        let large = "x".repeat(10_000);
+        for round in 1..=6 {
+            till.write(&large);
+            till.end(false);
+            till.write("of one key");
+            if round % 3 == 0 {
+                till.compact();
+            }
+            till.end(true);
+        }
+
+        till.node.store.sync().unwrap();
+        till.node.restart(at(till.now_ms));
+        till.wait(3_000);
+        let replica = till.node.replica();
+        assert_eq!(replica.log().tail().aborted_in(OffsetRange { start: 0, end: 12 }), remembered);
+        assert_eq!(replica.kept_bytes() / 10_000, remembered);
+        assert_eq!(till.values(Isolation::Committed), ["of one key"; 6]);
+    }
+}
+
+#[test]
+fn a_cluster_of_level_10_refuses_to_forget_aborted_batches() {
+    let mut till = Till::open(&with_coordinator(TopicSpec::default(), LEVEL_QUEUES));
+    let control = Control { forget_aborted_before: 1, ..Default::default() };
+    let partition = till.node.partition;
+    till.node.node.control(Ticket(1), partition, &control);
+    assert_eq!(till.reply(), Reply::Refused(Refusal::FeatureNotEnabled { level: 10 }));
+}

@@ -105,7 +105,7 @@ impl StateMachine for PartitionState {
                 control.reserve.into_iter().for_each(|one| self.transactions.reserve(*one));
                 control.step.iter().for_each(|s| self.transactions.take(s, &mut self.cursors));
                 control.settled.iter().for_each(|settled| self.producers.origins.settle(settled));
-                let cleaned = self.compaction.tombstones.offset;
+                let cleaned = self.compaction.tombstones.offset.max(control.forget_aborted_before);
                 self.transactions.forget_aborted(self.cut.offset, cleaned);
             }
             EntryKind::Metadata | EntryKind::Coordinator => return Err(UnknownRecord::Kind),

@@ -44,6 +44,11 @@ impl AbortedRanges {
             || self.ranges.get_prev(&base_offset).is_some_and(|(_, end)| base_offset < *end)
     }
 
+    /// Returns the first aborted offset if there are more than `kept` ranges.
+    pub fn first_if_more_than(&self, kept: usize) -> Option<u64> {
+        self.ranges.get_min().filter(|_| self.ranges.len() > kept).map(|(start, _)| *start)
+    }
+
     /// Counts the aborted offsets in a range.
     pub(crate) fn count(&self, OffsetRange { start, end }: OffsetRange) -> u64 {
         let first = self.ranges.get_prev(&start).map_or(start, |(first, _)| *first);

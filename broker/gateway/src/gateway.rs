@@ -3,7 +3,7 @@
 use crate::combine::Combiner;
 use crate::leader::Leader;
 use crate::links::{Caller, Node, once_known};
-use crate::producers::Producers;
+use crate::producers::{Producer, Producers};
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::sync::Arc;
@@ -47,6 +47,11 @@ impl Gateway {
 
     pub(crate) fn caller(&self, session: Session) -> Caller {
         Caller { node: self.node.clone(), session }
+    }
+
+    /// Returns the session's producer for the id of a topic and a partition.
+    pub fn producer(&self, session: &Session, topic: &str, at: (u64, u32)) -> Arc<Producer> {
+        self.producers.find_or_start(&self.caller(session.clone()), topic, at)
     }
 
     /// Charges one request, however many partitions it calls.

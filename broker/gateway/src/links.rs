@@ -25,7 +25,7 @@ use weir_rpc::status;
 use weir_security::{Principal, Session};
 
 /// Time for which a request waits for a leader.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+pub const PATIENCE: Duration = Duration::from_secs(10);
 /// Time to wait for the metadata of an object that was just created at another broker.
 const KNOWN_WITHIN: Duration = Duration::from_millis(100);
 
@@ -74,7 +74,7 @@ pub(crate) fn unreachable(why: &str) -> Error {
 
 /// Returns true if a call fails only until a failover or a restart is complete. The gateway repeats
 /// such calls. It reports an exhausted resource at once, so that the client slows down.
-pub(crate) fn is_passing(error: &Error) -> bool {
+pub fn is_passing(error: &Error) -> bool {
     error.kind.retry() != Retry::Never && error.kind.class() != Class::Exhausted
 }
 

@@ -35,8 +35,9 @@ struct Client {
     producers: HashMap<(u64, u32), (Arc<Producer>, Instant)>,
 }
 
-/// Dropping it ends its task, once all batches are answered.
-pub(crate) struct Producer {
+/// Publishes to one partition, in order and once. Dropping it ends its task, once all
+/// batches are answered.
+pub struct Producer {
     buffer: Arc<PartitionBuffer>,
     /// that of its client
     memory: Arc<Semaphore>,
@@ -52,13 +53,13 @@ impl Drop for Producer {
 
 impl Producer {
     /// Waits until its client has memory for `bytes`.
-    pub(crate) async fn share(&self, bytes: usize) -> SemaphorePermit<'_> {
+    pub async fn share(&self, bytes: usize) -> SemaphorePermit<'_> {
         self.memory.acquire_many(bytes.min(CLIENT_BYTES_MAX) as u32).await.expect("never closed")
     }
 
     /// Adds records of `bytes` to one batch of at most `batch_bytes_max`, which then holds `share`
     /// and `budget`.
-    pub(crate) fn push(
+    pub fn push(
         &self,
         records: &[Record],
         (bytes, batch_bytes_max): (usize, usize),
@@ -80,7 +81,7 @@ fn options(batch_bytes_max: usize) -> Options {
 }
 
 /// Converts the error of a receipt.
-pub(crate) fn failure(error: weir_client::Error) -> Error {
+pub fn from_receipt(error: weir_client::Error) -> Error {
     match from_link(error) {
         // the sequence is not the caller's, for which only the outcome is unknown
         error if error.kind.is_sequence() => Error::new(ErrorKind::LeadershipLost, error.message),
@@ -153,7 +154,7 @@ impl Producers {
         caller.count_bytes(bytes);
         let position = receipt?.await;
         caller.metrics().answered(begun.elapsed());
-        Ok(position.map_err(failure)?.offset)
+        Ok(position.map_err(from_receipt)?.offset)
     }
 
     /// Returns the producer for the id of a topic and a partition.

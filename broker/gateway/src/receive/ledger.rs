@@ -104,13 +104,13 @@ impl Ledger {
     }
 
     /// Ends the deliveries with the next question.
-    pub(crate) fn cancel(&self) {
+    pub fn cancel(&self) {
         self.state.lock().is_cancelled = true;
     }
 
     /// Asks all partitions, and adds their answers. These pass through
     /// [`Receiver::next`](super::Receiver::next), behind the messages that were sent before.
-    pub(crate) async fn ask_all(&self, purge: bool) -> Result<Counts, Error> {
+    pub async fn ask_all(&self, purge: bool) -> Result<Counts, Error> {
         let keys = {
             let state = &mut *self.state.lock();
             state.is_dirty = false;
@@ -126,7 +126,7 @@ impl Ledger {
     }
 
     /// The partitions, in the order in which to ask them for a message. It differs with each call.
-    pub(crate) fn in_turn(&self) -> Vec<Key> {
+    pub fn in_turn(&self) -> Vec<Key> {
         let state = &mut *self.state.lock();
         let mut keys = Vec::from_iter(state.accounts.keys().copied());
         let after = keys.partition_point(|key| *key <= state.last_got);
@@ -135,7 +135,8 @@ impl Ledger {
         keys
     }
 
-    pub(crate) async fn ask(&self, keys: &[Key], question: Question) -> Result<Counts, Error> {
+    /// Asks some partitions, and adds their answers.
+    pub async fn ask(&self, keys: &[Key], question: Question) -> Result<Counts, Error> {
         {
             let state = &mut *self.state.lock();
             state.last_question += 1;

@@ -92,11 +92,12 @@ impl Receiver {
     }
 
     /// The deliveries of a consumer of a queue.
-    pub(crate) fn ledger(&self) -> &Arc<Ledger> {
+    pub fn ledger(&self) -> &Arc<Ledger> {
         &self.consumer.ledger
     }
 
-    pub(crate) fn credit_setter(&self) -> CreditSetter {
+    /// Changes the credit from another task.
+    pub fn credit_setter(&self) -> CreditSetter {
         CreditSetter(self.consumer.clone())
     }
 
@@ -118,7 +119,7 @@ impl Receiver {
     }
 
     /// As [`Self::close`], with the choice of [`Self::set_clean`].
-    pub(crate) async fn detach(self) {
+    pub async fn detach(self) {
         self.consumer.ledger.close(Error::stopping());
         drop(self.received);
         let _ = timeout(CLOSE_WITHIN, self.task).await;

@@ -6,7 +6,7 @@ use crate::output::Output;
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use weir_gateway::Gateway;
-use weir_gateway::queues::{QueueClient, TransactionIds};
+use weir_queues::{QueueClient, TransactionIds};
 
 /// What all connections share.
 pub(crate) struct Shared {

@@ -21,8 +21,8 @@ use weir_engine::Broker;
 use weir_engine::auth::login::Login;
 use weir_engine::error::Error;
 use weir_engine::memory::budget;
-use weir_gateway::queues::Leaving;
-use weir_net::{Accepted, LINGER, OPEN_WITHIN, Passed, record_refusal};
+use weir_net::{Accepted, Passed};
+use weir_queues::{LINGER, Leaving, OPEN_WITHIN, record_refusal};
 
 struct Connection {
     client: Client,

@@ -15,8 +15,7 @@ use weir_engine::auth::authenticate::{Credential, read_plain};
 use weir_engine::auth::login::Login;
 use weir_engine::error::{Class, ErrorKind};
 use weir_engine::memory::budget::Connection;
-use weir_gateway::queues::QueueClient;
-use weir_net::FRAME_MAX;
+use weir_queues::{FRAME_MAX, QueueClient};
 use weir_security::PrincipalKind;
 
 /// Limit of the channels of a connection.

@@ -5,7 +5,8 @@ use crate::errors::{Code, Exception};
 use std::time::{Duration, Instant};
 use tokio::io::ReadHalf;
 use weir_engine::memory::Pool;
-use weir_net::{FRAME_MAX, Guarded, LOGIN_FRAME_MAX, Unread};
+use weir_net::Guarded;
+use weir_queues::{FRAME_MAX, LOGIN_FRAME_MAX, Unread};
 
 /// The reason why a connection is no longer read.
 pub(crate) enum End {
@@ -24,13 +25,13 @@ impl<E: Into<Exception>> From<E> for End {
 
 /// See the module.
 pub(crate) struct Input {
-    bytes: weir_net::Input<ReadHalf<Guarded>>,
+    bytes: weir_queues::Input<ReadHalf<Guarded>>,
     frame_max: u32,
 }
 
 impl Input {
     pub(crate) fn new(from: ReadHalf<Guarded>, pool: Pool) -> Self {
-        Self { bytes: weir_net::Input::new(from, pool, Vec::new()), frame_max: LOGIN_FRAME_MAX }
+        Self { bytes: weir_queues::Input::new(from, pool, Vec::new()), frame_max: LOGIN_FRAME_MAX }
     }
 
     /// Applies what the peers have agreed. A content header cannot be divided, so clients exceed a
@@ -54,7 +55,7 @@ impl Input {
         self.received()?.ok_or(End::Lost)
     }
 
-    /// See [`weir_net::Input::fill`].
+    /// See [`weir_queues::Input::fill`].
     pub(crate) async fn fill(&mut self, holds_since: Option<Instant>) -> Result<(), End> {
         self.bytes.fill(holds_since).await.map_err(|why| match why {
             Unread::Lost => End::Lost,

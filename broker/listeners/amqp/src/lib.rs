@@ -1,5 +1,5 @@
 //! The listener for AMQP 0-9-1, with the extensions and the error texts of RabbitMQ. It translates
-//! methods into calls of [`weir_engine::queues`] and [`weir_gateway::queues`].
+//! methods into calls of [`weir_engine::queues`] and [`weir_queues`].
 //!
 //! | file | owns |
 //! |---|---|
@@ -26,8 +26,8 @@ use futures::future::BoxFuture;
 use std::sync::Arc;
 
 use weir_gateway::Gateway;
-use weir_gateway::queues::TransactionIds;
-use weir_net::{Accepted, Guest, IDLE_MAX, Lifetime, Listener};
+use weir_net::{Accepted, Guest, Lifetime, Listener};
+use weir_queues::{IDLE_MAX, TransactionIds};
 
 /// The server of all AMQP listeners of a broker.
 pub struct AmqpServer {

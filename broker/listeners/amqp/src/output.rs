@@ -11,12 +11,12 @@ const HEARTBEAT: &[u8] = &[8, 0, 0, 0, 0, 0, 0, 0xce];
 /// See the module.
 #[derive(Default)]
 pub(crate) struct Output {
-    frames: weir_net::Output<Exception>,
+    frames: weir_queues::Output<Exception>,
     frame_max: AtomicU32,
 }
 
 impl Deref for Output {
-    type Target = weir_net::Output<Exception>;
+    type Target = weir_queues::Output<Exception>;
 
     fn deref(&self) -> &Self::Target {
         &self.frames

@@ -5,8 +5,7 @@ use crate::transactions::Transactions;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use weir_gateway::Gateway;
-use weir_gateway::queues::{QueueClient, TransactionIds};
-use weir_net::Output;
+use weir_queues::{Output, QueueClient, TransactionIds};
 
 /// What all connections share.
 pub(crate) struct Shared {

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use weir_engine::error::Error;
-use weir_gateway::queues::Leaving;
-use weir_net::{FRAME_MAX, LINGER, OPEN_WITHIN, Output, Passed, record_refusal};
+use weir_net::Passed;
+use weir_queues::{FRAME_MAX, LINGER, Leaving, OPEN_WITHIN, Output, record_refusal};
 
 struct Connection {
     client: Client,

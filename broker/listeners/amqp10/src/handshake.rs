@@ -16,10 +16,12 @@ use weir_engine::auth::authenticate::{Credential, read_plain};
 use weir_engine::auth::login::Login;
 use weir_engine::error::{Class, Error, ErrorKind};
 use weir_engine::memory::budget::Connection;
-use weir_gateway::queues::address::namespace_of;
-use weir_gateway::queues::jms::escaped;
-use weir_gateway::queues::{QueueArguments, QueueClient, publisher_name};
-use weir_net::{FRAME_MAX, LOGIN_FRAME_MAX, Output, Stream, Unread};
+use weir_net::Stream;
+use weir_queues::address::namespace_of;
+use weir_queues::jms::escaped;
+use weir_queues::{
+    FRAME_MAX, LOGIN_FRAME_MAX, Output, QueueArguments, QueueClient, Unread, publisher_name,
+};
 use weir_security::Action;
 
 /// The highest channel of a session.
@@ -32,7 +34,7 @@ const SOLE_CONNECTION: &str = "sole-connection-for-container";
 const CAPABILITIES: [&str; 4] =
     ["ANONYMOUS-RELAY", "DELAYED_DELIVERY", "SHARED-SUBS", SOLE_CONNECTION];
 
-pub(crate) type Input = weir_net::Input<ReadHalf<Box<dyn Stream>>>;
+pub(crate) type Input = weir_queues::Input<ReadHalf<Box<dyn Stream>>>;
 
 /// The reason why a connection is no longer read.
 pub(crate) enum End {

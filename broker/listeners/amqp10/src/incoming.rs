@@ -13,8 +13,7 @@ use std::time::Instant;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::queues::generated_name;
 use weir_gateway::message::{SENDER, inbox_of};
-use weir_gateway::queues::{Address, Confirmations, Copies, Report, activemq, jms};
-use weir_net::Body;
+use weir_queues::{Address, Body, Confirmations, Copies, Report, activemq, jms};
 use weir_records::Record;
 
 /// The credit of a link. It is renewed when half of it is used.

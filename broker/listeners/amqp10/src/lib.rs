@@ -1,6 +1,6 @@
 //! The server for AMQP 1.0, with the mapping of JMS that Qpid JMS uses. The listener for AMQP 0-9-1
 //! passes it the connections that begin with its header. It translates frames into calls of
-//! [`weir_gateway::queues`].
+//! [`weir_queues`].
 //!
 //! | file | owns |
 //! |---|---|
@@ -36,8 +36,8 @@ pub use errors::Fault;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use weir_gateway::Gateway;
-use weir_gateway::queues::TransactionIds;
 use weir_net::{Guest, Passed};
+use weir_queues::TransactionIds;
 
 /// The server for the AMQP 1.0 connections of a broker.
 pub struct Amqp10Server(client::Shared);

@@ -7,8 +7,8 @@ use crate::terminus::{Terminus, address};
 use weir_engine::error::Error;
 use weir_engine::queues::FoundQueue;
 use weir_gateway::message::SENDER;
-use weir_gateway::queues::jms::{self, Wanted};
-use weir_gateway::queues::{Address, ConsumerSpec, QueueArguments, QueueClient};
+use weir_queues::jms::{self, Wanted};
+use weir_queues::{Address, ConsumerSpec, QueueArguments, QueueClient};
 use weir_security::Action;
 
 /// A queue that ends with its link.

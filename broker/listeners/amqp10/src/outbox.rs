@@ -13,9 +13,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use weir_engine::memory::budget::Held;
-use weir_gateway::queues::{CreditSetter, Ledger};
 use weir_gateway::{AckId, Credit, ReceivedMessage, Settlement};
-use weir_net::Output;
+use weir_queues::{CreditSetter, Ledger, Output};
 use weir_records::Record;
 
 /// The broker's windows of a session, in frames. Each `flow` renews them.

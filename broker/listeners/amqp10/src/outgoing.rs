@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::{Answers, Held};
-use weir_gateway::queues::{Browser, Consumer, Leaving, Sink, is_deletion};
 use weir_gateway::{Credit, ReceivedMessage, Settlement};
+use weir_queues::{Browser, Consumer, Leaving, Sink, is_deletion};
 
 /// The value of `snd-settle-mode` with which messages are settled as they are sent.
 const SETTLED: u8 = 1;

@@ -16,7 +16,7 @@ use std::time::Instant;
 use weir_engine::metrics::Protocol;
 use weir_engine::queues::MESSAGE_BYTES_MAX;
 use weir_gateway::Settlement;
-use weir_gateway::queues::{Confirmations, Leaving, QueueClient};
+use weir_queues::{Confirmations, Leaving, QueueClient};
 
 const PROTOCOL: Protocol = Protocol { name: "amqp10", success: "OK" };
 /// Limit of the links of a connection.

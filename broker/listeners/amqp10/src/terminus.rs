@@ -2,7 +2,7 @@
 
 use crate::codec::{Described, Encode, Fields, Item, List, codes, write_map};
 use crate::errors::{Fault, INVALID_FIELD, NOT_IMPLEMENTED, Result};
-use weir_gateway::queues::{Address, activemq};
+use weir_queues::{Address, activemq};
 
 /// Reads the address of a node or of a message. A plain name is a queue unless `is_topic`.
 pub(crate) fn address(text: &str, is_topic: bool) -> Result<Address> {

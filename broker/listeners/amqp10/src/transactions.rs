@@ -6,8 +6,8 @@ use crate::outbox::{Feed, Outbox};
 use std::collections::HashMap;
 use std::sync::Arc;
 use weir_engine::error::Class;
-use weir_gateway::queues::{QueueClient, Transaction};
 use weir_gateway::{AckId, Settlement};
+use weir_queues::{QueueClient, Transaction};
 
 /// Limit of the open transactions of a connection: one for each session.
 const OPEN_MAX: usize = 2_048;

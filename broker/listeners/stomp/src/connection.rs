@@ -14,9 +14,12 @@ use weir_engine::auth::authenticate::Credential;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::Connection;
 use weir_gateway::Gateway;
-use weir_gateway::queues::address::namespace_of;
-use weir_gateway::queues::{Leaving, QueueClient, TransactionIds, publisher_name};
-use weir_net::{Body, LINGER, LOGIN_FRAME_MAX, OPEN_WITHIN, Passed, Unread, record_refusal};
+use weir_net::Passed;
+use weir_queues::address::namespace_of;
+use weir_queues::{
+    Body, LINGER, LOGIN_FRAME_MAX, Leaving, OPEN_WITHIN, QueueClient, TransactionIds, Unread,
+    publisher_name, record_refusal,
+};
 
 /// Shortest interval of heart-beats, ms.
 const HEARTBEAT_MS_MIN: u64 = 1_000;
@@ -48,7 +51,7 @@ impl<E: Into<Refusal>> From<E> for End {
 }
 
 struct Frames {
-    input: weir_net::Input<Box<dyn AsyncRead + Send + Unpin>>,
+    input: weir_queues::Input<Box<dyn AsyncRead + Send + Unpin>>,
     decoder: Decoder,
 }
 
@@ -68,7 +71,7 @@ pub(crate) async fn serve(server: &Shared, passed: Passed, transport: Transport)
     let wire = &Arc::new(Wire::new(matches!(transport, Transport::WebSocket { .. })));
     let talk = |from| {
         let pool = server.gateway.broker().budget().client_streams.clone();
-        let input = weir_net::Input::new(from, pool, beginning);
+        let input = weir_queues::Input::new(from, pool, beginning);
         let frames = Frames { input, decoder: Decoder::new(LOGIN_FRAME_MAX as usize) };
         Box::pin(talk(server, frames, (wire, transport), &connection, &stop))
     };

@@ -1,5 +1,5 @@
 //! The listener for STOMP 1.0 to 1.2, with the destinations of RabbitMQ's plugin. It translates
-//! frames into calls of [`weir_gateway::queues`].
+//! frames into calls of [`weir_queues`].
 //!
 //! | file | owns |
 //! |---|---|
@@ -28,8 +28,8 @@ use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 use weir_gateway::Gateway;
-use weir_gateway::queues::TransactionIds;
-use weir_net::{Accepted, Guest, IDLE_MAX, Lifetime, Listener, Passed};
+use weir_net::{Accepted, Guest, Lifetime, Listener, Passed};
+use weir_queues::{IDLE_MAX, TransactionIds};
 
 /// The server of all STOMP listeners of a broker, and of the WebSockets that HTTP passes on.
 pub struct StompServer {

@@ -6,9 +6,9 @@ use crate::wire::{Refusal, Result};
 use bytes::Bytes;
 
 use weir_gateway::message::{self as names, RESERVED_PREFIX};
-use weir_gateway::queues::activemq::{self, FAILURE_CAUSE, failure_cause};
-use weir_gateway::queues::address::{Address, TOPICS};
-use weir_gateway::queues::arguments::KNOWN;
+use weir_queues::activemq::{self, FAILURE_CAUSE, failure_cause};
+use weir_queues::address::{Address, TOPICS};
+use weir_queues::arguments::KNOWN;
 use weir_records::Record;
 
 /// Header with the publisher, which the broker checks.

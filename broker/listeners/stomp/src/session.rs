@@ -13,7 +13,7 @@ use weir_engine::error::Error;
 use weir_engine::metrics::Protocol;
 use weir_gateway::Settlement;
 use weir_gateway::message::inbox_of;
-use weir_gateway::queues::{
+use weir_queues::{
     Address, Confirmations, Leaving, QueueClient, Report, Transaction, activemq, jms,
 };
 use weir_security::Action;

@@ -6,10 +6,10 @@ use crate::message::{check_transformation, number};
 use crate::wire::{Refusal, Result};
 use weir_engine::queues::FoundQueue;
 use weir_gateway::Credit;
-use weir_gateway::queues::activemq::{FOR_EXCLUSIVE, FOR_HISTORY};
-use weir_gateway::queues::arguments::KNOWN;
-use weir_gateway::queues::jms::{self, Wanted};
-use weir_gateway::queues::{Address, ConsumerSpec, QueueArguments, QueueClient};
+use weir_queues::activemq::{FOR_EXCLUSIVE, FOR_HISTORY};
+use weir_queues::arguments::KNOWN;
+use weir_queues::jms::{self, Wanted};
+use weir_queues::{Address, ConsumerSpec, QueueArguments, QueueClient};
 use weir_security::Action;
 
 /// Headers with the name of a durable subscription: ActiveMQ's, its old spelling, and that of Artemis.

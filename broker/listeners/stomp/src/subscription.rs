@@ -12,10 +12,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::Held;
 use weir_engine::queues::FoundQueue;
-use weir_gateway::queues::{
+use weir_gateway::{AckId, ReceivedMessage, Settlement};
+use weir_queues::{
     Consumer, ConsumerSpec, Leaving, Ledger, QueueClient, Sink, arguments, is_deletion,
 };
-use weir_gateway::{AckId, ReceivedMessage, Settlement};
 
 /// When a message counts as acknowledged.
 #[derive(Clone, Copy, PartialEq, Eq)]

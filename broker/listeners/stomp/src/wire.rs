@@ -5,7 +5,7 @@ use crate::websocket;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::OnceLock;
 use weir_engine::error::{Class, Error, ErrorKind};
-use weir_net::Output;
+use weir_queues::Output;
 
 /// The content of an ERROR, after which the connection is closed.
 #[derive(Clone, Debug)]

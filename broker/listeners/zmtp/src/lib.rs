@@ -34,8 +34,10 @@ use tokio_util::sync::CancellationToken;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::Connection;
 use weir_gateway::Gateway;
-use weir_gateway::queues::{Leaving, QueueClient, TransactionIds};
-use weir_net::{Accepted, IDLE_MAX, LINGER, Lifetime, Listener, OPEN_WITHIN, record_refusal};
+use weir_net::{Accepted, Lifetime, Listener};
+use weir_queues::{
+    IDLE_MAX, LINGER, Leaving, OPEN_WITHIN, QueueClient, TransactionIds, record_refusal,
+};
 use workers::Worker;
 
 /// The server of all ZMTP listeners of a broker.

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use tokio::io::ReadHalf;
 use weir_engine::Broker;
 use weir_engine::error::{Class, Error, ErrorKind};
-use weir_gateway::queues::QueueClient;
-use weir_net::{Body, Guarded, Input, Output, Unread};
+use weir_net::Guarded;
+use weir_queues::{Body, Input, Output, QueueClient, Unread};
 
 /// Limit of the frames of a message.
 const FRAMES_MAX: usize = 1_000;

@@ -12,8 +12,8 @@ use std::time::Duration;
 use weir_engine::Inbox;
 use weir_engine::error::{Error, ErrorKind};
 use weir_gateway::message::{CORRELATION_ID, REPLY_TO};
-use weir_gateway::queues::QueueClient;
 use weir_gateway::{Outgoing, Publish};
+use weir_queues::QueueClient;
 use weir_records::Record;
 use weir_security::Action;
 

@@ -9,9 +9,8 @@ use std::convert::Infallible;
 use std::ops::Bound;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::quota::Counted;
-use weir_gateway::queues::QueueClient;
 use weir_gateway::{ReadFrom, Reader, Records};
-use weir_net::Output;
+use weir_queues::{Output, QueueClient};
 
 /// Limit of the memory for the prefixes of one peer, in bytes.
 const PREFIXES_BYTES_MAX: usize = 1 << 20;

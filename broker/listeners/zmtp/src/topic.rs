@@ -4,8 +4,8 @@
 use crate::handshake::Socket;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::{ApplySubscription, ApplyTopic};
-use weir_gateway::queues::QueueClient;
 use weir_proto::v1;
+use weir_queues::QueueClient;
 use weir_rpc::declare;
 use weir_security::Action;
 

@@ -16,9 +16,8 @@ use tokio::sync::Notify;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::Held;
 use weir_gateway::message::{CORRELATION_ID, REPLY_TO};
-use weir_gateway::queues::{Address, Consumer, ConsumerSpec, Leaving, Ledger, QueueClient, Sink};
 use weir_gateway::{AckId, Credit, ReceivedMessage, Settlement};
-use weir_net::Output;
+use weir_queues::{Address, Consumer, ConsumerSpec, Leaving, Ledger, Output, QueueClient, Sink};
 use weir_security::Action;
 
 /// Messages on their way to a PULL peer, as in libzmq's high-water mark.

@@ -6,8 +6,8 @@ use crate::codec::methods::QueueDeclare;
 use crate::errors::{Result, refuse};
 use crate::message::{integer, type_name};
 use weir_engine::model::Queue;
-use weir_gateway::queues::QueueArguments;
-use weir_gateway::queues::arguments::{
+use weir_queues::QueueArguments;
+use weir_queues::arguments::{
     DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, DELIVERY_LIMIT, KNOWN, TYPE, Values,
 };
 

@@ -8,7 +8,7 @@ use crate::errors::{Code, Exception};
 use crate::output::Output;
 use std::sync::Arc;
 use weir_engine::error::{Error, ErrorKind};
-use weir_gateway::queues::{Confirmations, Copies, Report};
+use weir_queues::{Confirmations, Copies, Report};
 
 /// See the module.
 pub(super) struct Confirms {

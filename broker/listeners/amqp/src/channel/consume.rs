@@ -15,7 +15,7 @@ use std::collections::hash_map::Entry;
 use weir_engine::queues::{GENERATED_PREFIX, generated_name};
 use weir_engine::subscribe::Standing;
 use weir_gateway::Received;
-use weir_gateway::queues::{Consumer, ConsumerSpec, Getter};
+use weir_queues::{Consumer, ConsumerSpec, Getter};
 use weir_security::Action;
 
 impl Channel {

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use tokio::task::JoinHandle;
 use weir_gateway::Credit;
-use weir_gateway::queues::{Consumer, Getter, Leaving};
+use weir_queues::{Consumer, Getter, Leaving};
 
 /// Limit of the consumers of a connection. A queue from which a channel has unsettled gets counts
 /// as one.

@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::Held;
 use weir_engine::queues::FoundQueue;
-use weir_gateway::queues::{Ledger, Sink, arguments, is_deletion};
 use weir_gateway::{AckId, ReceivedMessage, Settlement};
+use weir_queues::{Ledger, Sink, arguments, is_deletion};
 use weir_records::Record;
 
 /// Bytes of the frames of a delivery beside its body, for most messages.

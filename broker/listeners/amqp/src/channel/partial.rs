@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Instant;
 use weir_engine::memory::{CallerKey, Reservation};
 use weir_engine::queues::MESSAGE_BYTES_MAX;
-use weir_net::grown_for_message;
+use weir_queues::grown_for_message;
 
 /// The only incomplete message of a connection may have this size outside of the budget, in bytes.
 const UNRESERVED_BYTES_MAX: usize = 16 << 10;

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use weir_engine::error::ErrorKind;
 use weir_engine::memory::budget::STALLED_AFTER;
 use weir_engine::model::Routed;
-use weir_gateway::queues::{Copies, Destination};
+use weir_queues::{Copies, Destination};
 use weir_records::Record;
 
 /// Interval at which a blocked connection checks the disks.

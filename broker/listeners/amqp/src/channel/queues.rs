@@ -12,7 +12,7 @@ use crate::message::{REPLY_QUEUE, inbox_of};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::queues::{FoundQueue, generated_name};
 use weir_engine::subscribe::response::Counts;
-use weir_gateway::queues::{Getter, is_deletion};
+use weir_queues::{Getter, is_deletion};
 use weir_security::Action;
 
 /// Limit of the attempts to declare a queue that is being deleted.

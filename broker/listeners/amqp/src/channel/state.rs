@@ -11,7 +11,7 @@ use crate::errors::Result;
 use crate::output::Output;
 use std::sync::Arc;
 use std::time::Instant;
-use weir_gateway::queues::Leaving;
+use weir_queues::Leaving;
 
 /// An open channel.
 pub(crate) struct Channel {

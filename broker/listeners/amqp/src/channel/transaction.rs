@@ -1,7 +1,7 @@
 //! An open transaction.
 
 use super::deliveries::{Unsettled, Verdict};
-use weir_gateway::queues::Transaction;
+use weir_queues::Transaction;
 
 /// What a channel has done since its last commit or rollback.
 #[derive(Default)]

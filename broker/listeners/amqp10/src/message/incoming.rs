@@ -6,7 +6,7 @@ use crate::codec::{Encode, Fields, Item, List, Malformed, Scalar, codes};
 use crate::errors::{Fault, INVALID_FIELD, UNAUTHORIZED};
 use bytes::Bytes;
 use weir_gateway::message::{self as names, PROPERTY, RESERVED_PREFIX, inbox_of};
-use weir_gateway::queues::{Address, activemq};
+use weir_queues::{Address, activemq};
 use weir_records::Record;
 
 /// The priority of a message that names none.

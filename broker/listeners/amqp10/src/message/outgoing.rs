@@ -9,8 +9,8 @@ use crate::codec::{
 };
 use std::collections::HashSet;
 use weir_gateway::message::{self as names, PROPERTY, typed_headers, usual_type};
-use weir_gateway::queues::activemq::{self, FAILURE_CAUSE, failure_cause};
-use weir_gateway::queues::address::{TOPICS, reply_queue};
+use weir_queues::activemq::{self, FAILURE_CAUSE, failure_cause};
+use weir_queues::address::{TOPICS, reply_queue};
 use weir_records::Record;
 
 /// A subscriber of JMS would take any address for replies as a topic. So that of a request through

@@ -1,13 +1,13 @@
 //! The outcomes of a client's publishes, in their order. A task waits for them, so that the
 //! connection can read on.
 
-use super::publisher::Copies;
-use crate::gateway::Gateway;
+use crate::publisher::Copies;
 use futures::poll;
 use std::pin::pin;
 use std::task::Poll;
 use tokio::sync::{mpsc, oneshot};
 use weir_engine::error::Error;
+use weir_gateway::Gateway;
 
 /// Limit of the publishes that wait for their outcome.
 const PENDING_MAX: usize = 8_192;

@@ -1,8 +1,5 @@
 //! A passive consumer: it counts, purges and gets single messages.
 
-use crate::gateway::Gateway;
-use crate::receive::{Credit, Ledger, OfQueue, ReceiveSpec, Receiver};
-use crate::received::Received;
 use std::sync::Arc;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::Answers;
@@ -11,6 +8,7 @@ use weir_engine::queues::FoundQueue;
 use weir_engine::subscribe::response::Counts;
 use weir_engine::subscribe::selector::Selector;
 use weir_engine::subscribe::{Question, Standing};
+use weir_gateway::{Credit, Gateway, Ledger, OfQueue, ReceiveSpec, Received, Receiver};
 
 /// A consumer to attach.
 #[derive(Clone, Debug, Default)]
@@ -24,7 +22,7 @@ pub struct ConsumerSpec {
 }
 
 /// Attaches to a queue. Its leases last until it leaves, or as long as the queue allows.
-pub(super) async fn attach(
+pub(crate) async fn attach(
     gateway: &Gateway,
     queue: &FoundQueue,
     ConsumerSpec { standing, credit, selector }: ConsumerSpec,
@@ -104,7 +102,7 @@ impl Getter {
     }
 
     /// The first unacknowledged messages of a partition from an offset on.
-    pub(super) async fn pending(
+    pub(crate) async fn pending(
         &mut self,
         partition: (u64, u32),
         from: u64,

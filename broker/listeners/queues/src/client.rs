@@ -1,9 +1,8 @@
 //! An open connection of a queue protocol, with the names that it uses and the queues that it owns.
 
-use super::arguments::{QueueArguments, full_name};
-use super::publisher::Publisher;
-use super::transaction_ids::TransactionIds;
-use crate::gateway::Gateway;
+use crate::arguments::{QueueArguments, full_name};
+use crate::publisher::Publisher;
+use crate::transaction_ids::TransactionIds;
 use std::sync::Arc;
 use std::task::Poll;
 use weir_engine::Broker;
@@ -13,6 +12,7 @@ use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::{Answers, Connection};
 use weir_engine::model::Binding;
 use weir_engine::queues::{FoundQueue, Ownership, Queues};
+use weir_gateway::Gateway;
 use weir_records::Record;
 use weir_security::{Action, PrincipalKind, Session};
 
@@ -54,7 +54,7 @@ pub struct QueueClient {
     pub publisher: Publisher,
     /// Whether the broker knows all declarations from before the last read. The listener clears it.
     pub is_caught_up: bool,
-    pub(super) transaction_ids: Arc<TransactionIds>,
+    pub(crate) transaction_ids: Arc<TransactionIds>,
     login: Arc<Login>,
 }
 

@@ -1,11 +1,9 @@
 //! Publishes and acknowledgements that take effect together. They wait here until their commit,
 //! so a rollback never reaches a coordinator.
 
-use super::client::QueueClient;
-use super::publisher::Destination;
-use super::transaction_ids::{IDLE_IDS_MAX, Id};
-use crate::ack_id::AckId;
-use crate::links::{PATIENCE, is_passing};
+use crate::client::QueueClient;
+use crate::publisher::Destination;
+use crate::transaction_ids::{IDLE_IDS_MAX, Id};
 use std::collections::BTreeMap;
 use tokio::time::{Instant, sleep};
 use weir_client::follow::{self, BACKOFF_MAX};
@@ -16,6 +14,7 @@ use weir_engine::subscribe::SubscriptionPartition;
 use weir_engine::transactions::{
     NativeCommit, STAGED_BYTES_MAX, StagedAck, StagedPublish, TransactionName,
 };
+use weir_gateway::{AckId, PATIENCE, is_passing};
 use weir_records::Record;
 use weir_security::Session;
 

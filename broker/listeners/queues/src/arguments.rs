@@ -1,12 +1,12 @@
 //! The flags and arguments of a queue, in RabbitMQ's terms, and what they mean. All protocols store
 //! them alike, so that a client of one can declare the queue of another.
 
-use crate::message::lifetime_ms;
 use std::collections::BTreeMap;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::{DeadLetterExchange, Queue};
 use weir_engine::queues::{FoundQueue, QueueSpec};
 use weir_engine::subscribe::Settlement;
+use weir_gateway::message::lifetime_ms;
 use weir_proto::limits::{
     BACKLOG_BYTES, BACKLOG_MESSAGES, DELIVERIES, EXPIRE_AFTER, Limit, MESSAGE_TTL,
 };
@@ -66,7 +66,7 @@ pub const KNOWN: [(&str, Values); 13] = [
 ];
 
 /// Returns the full name of a queue or an exchange. That of the default exchange is empty.
-pub(super) fn full_name(namespace: &str, name: &str) -> Result<String, Error> {
+pub(crate) fn full_name(namespace: &str, name: &str) -> Result<String, Error> {
     if name.is_empty() { Ok(String::new()) } else { Names(namespace).foreign(name) }
 }
 

@@ -1,10 +1,7 @@
 //! Reads the unacknowledged messages of a queue, and leases none. The leader tells which those are,
 //! and the log has their records.
 
-use super::getter::Getter;
-use crate::gateway::Gateway;
-use crate::message::{EXPIRES_MS, instant_ms};
-use crate::read::Records;
+use crate::getter::Getter;
 use std::collections::VecDeque;
 use std::time::Duration;
 use weir_engine::error::{Error, ErrorKind};
@@ -14,6 +11,8 @@ use weir_engine::memory::unpack::LogRecord;
 use weir_engine::queues::FoundQueue;
 use weir_engine::subscribe::selection::is_routed_to;
 use weir_engine::subscribe::selector::Selector;
+use weir_gateway::message::{EXPIRES_MS, instant_ms};
+use weir_gateway::{Gateway, Records};
 use weir_records::Record;
 use weir_security::Session;
 

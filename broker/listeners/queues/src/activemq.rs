@@ -1,7 +1,7 @@
 //! The names and properties that have a meaning in ActiveMQ. Those that Weir does not offer are
 //! refused, because their application would otherwise wait for messages that never come.
 
-use super::address::Address;
+use crate::address::Address;
 use weir_records::Record;
 
 /// Property with the delay of a message, in ms. It is not passed on.

@@ -1,15 +1,17 @@
 //! The destinations that JMS and STOMP name in texts, and the publishing and subscribing to them.
 
-use super::arguments::QueueArguments;
-use super::client::QueueClient;
-use super::publisher::{Copies, Destination};
-use super::transaction::Transaction;
-use crate::message::{EXCHANGE, REPLY_QUEUE, RESERVED_PREFIX, ROUTING_KEY, inbox_of, is_inbox};
+use crate::arguments::QueueArguments;
+use crate::client::QueueClient;
+use crate::publisher::{Copies, Destination};
+use crate::transaction::Transaction;
 use std::borrow::Cow;
 use std::sync::Arc;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::Routed;
 use weir_engine::queues::{FoundQueue, generated_name};
+use weir_gateway::message::{
+    EXCHANGE, REPLY_QUEUE, RESERVED_PREFIX, ROUTING_KEY, inbox_of, is_inbox,
+};
 use weir_proto::names::decode;
 use weir_records::Record;
 use weir_security::Action;
@@ -17,7 +19,7 @@ use weir_security::Action;
 /// The exchange whose keys are the topics of JMS and STOMP.
 pub const TOPICS: &str = "amq.topic";
 /// The queue for the dead letters of JMS. It also has the name of that in ActiveMQ.
-pub(super) const DEAD_LETTERS: &str = "DLQ";
+pub(crate) const DEAD_LETTERS: &str = "DLQ";
 /// Longest routing key, in bytes.
 const KEY_BYTES_MAX: usize = 255;
 
@@ -86,7 +88,7 @@ impl Address {
         }
     }
 
-    /// Reads the header [`REPLY_TO`](crate::message::REPLY_TO).
+    /// Reads the header [`REPLY_TO`](weir_gateway::message::REPLY_TO).
     pub fn of_reply_to(text: &str) -> Self {
         Self::parse(text).unwrap_or_else(|| Self::existing(&reply_queue(text)))
     }
@@ -102,7 +104,7 @@ pub fn reply_queue(reply_to: &str) -> Cow<'_, str> {
 }
 
 /// The key with which a subscriber is bound. In a pattern of topics, a last word `>` stands for `#`.
-pub(super) fn pattern(exchange: &str, key: &str) -> String {
+pub(crate) fn pattern(exchange: &str, key: &str) -> String {
     match key.strip_suffix('>').filter(|_| exchange == TOPICS) {
         Some(before) if before.is_empty() || before.ends_with('.') => format!("{before}#"),
         _ => key.to_owned(),

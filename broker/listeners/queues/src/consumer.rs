@@ -1,16 +1,14 @@
 //! A consumer of a queue. A task passes its messages to a listener, and deletes a queue that is
 //! declared to end with its last consumer.
 
-use super::getter::{ConsumerSpec, Getter, attach};
-use crate::gateway::Gateway;
-use crate::receive::{Credit, CreditSetter, Ledger, Receiver};
-use crate::received::{Received, ReceivedMessage};
+use crate::getter::{ConsumerSpec, Getter, attach};
 use std::sync::Arc;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use weir_engine::error::Error;
 use weir_engine::memory::budget::{Answers, Held};
 use weir_engine::queues::FoundQueue;
+use weir_gateway::{Credit, CreditSetter, Gateway, Ledger, Received, ReceivedMessage, Receiver};
 
 /// Takes the messages of a consumer.
 pub trait Sink: Send + 'static {

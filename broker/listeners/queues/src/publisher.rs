@@ -1,16 +1,13 @@
 //! Publishing to exchanges. Concurrent calls of [`Gateway::publish`] may overtake each other, so
 //! these messages always take the ordered, idempotent producers, also to a leader that is here.
 
-use crate::gateway::Gateway;
-use crate::links::Caller;
-use crate::producers::{Producer, failure};
-use crate::publish::{Outgoing, Publish};
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use weir_client::producer::Receipt;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::Routed;
 use weir_engine::queues::{Route, Target};
+use weir_gateway::{Gateway, Outgoing, Producer, Publish, from_receipt};
 use weir_records::{self as records, Record};
 use weir_security::Session;
 
@@ -66,7 +63,7 @@ impl Copies {
             to.route.targets.iter().zip(self.first.into_iter().chain(self.further))
         {
             let stored = match receipt {
-                Ok(receipt) => receipt.await.map(drop).map_err(failure),
+                Ok(receipt) => receipt.await.map(drop).map_err(from_receipt),
                 Err(error) => Err(error),
             };
             let Err(error) = stored else { continue };
@@ -110,7 +107,7 @@ pub struct Publisher {
     gateway: Gateway,
     session: Session,
     /// acts for the session once a message is authorized
-    caller: Caller,
+    authorized: Session,
     namespace: String,
     /// selects the partition of messages without a key
     seed: u32,
@@ -125,7 +122,7 @@ impl Publisher {
         Self {
             gateway: gateway.clone(),
             session: session.clone(),
-            caller: gateway.caller(Session { is_authorized: true, ..session.clone() }),
+            authorized: Session { is_authorized: true, ..session.clone() },
             namespace: namespace.to_owned(),
             seed: RandomState::new().hash_one(()) as u32,
             last: None,
@@ -159,13 +156,13 @@ impl Publisher {
     }
 
     /// Chooses the partition of a message.
-    pub(super) fn partition(&self, to: &Target, key: Option<&[u8]>) -> u32 {
+    pub(crate) fn partition(&self, to: &Target, key: Option<&[u8]>) -> u32 {
         let count = to.route.partitions;
         key.map_or(self.seed % count, |key| records::partition_of(key, count))
     }
 
     fn producer(&self, to: &Target, partition: u32) -> Arc<Producer> {
-        self.gateway.producers.find_or_start(&self.caller, &to.topic, (to.route.id, partition))
+        self.gateway.producer(&self.authorized, &to.topic, (to.route.id, partition))
     }
 
     /// Publishes a copy of a message to each topic. Waits for memory, and not for the outcome.
@@ -218,7 +215,7 @@ impl Publisher {
                 messages: vec![Outgoing { deliver_at_ms: Some(at_ms), ..record.clone().into() }],
                 ..Default::default()
             };
-            let stored = self.gateway.publish(&self.caller.session, request).await;
+            let stored = self.gateway.publish(&self.authorized, request).await;
             if let Err(error) = stored.and_then(|mut results| results.remove(0))
                 && self.gateway.broker().has_topic(target.route.id)
             {

@@ -1,12 +1,12 @@
 //! The queues that JMS asks for: with priorities and a queue for dead letters, and for subscriptions
 //! to topics that have a name.
 
-use super::address::{Address, DEAD_LETTERS, pattern};
-use super::arguments::{
+use crate::address::{Address, DEAD_LETTERS, pattern};
+use crate::arguments::{
     DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, DELIVERY_LIMIT, QueueArguments, TYPE,
 };
-use super::client::QueueClient;
-use super::getter::Getter;
+use crate::client::QueueClient;
+use crate::getter::Getter;
 use weir_engine::error::{Error, ErrorKind};
 use weir_security::Action;
 

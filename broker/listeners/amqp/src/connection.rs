@@ -6,9 +6,9 @@ use crate::client::{Client, Shared};
 use crate::codec::methods::{ChannelClose, ChannelCloseOk, ChannelOpenOk};
 use crate::codec::methods::{ConnectionClose, ConnectionCloseOk, ConnectionUpdateSecretOk};
 use crate::codec::{Frame, Method, Payload, Short};
-use crate::errors::{Code, Exception, Result};
+use crate::errors::{Code, End, Exception, Result};
 use crate::handshake::{self, CHANNELS_MAX};
-use crate::input::{End, Input};
+use crate::input::Input;
 use crate::output::Output;
 use futures::future::join_all;
 use std::collections::BTreeMap;
@@ -16,13 +16,11 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
 use weir_engine::Broker;
 use weir_engine::auth::login::Login;
-use weir_engine::error::Error;
 use weir_engine::memory::budget;
 use weir_net::{Accepted, Passed};
-use weir_queues::{LINGER, Leaving, OPEN_WITHIN, record_refusal};
+use weir_queues::{Conversation, Leaving, OPEN_WITHIN, QueueClient, record_refusal};
 
 struct Connection {
     client: Client,
@@ -45,27 +43,53 @@ pub(crate) async fn serve(server: &Shared, Accepted { mut stream, connection, st
     }
     let broker = server.gateway.broker();
     let (from, to) = tokio::io::split(stream);
-    let mut input = Input::new(from, broker.budget().client_streams.clone());
+    let input = Input::new(from, broker.budget().client_streams.clone());
     let output = Arc::new(Output::default());
-    let talking = async {
-        let opening = Box::pin(handshake::open(server, &connection, header, &mut input, &output));
-        let late = || Code::NotAllowed.because("the connection was not opened in time").into();
-        let opened = stop.run_until_cancelled(timeout(OPEN_WITHIN, opening)).await;
-        let end =
-            match opened.map_or(Err(End::Lost), |opened| opened.unwrap_or_else(|_| Err(late()))) {
-                Ok((client, login)) => {
-                    let transport = connection.clone();
-                    let open = Connection { client, login, transport, channels: BTreeMap::new() };
-                    open.run(&mut input, &stop).await
-                }
-                Err(end) => end,
-            };
-        if let End::Refused(why) = &end {
-            record(broker, &connection, "connection", why);
-        }
-        let _ = timeout(LINGER, say_goodbye(end, input, &output)).await;
-    };
+    let frames = Frames { server, transport: &connection, header, input, output: &output };
+    let talking = weir_queues::serve(frames, &output, broker, &connection, &stop);
     output.write_during(to, talking).await;
+}
+
+/// Both directions of a connection.
+struct Frames<'a> {
+    server: &'a Shared,
+    transport: &'a Arc<budget::Connection>,
+    header: [u8; 8],
+    input: Input,
+    output: &'a Arc<Output>,
+}
+
+impl Conversation for Frames<'_> {
+    type Error = Exception;
+    type Session = Connection;
+
+    async fn open(&mut self) -> Result<Connection, End> {
+        let Self { server, transport, header, ref mut input, output } = *self;
+        let (client, login) = handshake::open(server, transport, header, input, output).await?;
+        Ok(Connection { client, login, transport: transport.clone(), channels: BTreeMap::new() })
+    }
+
+    fn timed_out() -> End {
+        Code::NotAllowed.because("the connection was not opened in time").into()
+    }
+
+    fn client(connection: &Connection) -> &QueueClient {
+        &connection.client.common
+    }
+
+    async fn read(&mut self, connection: &mut Connection) -> Result<Infallible, End> {
+        connection.read(&mut self.input).await
+    }
+
+    async fn close(connection: Connection, how: Leaving) -> QueueClient {
+        join_all(connection.channels.into_values().flatten().map(|channel| channel.close(how)))
+            .await;
+        connection.client.common
+    }
+
+    async fn finish(self, end: End) {
+        say_goodbye(end, self.input, self.output).await;
+    }
 }
 
 async fn say_goodbye(end: End, mut input: Input, output: &Output) {
@@ -97,43 +121,16 @@ async fn say_goodbye(end: End, mut input: Input, output: &Output) {
     tokio::join!(output.finish(), input.discard());
 }
 
-/// Counts and logs the closing of a channel or a connection. Clients look for queues by asking.
-fn record(broker: &Broker, transport: &budget::Connection, what: &str, why: &Exception) {
-    if why.code == Code::ConnectionForced || why.code == Code::NotFound && why.method != (60, 40) {
+/// Counts and logs the closing of a channel. Clients look for queues by asking.
+fn record(broker: &Broker, transport: &budget::Connection, why: &Exception) {
+    if why.code == Code::NotFound && why.method != (60, 40) {
         return;
     }
-    let text = format!("closing an AMQP {what}: {}", why.reply_text());
+    let text = format!("closing an AMQP channel: {}", why.reply_text());
     record_refusal(broker, transport, why.reason, text);
 }
 
 impl Connection {
-    /// Handles frames until the end, and then completes what the channels have begun.
-    async fn run(mut self, input: &mut Input, stop: &CancellationToken) -> End {
-        let _call = self.transport.calls.begin();
-        let output = self.client.output.clone();
-        let lost = self.client.ownership.lost();
-        let ended = self.client.logged_out();
-        let end = tokio::select! {
-            biased;
-            () = stop.cancelled() => Error::stopping().into(),
-            why = ended => why.into(),
-            why = output.fault() => why.into(),
-            why = lost => Exception { code: Code::ResourceError, ..why.into() }.into(),
-            Err(end) = self.read(input) => end,
-        };
-        let how = match &end {
-            End::Asked => Leaving::Asked,
-            End::Refused(why) if why.code == Code::ConnectionForced => Leaving::Stopping,
-            _ => Leaving::Lost,
-        };
-        join_all(self.channels.into_values().flatten().map(|channel| channel.close(how))).await;
-        self.client.common.close().await;
-        match (end, output.check()) {
-            (End::Asked | End::Lost, Err(why)) => why.into(),
-            (end, _) => end,
-        }
-    }
-
     async fn read(&mut self, input: &mut Input) -> Result<Infallible, End> {
         loop {
             while let Some(frame) = input.received()? {
@@ -174,7 +171,7 @@ impl Connection {
                 Ok(())
             }
             Err(why) if why.code.spares_connection() => {
-                record(self.client.broker(), &self.transport, "channel", &why);
+                record(self.client.broker(), &self.transport, &why);
                 self.close_channel(number).await;
                 let text = why.reply_text();
                 let (class_id, method_id) = why.method;

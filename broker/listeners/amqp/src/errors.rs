@@ -2,6 +2,7 @@
 
 use crate::codec::{Malformed, Method};
 use weir_engine::error::{Class, Error, ErrorKind};
+use weir_queues::ConnectionError;
 
 macro_rules! codes {
     ($($number:literal $name:ident $text:literal,)*) => {
@@ -94,6 +95,35 @@ impl Exception {
 /// Fails with [`Code::PreconditionFailed`].
 pub(crate) fn refuse<T>(text: impl Into<String>) -> Result<T> {
     Err(Code::PreconditionFailed.because(text))
+}
+
+/// The reason why a connection is no longer read.
+pub(crate) type End = weir_queues::End<Exception>;
+
+impl From<Exception> for End {
+    fn from(why: Exception) -> Self {
+        Self::Refused(why)
+    }
+}
+
+impl From<Malformed> for End {
+    fn from(why: Malformed) -> Self {
+        Self::Refused(why.into())
+    }
+}
+
+impl ConnectionError for Exception {
+    fn reason(&self) -> &'static str {
+        self.reason
+    }
+
+    fn log_line(&self) -> String {
+        format!("closing an AMQP connection: {}", self.reply_text())
+    }
+
+    fn of_lost_queue(error: Error) -> Self {
+        Self { code: Code::ResourceError, ..error.into() }
+    }
 }
 
 impl From<Error> for Exception {

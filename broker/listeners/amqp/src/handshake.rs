@@ -5,8 +5,8 @@ use crate::client::{Capabilities, Client, Shared};
 use crate::codec::methods::{ConnectionOpenOk, ConnectionStart, ConnectionStartOk};
 use crate::codec::methods::{ConnectionTune, ConnectionTuneOk};
 use crate::codec::{FRAME_BYTES_MIN, Frame, Method, PROTOCOL_HEADER, Payload, Short, Table, Value};
-use crate::errors::{Code, Exception, Result};
-use crate::input::{End, Input};
+use crate::errors::{Code, End, Exception, Result};
+use crate::input::Input;
 use crate::output::Output;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +15,7 @@ use weir_engine::auth::authenticate::{Credential, read_plain};
 use weir_engine::auth::login::Login;
 use weir_engine::error::{Class, ErrorKind};
 use weir_engine::memory::budget::Connection;
-use weir_queues::{FRAME_MAX, QueueClient};
-use weir_security::PrincipalKind;
+use weir_queues::{FRAME_MAX, QueueClient, publisher_name};
 
 /// Limit of the channels of a connection.
 pub(crate) const CHANNELS_MAX: u16 = 2_047;
@@ -193,11 +192,7 @@ async fn log_in(
         }
         error
     })?;
-    let principal = &login.session.principal;
-    let is_named = matches!(credential, Credential::Password(..))
-        || principal.kind == PrincipalKind::Anonymous;
-    let user =
-        pair.flatten().filter(|_| is_named).map_or(&*principal.name, |(user, _)| user).to_owned();
+    let user = publisher_name(&login, credential, pair.flatten().map(|(user, _)| user));
     Ok((login, user))
 }
 

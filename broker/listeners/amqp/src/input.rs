@@ -1,27 +1,12 @@
 //! The input of a connection, in frames of AMQP.
 
 use crate::codec::{Frame, Malformed};
-use crate::errors::{Code, Exception};
+use crate::errors::End;
 use std::time::{Duration, Instant};
 use tokio::io::ReadHalf;
 use weir_engine::memory::Pool;
 use weir_net::Guarded;
-use weir_queues::{FRAME_MAX, LOGIN_FRAME_MAX, Unread};
-
-/// The reason why a connection is no longer read.
-pub(crate) enum End {
-    /// The client has sent `connection.close`.
-    Asked,
-    /// The client cannot be told anything.
-    Lost,
-    Refused(Exception),
-}
-
-impl<E: Into<Exception>> From<E> for End {
-    fn from(why: E) -> Self {
-        Self::Refused(why.into())
-    }
-}
+use weir_queues::{FRAME_MAX, LOGIN_FRAME_MAX};
 
 /// See the module.
 pub(crate) struct Input {
@@ -57,10 +42,7 @@ impl Input {
 
     /// See [`weir_queues::Input::fill`].
     pub(crate) async fn fill(&mut self, holds_since: Option<Instant>) -> Result<(), End> {
-        self.bytes.fill(holds_since).await.map_err(|why| match why {
-            Unread::Lost => End::Lost,
-            Unread::Slow => Code::ResourceError.because(Unread::SLOW).into(),
-        })
+        Ok(self.bytes.fill(holds_since).await?)
     }
 
     /// Drops all bytes until the client closes the connection.

@@ -3,18 +3,16 @@
 
 use crate::client::{Client, Shared};
 use crate::codec::{Frame, codes};
-use crate::errors::{FORCED, Fault, ILLEGAL_STATE, LIMIT_EXCEEDED, NOT_IMPLEMENTED, Result};
-use crate::handshake::{self, CHANNEL_MAX, End, Input, ended, send};
+use crate::errors::{End, Fault, ILLEGAL_STATE, NOT_IMPLEMENTED, Result};
+use crate::handshake::{self, CHANNEL_MAX, Input, send};
 use crate::session::Session;
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
-use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
-use weir_engine::error::Error;
+use weir_engine::memory::budget;
 use weir_net::Passed;
-use weir_queues::{FRAME_MAX, LINGER, Leaving, OPEN_WITHIN, Output, record_refusal};
+use weir_queues::{Conversation, FRAME_MAX, Leaving, Output, QueueClient};
 
 struct Connection {
     client: Client,
@@ -25,66 +23,64 @@ struct Connection {
 pub(crate) async fn serve(server: &Shared, Passed { stream, beginning, connection, stop }: Passed) {
     let broker = server.gateway.broker();
     let (from, to) = tokio::io::split(stream);
-    let mut input = Input::new(from, broker.budget().client_streams.clone(), beginning);
+    let input = Input::new(from, broker.budget().client_streams.clone(), beginning);
     let output = Arc::new(Output::default());
-    let talking = async {
-        let opening = Box::pin(timeout(
-            OPEN_WITHIN,
-            handshake::open(server, &connection, &mut input, &output),
-        ));
-        let end = match stop.run_until_cancelled(opening).await {
-            Some(Ok(Ok(client))) => {
-                let _call = connection.calls.begin();
-                Connection { client, sessions: BTreeMap::new() }.run(&mut input, &stop).await
-            }
-            Some(Ok(Err(end))) => end,
-            Some(Err(_)) | None => End::Lost,
-        };
-        match &end {
-            End::Asked => send(&output, codes::CLOSE, &[]),
-            End::Refused(why) => send(&output, codes::CLOSE, &[why]),
-            End::Lost | End::Told(_) => {}
-        }
-        if let End::Refused(why) | End::Told(why) = &end
-            && why.condition != FORCED
-        {
-            let text = format!("closing an AMQP 1.0 connection: {}: {}", why.condition, why.text);
-            record_refusal(broker, &connection, why.reason, text);
-        }
-        let _ = timeout(LINGER, futures::future::join(output.finish(), input.discard())).await;
-    };
+    let frames =
+        Frames { server, transport: &connection, input, output: &output, is_logged_in: false };
+    let talking = weir_queues::serve(frames, &output, broker, &connection, &stop);
     output.write_during(to, talking).await;
 }
 
-impl Connection {
-    /// Handles frames until the end, and then completes what the sessions have begun.
-    async fn run(mut self, input: &mut Input, stop: &CancellationToken) -> End {
-        let output = self.client.output.clone();
-        let (logged_out, lost) =
-            (self.client.common.logged_out(), self.client.common.ownership.lost());
-        let end = tokio::select! {
-            biased;
-            () = stop.cancelled() => Error::stopping().into(),
-            why = logged_out => why.into(),
-            why = output.fault() => why.into(),
-            why = lost => Fault { condition: LIMIT_EXCEEDED, ..why.into() }.into(),
-            Err(end) = self.read(input) => end,
-        };
-        let how = match &end {
-            End::Asked => Leaving::Asked,
-            End::Refused(why) if why.condition == FORCED => Leaving::Stopping,
-            _ => Leaving::Lost,
-        };
-        self.client.transactions.roll_back(|_| true);
-        // its temporary queues are deleted together afterwards
-        join_all(self.sessions.into_values().map(|session| session.close(None, how))).await;
-        self.client.common.close().await;
-        match (end, output.check()) {
-            (End::Asked | End::Lost, Err(why)) => why.into(),
-            (end, _) => end,
-        }
+/// Both directions of a connection.
+struct Frames<'a> {
+    server: &'a Shared,
+    transport: &'a Arc<budget::Connection>,
+    input: Input,
+    output: &'a Arc<Output<Fault>>,
+    /// Before the login, only SASL can tell a refusal.
+    is_logged_in: bool,
+}
+
+impl Conversation for Frames<'_> {
+    type Error = Fault;
+    type Session = Connection;
+
+    async fn open(&mut self) -> Result<Connection, End> {
+        let Self { server, transport, ref mut input, output, .. } = *self;
+        let (login, user) =
+            handshake::log_in(server.gateway.broker(), transport, input, output).await?;
+        self.is_logged_in = true;
+
+        let client = handshake::open(server, transport, input, output, login, user).await?;
+        Ok(Connection { client, sessions: BTreeMap::new() })
     }
 
+    fn client(connection: &Connection) -> &QueueClient {
+        &connection.client.common
+    }
+
+    async fn read(&mut self, connection: &mut Connection) -> Result<Infallible, End> {
+        connection.read(&mut self.input).await
+    }
+
+    async fn close(Connection { mut client, sessions }: Connection, how: Leaving) -> QueueClient {
+        client.transactions.roll_back(|_| true);
+        // its temporary queues are deleted together afterwards
+        join_all(sessions.into_values().map(|session| session.close(None, how))).await;
+        client.common
+    }
+
+    async fn finish(self, end: End) {
+        match &end {
+            End::Asked => send(self.output, codes::CLOSE, &[]),
+            End::Refused(why) if self.is_logged_in => send(self.output, codes::CLOSE, &[why]),
+            End::Refused(_) | End::Lost => {}
+        }
+        tokio::join!(self.output.finish(), self.input.discard());
+    }
+}
+
+impl Connection {
     async fn read(&mut self, input: &mut Input) -> Result<Infallible, End> {
         loop {
             while let Some(frame) = input.take(|bytes| Frame::decode(bytes, FRAME_MAX))? {
@@ -99,7 +95,7 @@ impl Connection {
             }
             let is_incomplete = Arc::strong_count(&self.client.incomplete) > 1;
             let holding = || self.sessions.values().filter_map(Session::holds_memory_since).min();
-            input.fill(is_incomplete.then(holding).flatten()).await.map_err(ended)?;
+            input.fill(is_incomplete.then(holding).flatten()).await?;
             self.client.common.is_caught_up = false;
         }
     }

@@ -2,6 +2,7 @@
 
 use crate::codec::{Described, Encode, List, Malformed, Map, Symbol, codes};
 use weir_engine::error::{Class, Error, ErrorKind};
+use weir_queues::ConnectionError;
 
 pub(crate) const DECODE_ERROR: &str = "amqp:decode-error";
 pub(crate) const FORCED: &str = "amqp:connection:forced";
@@ -31,6 +32,35 @@ pub(crate) type Result<T = (), E = Fault> = std::result::Result<T, E>;
 impl Fault {
     pub(crate) fn new(condition: &'static str, text: impl Into<String>) -> Self {
         Self { condition, text: text.into(), reason: "AMQP_METHOD", field: None }
+    }
+}
+
+/// The reason why a connection is no longer read.
+pub(crate) type End = weir_queues::End<Fault>;
+
+impl From<Fault> for End {
+    fn from(why: Fault) -> Self {
+        Self::Refused(why)
+    }
+}
+
+impl From<Malformed> for End {
+    fn from(why: Malformed) -> Self {
+        Self::Refused(why.into())
+    }
+}
+
+impl ConnectionError for Fault {
+    fn reason(&self) -> &'static str {
+        self.reason
+    }
+
+    fn log_line(&self) -> String {
+        format!("closing an AMQP 1.0 connection: {}: {}", self.condition, self.text)
+    }
+
+    fn of_lost_queue(error: Error) -> Self {
+        Self { condition: LIMIT_EXCEEDED, ..error.into() }
     }
 }
 

@@ -5,7 +5,7 @@ use crate::codec::{
     Encode, FRAME_BYTES_MIN, Frame, HEADER, HEARTBEAT, Map, SASL_HEADER, Symbols, codes,
     write_frame,
 };
-use crate::errors::{Fault, ILLEGAL_STATE, INVALID_FIELD, LIMIT_EXCEEDED, Result, mandatory};
+use crate::errors::{End, Fault, ILLEGAL_STATE, INVALID_FIELD, Result, mandatory};
 use crate::outbox::DEFERRED_BYTES_MAX;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use weir_net::Stream;
 use weir_queues::address::namespace_of;
 use weir_queues::jms::escaped;
 use weir_queues::{
-    FRAME_MAX, LOGIN_FRAME_MAX, Output, QueueArguments, QueueClient, Unread, publisher_name,
+    FRAME_MAX, LOGIN_FRAME_MAX, Output, QueueArguments, QueueClient, publisher_name,
 };
 use weir_security::Action;
 
@@ -36,30 +36,6 @@ const CAPABILITIES: [&str; 4] =
 
 pub(crate) type Input = weir_queues::Input<ReadHalf<Box<dyn Stream>>>;
 
-/// The reason why a connection is no longer read.
-pub(crate) enum End {
-    /// The client has sent `close`.
-    Asked,
-    /// The client cannot be told anything.
-    Lost,
-    /// The refusal was sent already, because the connection was not open.
-    Told(Fault),
-    Refused(Fault),
-}
-
-impl<E: Into<Fault>> From<E> for End {
-    fn from(why: E) -> Self {
-        Self::Refused(why.into())
-    }
-}
-
-pub(crate) fn ended(why: Unread) -> End {
-    match why {
-        Unread::Lost => End::Lost,
-        Unread::Slow => Fault::new(LIMIT_EXCEEDED, Unread::SLOW).into(),
-    }
-}
-
 pub(crate) fn send(output: &Output<Fault>, code: u64, fields: &[&dyn Encode]) {
     output.push(None, |out| write_frame(0, code, fields, &[], out));
 }
@@ -68,7 +44,7 @@ pub(crate) fn send(output: &Output<Fault>, code: u64, fields: &[&dyn Encode]) {
 async fn expect(input: &mut Input, code: u64) -> Result<Frame<'_>, End> {
     loop {
         match Frame::decode(input.unread(), LOGIN_FRAME_MAX)?.map(|(frame, _)| frame.code) {
-            None => input.fill(None).await.map_err(ended)?,
+            None => input.fill(None).await?,
             Some(None) => drop(input.take(|bytes| Frame::decode(bytes, LOGIN_FRAME_MAX))),
             Some(Some(found)) if found == code => break,
             Some(Some(_)) => {
@@ -80,7 +56,7 @@ async fn expect(input: &mut Input, code: u64) -> Result<Frame<'_>, End> {
 }
 
 /// Returns the login, and the name by which messages may call their publisher.
-async fn log_in(
+pub(crate) async fn log_in(
     broker: &Broker,
     on: &Connection,
     input: &mut Input,
@@ -90,21 +66,16 @@ async fn log_in(
         let name = publisher_name(&login, credential, user);
         (login, name)
     };
-    if input.exactly().await.map_err(ended)? == HEADER {
+    if input.exactly().await? == HEADER {
         let login = broker.authenticator.authenticate(on, &[], Credential::None).await;
         // the header of SASL tells the client what it lacks
         output.push(None, |out| out.extend(if login.is_ok() { HEADER } else { SASL_HEADER }));
-        return login
-            .map(|login| named(login, Credential::None, None))
-            .map_err(|why| End::Told(why.into()));
+        return login.map(|login| named(login, Credential::None, None)).map_err(End::from);
     }
     let offered = broker.authenticator.simple_mechanisms(&on.origin);
     output.push(None, |out| out.extend(SASL_HEADER));
     send(output, codes::SASL_MECHANISMS, &[&Symbols(&offered)]);
-    let fields = expect(input, codes::SASL_INIT)
-        .await
-        .map_err(|end| if let End::Refused(why) = end { End::Told(why) } else { end })?
-        .fields;
+    let fields = expect(input, codes::SASL_INIT).await?.fields;
     let (mechanism, response) =
         (fields[0].text().unwrap_or_default(), fields[1].binary().unwrap_or_default());
     let pair = read_plain(response).filter(|_| mechanism == "PLAIN");
@@ -117,22 +88,23 @@ async fn log_in(
         broker.authenticator.authenticate(on, presented, credential).await.map_err(|why| {
             let code: u8 = if why.kind.class() == Class::Unauthenticated { 1 } else { 4 }; // auth, sys-temp
             send(output, codes::SASL_OUTCOME, &[&code]);
-            End::Told(why.into())
+            End::from(why)
         })?;
     let found = named(login, credential, pair.map(|(user, _)| user));
     send(output, codes::SASL_OUTCOME, &[&0_u8]);
     output.push(None, |out| out.extend(HEADER));
-    if input.exactly().await.map_err(ended)? == HEADER { Ok(found) } else { Err(End::Lost) }
+    if input.exactly().await? == HEADER { Ok(found) } else { Err(End::Lost) }
 }
 
-/// Leads a connection from its first byte to `open`.
+/// Leads a connection from its login to `open`.
 pub(crate) async fn open(
     server: &Shared,
     on: &Arc<Connection>,
     input: &mut Input,
     output: &Arc<Output<Fault>>,
+    login: Arc<Login>,
+    user: String,
 ) -> Result<Client, End> {
-    let (login, user) = log_in(server.gateway.broker(), on, input, output).await?;
     let admitted = async {
         let fields = expect(input, codes::OPEN).await?.fields;
         let container = mandatory(fields[0].text(), "container-id")?.to_owned();

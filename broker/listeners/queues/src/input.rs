@@ -20,13 +20,8 @@ const LARGE_BYTES: usize = FRAME_MAX as usize + 8;
 pub enum Unread {
     /// The client has closed the connection, or is silent for too long.
     Lost,
-    /// See [`Self::SLOW`].
+    /// A message arrives too slowly, and others need its memory.
     Slow,
-}
-
-impl Unread {
-    /// Explains [`Self::Slow`] to the client.
-    pub const SLOW: &'static str = "a message arrives too slowly, and others need its memory";
 }
 
 /// See the module.

@@ -27,7 +27,9 @@ pub use browser::Browser;
 pub use client::{QueueClient, is_deletion, publisher_name};
 pub use confirmations::{Confirmations, Report};
 pub use consumer::{Consumer, Leaving, Sink};
-pub use conversation::{IDLE_MAX, LINGER, OPEN_WITHIN, record_refusal};
+pub use conversation::{
+    ConnectionError, Conversation, End, IDLE_MAX, OPEN_WITHIN, record_refusal, serve,
+};
 pub use getter::{ConsumerSpec, Getter};
 pub use input::{FRAME_MAX, Input, LOGIN_FRAME_MAX, Unread};
 pub use output::Output;

@@ -3,22 +3,18 @@
 use crate::codec::{Decoder, HEAD_BYTES_MAX, Head, Piece, Version};
 use crate::session::{Names, Session};
 use crate::websocket;
-use crate::wire::{Refusal, Wire};
+use crate::wire::{End, Refusal, Wire};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncRead;
-use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
 use weir_engine::auth::authenticate::Credential;
-use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::Connection;
 use weir_gateway::Gateway;
 use weir_net::Passed;
 use weir_queues::address::namespace_of;
 use weir_queues::{
-    Body, LINGER, LOGIN_FRAME_MAX, Leaving, OPEN_WITHIN, QueueClient, TransactionIds, Unread,
-    publisher_name, record_refusal,
+    Body, Conversation, LOGIN_FRAME_MAX, Leaving, QueueClient, TransactionIds, publisher_name,
 };
 
 /// Shortest interval of heart-beats, ms.
@@ -36,32 +32,16 @@ pub(crate) enum Transport {
     WebSocket { ping_after: Duration },
 }
 
-/// The reason why a connection is no longer read.
-enum End {
-    /// By DISCONNECT, with its receipt.
-    Asked(Option<String>),
-    Lost,
-    Refused(Refusal),
-}
-
-impl<E: Into<Refusal>> From<E> for End {
-    fn from(why: E) -> Self {
-        Self::Refused(why.into())
-    }
-}
-
-struct Frames {
+/// Both directions of a connection.
+struct Frames<'a> {
+    server: &'a Shared,
+    connection: &'a Arc<Connection>,
+    transport: Transport,
     input: weir_queues::Input<Box<dyn AsyncRead + Send + Unpin>>,
     decoder: Decoder,
-}
-
-impl Frames {
-    async fn fill(&mut self, body: &Body) -> Result<(), End> {
-        self.input.fill(body.holds_memory_since()).await.map_err(|why| match why {
-            Unread::Lost => End::Lost,
-            Unread::Slow => Refusal::new("resource_error", Unread::SLOW).into(),
-        })
-    }
+    wire: &'a Arc<Wire>,
+    /// The receipt that DISCONNECT has asked for.
+    last_receipt: Option<String>,
 }
 
 /// Serves a connection until it ends.
@@ -72,8 +52,17 @@ pub(crate) async fn serve(server: &Shared, passed: Passed, transport: Transport)
     let talk = |from| {
         let pool = server.gateway.broker().budget().client_streams.clone();
         let input = weir_queues::Input::new(from, pool, beginning);
-        let frames = Frames { input, decoder: Decoder::new(LOGIN_FRAME_MAX as usize) };
-        Box::pin(talk(server, frames, (wire, transport), &connection, &stop))
+        let decoder = Decoder::new(LOGIN_FRAME_MAX as usize);
+        let connection = &connection;
+        let frames =
+            Frames { server, connection, transport, input, decoder, wire, last_receipt: None };
+        Box::pin(weir_queues::serve(
+            frames,
+            &wire.output,
+            server.gateway.broker(),
+            connection,
+            &stop,
+        ))
     };
     let talking = async {
         if let Transport::Tcp = transport {
@@ -96,51 +85,45 @@ pub(crate) async fn serve(server: &Shared, passed: Passed, transport: Transport)
     wire.output.write_during(to, talking).await;
 }
 
-async fn talk(
-    server: &Shared,
-    mut frames: Frames,
-    (wire, transport): (&Arc<Wire>, Transport),
-    connection: &Arc<Connection>,
-    stop: &CancellationToken,
-) {
-    let opening = timeout(OPEN_WITHIN, open(server, &mut frames, (wire, transport), connection));
-    let end = match stop.run_until_cancelled(opening).await {
-        Some(Ok(Ok((client, names)))) => {
-            let _call = connection.calls.begin();
-            run(Session::new(client, names, wire.clone()), &mut frames, wire, stop).await
-        }
-        Some(Ok(Err(end))) => end,
-        Some(Err(_)) | None => End::Lost,
-    };
-    match &end {
-        End::Asked(receipt) => {
-            receipt.iter().for_each(|id| wire.send_receipt(id));
-            wire.end(None);
-        }
-        End::Lost => wire.end(None),
-        End::Refused(why) => {
-            if why.reason != ErrorKind::Stopping.reason() {
-                let text = format!("closing a STOMP connection: {}: {}", why.summary, why.detail);
-                record_refusal(server.gateway.broker(), connection, why.reason, text);
-            }
-            wire.end(Some(why));
-        }
+impl Conversation for Frames<'_> {
+    type Error = Refusal;
+    type Session = Session;
+
+    async fn open(&mut self) -> Result<Session, End> {
+        open(self).await
     }
-    let _ =
-        timeout(LINGER, futures::future::join(wire.output.finish(), frames.input.discard())).await;
+
+    fn client(session: &Session) -> &QueueClient {
+        &session.client
+    }
+
+    async fn read(&mut self, session: &mut Session) -> Result<Infallible, End> {
+        read(session, self).await
+    }
+
+    async fn close(session: Session, how: Leaving) -> QueueClient {
+        session.close(how).await
+    }
+
+    async fn finish(self, end: End) {
+        if let (End::Asked, Some(id)) = (&end, &self.last_receipt) {
+            self.wire.send_receipt(id);
+        }
+        match &end {
+            End::Refused(why) => self.wire.end(Some(why)),
+            _ => self.wire.end(None),
+        }
+        tokio::join!(self.wire.output.finish(), self.input.discard());
+    }
 }
 
 /// Leads a connection from its first byte to CONNECTED.
-async fn open(
-    server: &Shared,
-    frames: &mut Frames,
-    (wire, transport): (&Wire, Transport),
-    connection: &Arc<Connection>,
-) -> Result<(QueueClient, Names), End> {
+async fn open(frames: &mut Frames<'_>) -> Result<Session, End> {
+    let Frames { server, connection, transport, wire, .. } = *frames;
     let mut head = Head::default();
     loop {
         match frames.input.take(|bytes| frames.decoder.decode(bytes))? {
-            None => frames.fill(&Body::default()).await?,
+            None => frames.input.fill(None).await?,
             Some(Piece::Head(first)) if matches!(&*first.command, "CONNECT" | "STOMP") => {
                 head = first
             }
@@ -209,36 +192,10 @@ async fn open(
             wire.output.set_heartbeat(interval.min(ping_after), websocket::PING_AND_HEARTBEAT);
         }
     }
-    Ok((client, names))
+    Ok(Session::new(client, names, wire.clone()))
 }
 
-/// Handles frames until the end, and then completes what they have begun.
-async fn run(
-    mut session: Session,
-    frames: &mut Frames,
-    wire: &Wire,
-    stop: &CancellationToken,
-) -> End {
-    let (logged_out, lost) = (session.client.logged_out(), session.client.ownership.lost());
-    let (end, how) = tokio::select! {
-        biased;
-        () = stop.cancelled() => (Error::stopping().into(), Leaving::Stopping),
-        why = logged_out => (why.into(), Leaving::Lost),
-        why = wire.output.fault() => (why.into(), Leaving::Lost),
-        why = lost => (why.into(), Leaving::Lost),
-        Err(end) = read(&mut session, frames, wire) => {
-            let how = if matches!(end, End::Asked(_)) { Leaving::Asked } else { Leaving::Lost };
-            (end, how)
-        }
-    };
-    session.close(how).await;
-    match (end, wire.output.check()) {
-        (End::Asked(_) | End::Lost, Err(why)) => why.into(),
-        (end, _) => end,
-    }
-}
-
-async fn read(session: &mut Session, frames: &mut Frames, wire: &Wire) -> Result<Infallible, End> {
+async fn read(session: &mut Session, frames: &mut Frames<'_>) -> Result<Infallible, End> {
     let (mut head, mut body) = (Head::default(), Body::only());
     loop {
         while let Some(piece) = frames.input.take(|bytes| frames.decoder.decode(bytes))? {
@@ -257,7 +214,8 @@ async fn read(session: &mut Session, frames: &mut Frames, wire: &Wire) -> Result
                 .map_err(Refusal::from);
             if is_last && handled.is_ok() {
                 if head.command == "DISCONNECT" {
-                    return Err(End::Asked(receipt(&head)));
+                    frames.last_receipt = receipt(&head);
+                    return Err(End::Asked);
                 }
                 handled = session.handle(&head, body.take()).await;
                 body = Body::only();
@@ -267,10 +225,10 @@ async fn read(session: &mut Session, frames: &mut Frames, wire: &Wire) -> Result
                 ..why
             })?;
         }
-        if !wire.output.room_for_answers().await {
+        if !frames.wire.output.room_for_answers().await {
             return Err(End::Lost);
         }
-        frames.fill(&body).await?;
+        frames.input.fill(body.holds_memory_since()).await?;
         session.client.is_caught_up = false;
     }
 }

@@ -378,10 +378,10 @@ impl Session {
     }
 
     /// Completes what the frames have begun, and returns the unsettled messages to their queues.
-    pub(crate) async fn close(mut self, how: Leaving) {
+    pub(crate) async fn close(mut self, how: Leaving) -> QueueClient {
         let subscriptions = self.subscriptions.into_values().map(|one| one.close(how));
         tokio::join!(self.confirmations.sync(), join_all(subscriptions));
-        self.client.close().await;
+        self.client
     }
 }
 

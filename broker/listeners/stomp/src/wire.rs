@@ -5,7 +5,7 @@ use crate::websocket;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::OnceLock;
 use weir_engine::error::{Class, Error, ErrorKind};
-use weir_queues::Output;
+use weir_queues::{ConnectionError, Output};
 
 /// The content of an ERROR, after which the connection is closed.
 #[derive(Clone, Debug)]
@@ -24,6 +24,31 @@ pub(crate) type Result<T = (), E = Refusal> = std::result::Result<T, E>;
 impl Refusal {
     pub(crate) fn new(summary: &'static str, detail: impl Into<String>) -> Self {
         Self { summary, detail: detail.into(), reason: "STOMP_COMMAND", receipt: None }
+    }
+}
+
+/// The reason why a connection is no longer read.
+pub(crate) type End = weir_queues::End<Refusal>;
+
+impl From<Refusal> for End {
+    fn from(why: Refusal) -> Self {
+        Self::Refused(why)
+    }
+}
+
+impl From<Malformed> for End {
+    fn from(why: Malformed) -> Self {
+        Self::Refused(why.into())
+    }
+}
+
+impl ConnectionError for Refusal {
+    fn reason(&self) -> &'static str {
+        self.reason
+    }
+
+    fn log_line(&self) -> String {
+        format!("closing a STOMP connection: {}: {}", self.summary, self.detail)
     }
 }
 

@@ -25,19 +25,15 @@ mod workers;
 
 use futures::future::BoxFuture;
 use handshake::Opened;
-use peer::{End, Peer, is_lasting};
+use peer::{End, Fault, Peer, is_lasting};
 use senders::Sender;
+use std::convert::Infallible;
 use std::sync::Arc;
 use subscribers::Subscriber;
-use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
-use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::Connection;
 use weir_gateway::Gateway;
 use weir_net::{Accepted, Lifetime, Listener};
-use weir_queues::{
-    IDLE_MAX, LINGER, Leaving, OPEN_WITHIN, QueueClient, TransactionIds, record_refusal,
-};
+use weir_queues::{Conversation, IDLE_MAX, Leaving, QueueClient, TransactionIds};
 use workers::Worker;
 
 /// The server of all ZMTP listeners of a broker.
@@ -80,69 +76,52 @@ impl ZmtpServer {
         handshake::complete(peer, socket);
         Ok((client, role))
     }
-
-    async fn talk(&self, mut peer: Peer, on: &Arc<Connection>, stop: &CancellationToken) {
-        let opening = Box::pin(timeout(OPEN_WITHIN, self.open(&mut peer, on)));
-        let end = match stop.run_until_cancelled(opening).await {
-            Some(Ok(Ok((client, role)))) => {
-                let _call = on.calls.begin();
-                Box::pin(run(client, role, &mut peer, stop)).await
-            }
-            Some(Ok(Err(end))) => {
-                // libzmq does not connect again after an ERROR
-                if let End::Refused(why) = &end
-                    && is_lasting(why)
-                {
-                    handshake::refuse(&peer, why);
-                }
-                end
-            }
-            Some(Err(_)) | None => End::Lost,
-        };
-        let refusal = match end {
-            End::Malformed(why) => Some(("ZMTP_FRAME", why.0.to_owned())),
-            End::Refused(why) if why.kind != ErrorKind::Stopping => {
-                Some((why.kind.reason(), why.message))
-            }
-            End::Refused(_) | End::Lost => None,
-        };
-        if let Some((reason, text)) = refusal {
-            record_refusal(
-                self.gateway.broker(),
-                on,
-                reason,
-                format_args!("closing a ZMTP connection: {text}"),
-            );
-        }
-        let _ = timeout(LINGER, peer.close()).await;
-    }
 }
 
-async fn run(
-    mut client: QueueClient,
-    mut role: Role,
-    peer: &mut Peer,
-    stop: &CancellationToken,
-) -> End {
-    let (logged_out, output) = (client.logged_out(), peer.output.clone());
-    let serving = async {
-        match &mut role {
-            Role::Sender(sender) => sender.serve(&client, peer).await,
-            Role::Subscriber(subscriber) => subscriber.serve(&client, peer).await,
-            Role::Worker(worker) => worker.serve(&mut client, peer).await,
+/// Both directions of a connection.
+struct Frames<'a> {
+    server: &'a ZmtpServer,
+    connection: &'a Arc<Connection>,
+    peer: Peer,
+}
+
+impl Conversation for Frames<'_> {
+    type Error = Fault;
+    type Session = (QueueClient, Role);
+
+    async fn open(&mut self) -> Result<Self::Session, End> {
+        let opened = self.server.open(&mut self.peer, self.connection).await;
+        // libzmq does not connect again after an ERROR
+        if let Err(End::Refused(Fault::Refused(why))) = &opened
+            && is_lasting(why)
+        {
+            handshake::refuse(&self.peer, why);
         }
-    };
-    let end = tokio::select! {
-        biased;
-        () = stop.cancelled() => Error::stopping().into(),
-        why = logged_out => why.into(),
-        why = output.fault() => why.into(),
-        Err(end) = serving => end,
-    };
-    if let Role::Worker(worker) = role {
-        worker.close(if stop.is_cancelled() { Leaving::Stopping } else { Leaving::Lost }).await;
+        opened
     }
-    end
+
+    fn client((client, _): &Self::Session) -> &QueueClient {
+        client
+    }
+
+    async fn read(&mut self, (client, role): &mut Self::Session) -> Result<Infallible, End> {
+        match role {
+            Role::Sender(sender) => sender.serve(client, &mut self.peer).await,
+            Role::Subscriber(subscriber) => subscriber.serve(client, &mut self.peer).await,
+            Role::Worker(worker) => worker.serve(client, &mut self.peer).await,
+        }
+    }
+
+    async fn close((client, role): Self::Session, how: Leaving) -> QueueClient {
+        if let Role::Worker(worker) = role {
+            worker.close(how).await;
+        }
+        client
+    }
+
+    async fn finish(self, _: End) {
+        self.peer.close().await;
+    }
 }
 
 impl Listener for ZmtpServer {
@@ -159,7 +138,10 @@ impl Listener for ZmtpServer {
             let (from, to) = tokio::io::split(stream);
             let peer = Peer::new(from, self.gateway.broker());
             let output = peer.output.clone();
-            output.write_during(to, self.talk(peer, &connection, &stop)).await;
+            let frames = Frames { server: self, connection: &connection, peer };
+            let talking =
+                weir_queues::serve(frames, &output, self.gateway.broker(), &connection, &stop);
+            output.write_during(to, talking).await;
         })
     }
 }

@@ -7,7 +7,7 @@ use tokio::io::ReadHalf;
 use weir_engine::Broker;
 use weir_engine::error::{Class, Error, ErrorKind};
 use weir_net::Guarded;
-use weir_queues::{Body, Input, Output, QueueClient, Unread};
+use weir_queues::{Body, ConnectionError, Input, Output, QueueClient};
 
 /// Limit of the frames of a message.
 const FRAMES_MAX: usize = 1_000;
@@ -15,10 +15,28 @@ const FRAMES_MAX: usize = 1_000;
 const CONTEXT_BYTES_MAX: usize = 16;
 
 /// The reason why a connection is no longer read.
-pub(crate) enum End {
-    Lost,
+pub(crate) type End = weir_queues::End<Fault>;
+
+/// The reason for which the broker closes a connection.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum Fault {
+    #[error("{0}")]
     Malformed(Malformed),
+    #[error("{}", .0.message)]
     Refused(Error),
+}
+
+impl ConnectionError for Fault {
+    fn reason(&self) -> &'static str {
+        match self {
+            Self::Malformed(_) => "ZMTP_FRAME",
+            Self::Refused(error) => error.kind.reason(),
+        }
+    }
+
+    fn log_line(&self) -> String {
+        format!("closing a ZMTP connection: {self}")
+    }
 }
 
 /// Returns true for a refusal that a repetition would meet again.
@@ -31,7 +49,7 @@ pub(crate) fn is_lasting(why: &Error) -> bool {
         && why.kind != Exclusive
 }
 
-impl From<Error> for End {
+impl From<Error> for Fault {
     fn from(why: Error) -> Self {
         Self::Refused(why)
     }
@@ -39,16 +57,7 @@ impl From<Error> for End {
 
 impl From<Malformed> for End {
     fn from(why: Malformed) -> Self {
-        Self::Malformed(why)
-    }
-}
-
-impl From<Unread> for End {
-    fn from(why: Unread) -> Self {
-        match why {
-            Unread::Lost => Self::Lost,
-            Unread::Slow => Error::new(ErrorKind::Overloaded, Unread::SLOW).into(),
-        }
+        Self::Refused(Fault::Malformed(why))
     }
 }
 
@@ -63,7 +72,7 @@ pub(crate) enum Sent {
 /// See the module.
 pub(crate) struct Peer {
     pub(crate) input: Input<ReadHalf<Guarded>>,
-    pub(crate) output: Arc<Output<Error>>,
+    pub(crate) output: Arc<Output<Fault>>,
     /// The minor version of its protocol.
     pub(crate) minor: u8,
     decoder: Decoder,

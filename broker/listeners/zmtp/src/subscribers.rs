@@ -2,7 +2,7 @@
 //! frame begins with one of its prefixes. One that falls behind the retention skips messages.
 
 use crate::message;
-use crate::peer::{End, Peer, Sent};
+use crate::peer::{End, Fault, Peer, Sent};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -87,7 +87,7 @@ impl Subscriber {
     async fn deliver(
         &mut self,
         client: &QueueClient,
-        output: &Output<Error>,
+        output: &Output<Fault>,
         prefixes: &Mutex<Prefixes>,
     ) -> Result<Infallible, Error> {
         loop {

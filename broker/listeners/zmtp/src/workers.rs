@@ -3,7 +3,7 @@
 
 use crate::codec::write_frame;
 use crate::message;
-use crate::peer::{End, Peer, Sent, is_lasting};
+use crate::peer::{End, Fault, Peer, Sent, is_lasting};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -34,7 +34,7 @@ struct Request {
 
 /// What the consumer's task shares with the connection.
 struct State {
-    output: Arc<Output<Error>>,
+    output: Arc<Output<Fault>>,
     /// `None` for PULL. Their keys are random, and are sent as their envelopes, because a socket
     /// that has connected again still answers the requests of its former connection.
     requests: Option<Mutex<HashMap<[u8; 8], Request>>>,
@@ -100,7 +100,7 @@ impl Sink for Outlet {
     }
 
     fn fail(&mut self, error: Error) {
-        self.0.output.fail(error);
+        self.0.output.fail(error.into());
     }
 }
 
@@ -114,7 +114,7 @@ impl Worker {
     /// Attaches without credit, because messages must follow the handshake.
     pub(crate) async fn open(
         client: &QueueClient,
-        output: &Arc<Output<Error>>,
+        output: &Arc<Output<Fault>>,
         topic: &str,
         replies: bool,
     ) -> Result<Self, Error> {

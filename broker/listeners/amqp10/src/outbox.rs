@@ -8,13 +8,13 @@ use crate::codec::{Binary, Encode, codes, write_frame};
 use crate::errors::{Fault, LIMIT_EXCEEDED};
 use crate::message::write_message;
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use weir_engine::memory::budget::Held;
 use weir_gateway::{AckId, Credit, ReceivedMessage, Settlement};
-use weir_queues::{CreditSetter, Ledger, Output};
+use weir_queues::{CreditSetter, Ledger, Output, Unsettled};
 use weir_records::Record;
 
 /// The broker's windows of a session, in frames. Each `flow` renews them.
@@ -113,7 +113,7 @@ struct State {
     /// The links for which the broker has not sent `detach`.
     attached: HashSet<u32>,
     flows: HashMap<u32, Flow>,
-    unsettled: BTreeMap<u64, (Arc<Feed>, AckId)>,
+    unsettled: Unsettled<(Arc<Feed>, AckId)>,
     /// End of the ids of deliveries that have returned to their queue with the end of their link.
     returned_end: u64,
 }
@@ -237,7 +237,7 @@ impl Outbox {
         let state = &mut *self.state.lock();
         if let Some(feed) = state.flows.remove(&handle).and_then(|flow| flow.feed) {
             feed.is_ending.store(true, Ordering::Release);
-            let returned = state.unsettled.extract_if(.., |_, (of, _)| Arc::ptr_eq(of, &feed));
+            let returned = state.unsettled.take_if(|(of, _)| Arc::ptr_eq(of, &feed)).into_iter();
             state.returned_end = returned.fold(state.returned_end, |end, (id, _)| end.max(id + 1));
             self.output.wake();
         }
@@ -403,7 +403,7 @@ impl Outbox {
         let State { wire, unsettled, .. } = &mut *self.state.lock();
         let Some(start) = wire.delivery(first) else { return Vec::new() };
         let range = start..=start + u64::from(last.wrapping_sub(first));
-        unsettled.extract_if(range, |_, _| true).map(|(_, delivery)| delivery).collect()
+        unsettled.take_range(range).into_iter().map(|(_, delivery)| delivery).collect()
     }
 
     /// Returns true if a delivery from an id on may have returned to its queue with its link.

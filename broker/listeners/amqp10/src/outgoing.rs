@@ -33,6 +33,7 @@ pub(crate) fn settlement(outcome: Item<'_>) -> Option<Settlement> {
     })
 }
 
+#[derive(Clone)]
 struct Outlet(Arc<Outbox>, Arc<Feed>);
 
 impl Sink for Outlet {
@@ -117,17 +118,19 @@ impl Outgoing {
                 .map(|browser| Origin::Browser(Box::new(browser), answers.clone()))
         } else {
             spec.credit = Credit { messages: 0, bytes: None };
-            let (subscription, mut shared) = (queue.subscription.name.clone(), None);
+            let subscription = queue.subscription.name.clone();
             let outlet = |ledger| {
                 let (credit, is_ending) = Default::default();
                 let feed = Arc::new(Feed { handle, ledger, subscription, credit, is_ending });
                 outbox.open_flow(handle, Some(feed.clone()), is_presettled);
-                Outlet(outbox.clone(), shared.insert(feed).clone())
+                Outlet(outbox.clone(), feed)
             };
-            Consumer::open(gateway, queue, spec, answers, outlet).await.map(|consumer| {
-                shared.inspect(|feed| _ = feed.credit.set(consumer.credit_setter()));
-                Origin::Consumer(consumer)
-            })
+            Consumer::open(gateway, queue, spec, answers, outlet).await.map(
+                |(consumer, Outlet(_, feed))| {
+                    feed.credit.get_or_init(|| consumer.credit_setter());
+                    Origin::Consumer(consumer)
+                },
+            )
         };
         match opened {
             Ok(origin) => {

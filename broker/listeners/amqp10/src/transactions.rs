@@ -54,33 +54,24 @@ impl OpenTransaction {
             self.roll_back();
             return Err(Fault { condition: "amqp:transaction:rollback", ..why });
         }
-        let (accepted, others): (Vec<_>, _) =
-            self.verdicts.into_iter().partition(|it| it.how == Settlement::Ack);
-        let mut accepted = Vec::from_iter(
-            accepted
-                .iter()
-                .flat_map(|it| it.taken.iter().map(move |(feed, id)| (&it.outbox, feed, *id))),
-        );
-        accepted.sort_by_key(|(_, feed, id)| (Arc::as_ptr(feed).addr(), id.offset));
-        for same in accepted.chunk_by(|a, b| Arc::ptr_eq(a.1, b.1)) {
-            let (outbox, feed, _) = same[0];
-            same.iter().for_each(|(_, _, id)| self.staged.acknowledge(&feed.subscription, *id));
+
+        let mut links = HashMap::new();
+        for Verdict { outbox, taken, how } in &self.verdicts {
+            for (feed, id) in taken {
+                self.staged.settle(&feed.ledger, &feed.subscription, *id, how);
+                let (.., count) =
+                    links.entry(Arc::as_ptr(feed).addr()).or_insert((outbox, feed, 0));
+                *count += 1;
+            }
+        }
+        for (outbox, feed, count) in links.into_values() {
             // the commit ends their leases, and the leader must not replace them beyond the credit
-            if (outbox.release(feed, same.len()) as usize) < same.len() {
+            if (outbox.release(feed, count) as usize) < count {
                 feed.ledger.drain().await;
             }
         }
-        let committed = self.staged.commit(client).await;
-        for (_, feed, id) in &accepted {
-            if committed.is_ok() {
-                feed.ledger.forget(id)
-            } else {
-                feed.ledger.settle([*id], &FAILED)
-            }
-        }
-        for Verdict { outbox, taken, how } in &others {
-            outbox.settle(taken, if committed.is_ok() { how } else { &FAILED });
-        }
+
+        let committed = self.staged.commit(client, Some(&FAILED)).await;
         committed.map_err(|error| match error.kind.class() {
             Class::Unavailable | Class::Internal => Fault {
                 text: format!("the transaction may or may not have committed: {}", error.message),

@@ -11,7 +11,7 @@ use weir_engine::queues::FoundQueue;
 use weir_gateway::{Credit, CreditSetter, Gateway, Ledger, Received, ReceivedMessage, Receiver};
 
 /// Takes the messages of a consumer.
-pub trait Sink: Send + 'static {
+pub trait Sink: Clone + Send + 'static {
     /// Waits until it has place for more.
     fn ready(&self) -> impl Future<Output = ()> + Send;
 
@@ -44,14 +44,14 @@ pub struct Consumer {
 }
 
 impl Consumer {
-    /// Attaches to a queue. `sink` is created before the first message arrives.
+    /// Attaches to a queue. `sink` is created before the first message arrives, and is also returned.
     pub async fn open<S: Sink>(
         gateway: &Gateway,
         queue: FoundQueue,
         spec: ConsumerSpec,
         answers: &Answers,
         sink: impl FnOnce(Arc<Ledger>) -> S,
-    ) -> Result<Self, Error> {
+    ) -> Result<(Self, S), Error> {
         let counted = gateway.broker().quotas().count_stream(&queue.session)?;
         let receiver = attach(gateway, &queue, spec, answers).await?;
         let ledger = receiver.ledger().clone();
@@ -61,6 +61,7 @@ impl Consumer {
         let queue = Arc::new(queue);
         let task = {
             let (gateway, queue, answers) = (gateway.clone(), queue.clone(), answers.clone());
+            let sink = sink.clone();
             tokio::spawn(async move {
                 let how = pass_on(receiver, sink, leaving).await;
                 drop(counted);
@@ -69,7 +70,7 @@ impl Consumer {
                 }
             })
         };
-        Ok(Self { gateway: gateway.clone(), queue, ledger, credit, leave, task })
+        Ok((Self { gateway: gateway.clone(), queue, ledger, credit, leave, task }, sink))
     }
 
     /// Its deliveries.

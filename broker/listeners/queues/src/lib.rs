@@ -19,6 +19,7 @@ mod output;
 mod publisher;
 mod transaction;
 mod transaction_ids;
+mod unsettled;
 
 pub use address::Address;
 pub use arguments::QueueArguments;
@@ -36,4 +37,5 @@ pub use output::Output;
 pub use publisher::{Copies, Destination, Publisher};
 pub use transaction::Transaction;
 pub use transaction_ids::TransactionIds;
+pub use unsettled::Unsettled;
 pub use weir_gateway::{CreditSetter, Ledger};

@@ -5,6 +5,7 @@ use crate::client::QueueClient;
 use crate::publisher::Destination;
 use crate::transaction_ids::{IDLE_IDS_MAX, Id};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use tokio::time::{Instant, sleep};
 use weir_client::follow::{self, BACKOFF_MAX};
 use weir_engine::error::{Error, ErrorKind};
@@ -14,17 +15,24 @@ use weir_engine::subscribe::SubscriptionPartition;
 use weir_engine::transactions::{
     NativeCommit, STAGED_BYTES_MAX, StagedAck, StagedPublish, TransactionName,
 };
-use weir_gateway::{AckId, PATIENCE, is_passing};
+use weir_gateway::{AckId, Ledger, PATIENCE, Settlement, is_passing};
 use weir_records::Record;
 use weir_security::Session;
+
+/// Deliveries of one consumer that a transaction settles in the same way.
+struct Settled {
+    ledger: Arc<Ledger>,
+    subscription: String,
+    ids: Vec<AckId>,
+    how: Settlement,
+}
 
 /// An open transaction.
 #[derive(Default)]
 pub struct Transaction {
     /// by the id of the topic and the partition
     publishes: BTreeMap<(u64, u32), StagedPublish>,
-    /// by the ids of the subscription and of the topic, and the partition
-    acks: BTreeMap<(u64, u64, u32), StagedAck>,
+    settled: Vec<Settled>,
     /// with the addresses of their inboxes
     replies: Vec<(String, Record)>,
     bytes: usize,
@@ -78,40 +86,95 @@ impl Transaction {
         Ok(())
     }
 
-    /// Adds the acknowledgement of a delivery from the subscription with a full name.
-    pub fn acknowledge(&mut self, subscription: &str, id: AckId) {
-        let AckId { subscription_id, topic_id, partition, offset, .. } = id;
-        let staged = self.acks.entry((subscription_id, topic_id, partition)).or_insert_with(|| {
-            let subscription = subscription.to_owned();
+    /// Adds the settlement of a delivery from the subscription with a full name. An acknowledgement
+    /// is part of the commit, and any other settlement follows it.
+    pub fn settle(
+        &mut self,
+        ledger: &Arc<Ledger>,
+        subscription: &str,
+        id: AckId,
+        how: &Settlement,
+    ) {
+        match self.settled.last_mut() {
+            Some(last) if Arc::ptr_eq(&last.ledger, ledger) && last.how == *how => {
+                last.ids.push(id)
+            }
+            _ => self.settled.push(Settled {
+                ledger: ledger.clone(),
+                subscription: subscription.to_owned(),
+                ids: vec![id],
+                how: how.clone(),
+            }),
+        }
+    }
+
+    /// The acknowledgements of each partition, as few ranges.
+    fn acks(&self) -> Vec<StagedAck> {
+        let mut offsets = BTreeMap::<_, Vec<u64>>::new();
+        for settled in self.settled.iter().filter(|settled| settled.how == Settlement::Ack) {
+            for id in &settled.ids {
+                let partition =
+                    (id.subscription_id, id.topic_id, id.partition, &settled.subscription);
+                offsets.entry(partition).or_default().push(id.offset);
+            }
+        }
+
+        let mut acks = Vec::new();
+        for ((subscription_id, topic_id, partition, name), mut offsets) in offsets {
             let at = SubscriptionPartition {
-                subscription,
+                subscription: name.clone(),
                 subscription_id,
                 topic_id,
                 partition,
                 ..Default::default()
             };
-            StagedAck { at, ..Default::default() }
-        });
-        OffsetRange::one(offset).push_to(&mut staged.offsets);
+            let mut ack = StagedAck { at, ..Default::default() };
+            offsets.sort_unstable();
+            for offset in offsets {
+                OffsetRange::one(offset).push_to(&mut ack.offsets);
+            }
+            acks.push(ack);
+        }
+        acks
     }
 
     /// Commits, and waits until consumers see the effects. What concerns a deleted queue is left
     /// out. After an error of the class `Unavailable`, the outcome is unknown.
-    pub async fn commit(mut self, by: &QueueClient) -> Result<(), Error> {
-        let replies = std::mem::take(&mut self.replies);
-        Box::pin(self.store(by)).await?;
-        for (inbox, reply) in replies {
+    ///
+    /// After any error, the deliveries are settled with `on_failure`. Without that, they stay with
+    /// their consumers, which the caller must close.
+    pub async fn commit(
+        mut self,
+        by: &QueueClient,
+        on_failure: Option<&Settlement>,
+    ) -> Result<(), Error> {
+        let stored = Box::pin(self.store(by)).await;
+        for Settled { ledger, ids, how, .. } in self.settled.drain(..) {
+            match (&stored, on_failure) {
+                (Ok(()), _) if how == Settlement::Ack => {
+                    ids.iter().for_each(|id| ledger.forget(id))
+                }
+                (Ok(()), _) => ledger.settle(ids, &how),
+                (Err(_), Some(failed)) => ledger.settle(ids, failed),
+                (Err(_), None) => {}
+            }
+        }
+        stored?;
+
+        for (inbox, reply) in self.replies {
             // the transaction has committed, also if the grant was withdrawn meanwhile
             let _ = by.reply(inbox, reply).await;
         }
         Ok(())
     }
 
-    async fn store(self, by: &QueueClient) -> Result<(), Error> {
+    async fn store(&mut self, by: &QueueClient) -> Result<(), Error> {
         let QueueClient { gateway, transaction_ids: ids, session, namespace, .. } = by;
         let broker = gateway.broker();
-        let publishes = self.publishes.into_values().filter(|to| broker.has_topic(to.topic_id));
-        let acks = self.acks.into_values().filter(|ack| broker.has_topic(ack.at.topic_id));
+        let publishes = std::mem::take(&mut self.publishes)
+            .into_values()
+            .filter(|to| broker.has_topic(to.topic_id));
+        let acks = self.acks().into_iter().filter(|ack| broker.has_topic(ack.at.topic_id));
         let commit = NativeCommit {
             publishes: publishes.collect(),
             acks: acks.collect(),

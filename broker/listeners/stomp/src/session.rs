@@ -4,14 +4,13 @@
 use crate::codec::{Head, Version};
 use crate::message;
 use crate::source::{self, Ending, Source, arguments, is_set};
-use crate::subscription::{AckMode, Subscription, Terms, parse_id};
+use crate::subscription::{AckMode, Decision, Subscription, Terms, parse_id};
 use crate::wire::{Refusal, Result, Wire};
 use futures::future::join_all;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use weir_engine::error::Error;
 use weir_engine::metrics::Protocol;
-use weir_gateway::Settlement;
 use weir_gateway::message::inbox_of;
 use weir_queues::{
     Address, Confirmations, Leaving, QueueClient, Report, Transaction, activemq, jms,
@@ -33,9 +32,7 @@ const ID_BYTES_MAX: usize = 1_024;
 struct Verdict {
     subscription: u64,
     message: u64,
-
-    /// `None` for an ACK
-    requeues: Option<bool>,
+    decision: Decision,
 }
 
 #[derive(Default)]
@@ -112,8 +109,11 @@ impl Session {
         }
         match head.command.as_str() {
             "SEND" => return self.send(head, body).await,
-            "ACK" => self.settle(head, None)?,
-            "NACK" => self.settle(head, Some(is_set(head, "requeue").unwrap_or(true)))?,
+            "ACK" => self.settle(head, Decision::Ack)?,
+            "NACK" if is_set(head, "requeue") == Some(false) => {
+                self.settle(head, Decision::Reject)?
+            }
+            "NACK" => self.settle(head, Decision::Requeue)?,
             command if REQUESTS.contains(&command) => {
                 let mut measured = self.client.broker().metrics().requests.begin(PROTOCOL, command);
                 let handled = Box::pin(self.request(head)).await;
@@ -311,7 +311,7 @@ impl Session {
         }
     }
 
-    fn settle(&mut self, head: &Head, requeues: Option<bool>) -> Result {
+    fn settle(&mut self, head: &Head, decision: Decision) -> Result {
         let name = if self.wire.version() == Version::V12 && head.get("message-id").is_none() {
             "id"
         } else {
@@ -329,7 +329,7 @@ impl Session {
                 return Err(Refusal::new("Invalid header", text));
             }
         };
-        let verdict = Verdict { subscription, message, requeues };
+        let verdict = Verdict { subscription, message, decision };
         if let Some(id) = head.get("transaction") {
             let open = self.transactions.get_mut(id).ok_or_else(|| unknown_transaction(id))?;
             open.staged.hold(&self.client, 2 * size_of::<Verdict>())?;
@@ -341,9 +341,9 @@ impl Session {
     }
 
     /// The messages of a subscription that has ended have returned to their queue.
-    fn apply(&self, Verdict { subscription, message, requeues }: &Verdict) {
+    fn apply(&self, Verdict { subscription, message, decision }: &Verdict) {
         if let Some(of) = self.subscriptions.get(subscription) {
-            let how = requeues.map_or(Settlement::Ack, |requeues| of.refusal(requeues));
+            let how = of.settlement(*decision);
             of.consumer.ledger().settle(of.take(*message), &how);
         }
     }
@@ -353,8 +353,7 @@ impl Session {
         &mut self,
         OpenTransaction { mut staged, verdicts }: OpenTransaction,
     ) -> Result {
-        let (mut acknowledged, mut refused) = (Vec::new(), Vec::new());
-        for Verdict { subscription, message, requeues } in verdicts {
+        for Verdict { subscription, message, decision } in verdicts {
             let ended = || {
                 Refusal::new(
                     "Bad transaction",
@@ -362,19 +361,12 @@ impl Session {
                 )
             };
             let of = self.subscriptions.get(&subscription).ok_or_else(ended)?;
-            match requeues {
-                None => acknowledged.extend(of.take(message).into_iter().map(|id| (of, id))),
-                Some(requeues) => refused.push((of, of.take(message), of.refusal(requeues))),
+            let how = of.settlement(decision);
+            for id in of.take(message) {
+                staged.settle(of.consumer.ledger(), &of.queue.subscription.name, id, &how);
             }
         }
-        acknowledged.sort_by_key(|(_, id)| id.offset);
-        acknowledged
-            .iter()
-            .for_each(|(of, id)| staged.acknowledge(&of.queue.subscription.name, *id));
-        staged.commit(&self.client).await?;
-        acknowledged.iter().for_each(|(of, id)| of.consumer.ledger().forget(id));
-        refused.into_iter().for_each(|(of, ids, how)| of.consumer.ledger().settle(ids, &how));
-        Ok(())
+        Ok(staged.commit(&self.client, None).await?)
     }
 
     /// Completes what the frames have begun, and returns the unsettled messages to their queues.

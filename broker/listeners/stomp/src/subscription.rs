@@ -6,7 +6,6 @@ use crate::message;
 use crate::source::Ending;
 use crate::wire::{Refusal, Wire};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use weir_engine::error::{Error, ErrorKind};
@@ -14,7 +13,7 @@ use weir_engine::memory::budget::Held;
 use weir_engine::queues::FoundQueue;
 use weir_gateway::{AckId, ReceivedMessage, Settlement};
 use weir_queues::{
-    Consumer, ConsumerSpec, Leaving, Ledger, QueueClient, Sink, arguments, is_deletion,
+    Consumer, ConsumerSpec, Leaving, Ledger, QueueClient, Sink, Unsettled, arguments, is_deletion,
 };
 
 /// When a message counts as acknowledged.
@@ -26,6 +25,14 @@ pub(crate) enum AckMode {
     Client,
     /// With its own ACK.
     Individual,
+}
+
+/// What an ACK or a NACK asks for.
+#[derive(Clone, Copy)]
+pub(crate) enum Decision {
+    Ack,
+    Requeue,
+    Reject,
 }
 
 /// What a SUBSCRIBE says about its messages.
@@ -44,7 +51,7 @@ struct Deliveries {
     wire: Arc<Wire>,
     ledger: Arc<Ledger>,
     /// The number of the last message, and the unsettled ones by their numbers.
-    unsettled: Mutex<(u64, BTreeMap<u64, AckId>)>,
+    unsettled: Mutex<(u64, Unsettled<AckId>)>,
     is_ending: AtomicBool,
 }
 
@@ -55,6 +62,7 @@ pub(crate) fn parse_id(id: &str) -> Option<[u64; 3]> {
     Some([next()?, next()?, next()?])
 }
 
+#[derive(Clone)]
 struct Outlet(Arc<Deliveries>);
 
 impl Sink for Outlet {
@@ -132,23 +140,17 @@ impl Subscription {
         spec: ConsumerSpec,
         terms: Terms,
     ) -> Result<Self, Error> {
-        let mut shared = None;
         let outlet = |ledger| {
-            let (unsettled, is_ending) = Default::default();
-            Outlet(
-                shared
-                    .insert(Arc::new(Deliveries {
-                        terms,
-                        wire: wire.clone(),
-                        ledger,
-                        unsettled,
-                        is_ending,
-                    }))
-                    .clone(),
-            )
+            Outlet(Arc::new(Deliveries {
+                terms,
+                wire: wire.clone(),
+                ledger,
+                unsettled: Mutex::default(),
+                is_ending: AtomicBool::new(false),
+            }))
         };
         let opened = Consumer::open(&client.gateway, queue.clone(), spec, &client.answers, outlet);
-        let consumer = opened.await.map_err(|why| match why.kind {
+        let (consumer, Outlet(deliveries)) = opened.await.map_err(|why| match why.kind {
             ErrorKind::Exclusive => {
                 let text = format!(
                     "queue {} has a consumer, and allows only one",
@@ -158,7 +160,6 @@ impl Subscription {
             }
             _ => why,
         })?;
-        let deliveries = shared.expect("a consumer has its sink");
         Ok(Self { consumer, queue, ending, deliveries })
     }
 
@@ -169,22 +170,17 @@ impl Subscription {
     /// Takes the deliveries that the ACK or NACK of a message settles; none if it is settled.
     pub(crate) fn take(&self, number: u64) -> Vec<AckId> {
         let (_, unsettled) = &mut *self.deliveries.unsettled.lock();
-        let Some(last) = unsettled.remove(&number) else { return Vec::new() };
         let is_cumulative = self.deliveries.terms.mode == AckMode::Client;
-        let earlier = || {
-            Some(
-                unsettled
-                    .first_entry()
-                    .filter(|first| is_cumulative && *first.key() < number)?
-                    .remove(),
-            )
-        };
-        std::iter::from_fn(earlier).chain([last]).collect()
+        let taken = unsettled.take(number, is_cumulative).unwrap_or_default();
+        taken.into_iter().map(|(_, id)| id).collect()
     }
 
-    /// How a NACK settles.
-    pub(crate) fn refusal(&self, requeues: bool) -> Settlement {
-        if requeues { arguments::requeue(&self.queue) } else { Settlement::reject("") }
+    pub(crate) fn settlement(&self, decision: Decision) -> Settlement {
+        match decision {
+            Decision::Ack => Settlement::Ack,
+            Decision::Requeue => arguments::requeue(&self.queue),
+            Decision::Reject => Settlement::reject(""),
+        }
     }
 
     /// Completes the settlements, and returns the other messages to their queue.

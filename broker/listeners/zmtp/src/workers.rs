@@ -52,6 +52,7 @@ impl State {
     }
 }
 
+#[derive(Clone)]
 struct Outlet(Arc<State>, Arc<Ledger>);
 
 impl Sink for Outlet {
@@ -141,10 +142,9 @@ impl Worker {
         let spec =
             ConsumerSpec { credit: Credit { messages: 0, bytes: None }, ..Default::default() };
         let outlet = |ledger| Outlet(state.clone(), ledger);
-        Ok(Self {
-            consumer: Consumer::open(&client.gateway, queue, spec, &client.answers, outlet).await?,
-            state,
-        })
+        let (consumer, _) =
+            Consumer::open(&client.gateway, queue, spec, &client.answers, outlet).await?;
+        Ok(Self { consumer, state })
     }
 
     pub(crate) async fn serve(

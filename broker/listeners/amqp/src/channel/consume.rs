@@ -1,7 +1,7 @@
 //! The methods that receive and settle messages.
 
 use super::consumers::{Attached, count_consumer};
-use super::deliveries::{Outlet, Source, Unsettled, Verdict};
+use super::deliveries::{Delivery, Outlet, Source, Verdict};
 use super::queues::{explain, require, saturated};
 use super::replies::Replies;
 use super::state::Channel;
@@ -86,12 +86,9 @@ impl Channel {
             credit: self.consumers.credit(prefetch, method.no_ack),
             selector: String::new(),
         };
-        let mut source = None;
         let outlet = |ledger| {
             let _ = self.answer(method.nowait, BasicConsumeOk { consumer_tag });
-            let source = source
-                .insert(Source::new(&queue, ledger, Some(tag.clone()), method.no_ack))
-                .clone();
+            let source = Source::new(&queue, ledger, Some(tag.clone()), method.no_ack);
             Outlet {
                 deliveries: self.deliveries.clone(),
                 source,
@@ -100,8 +97,8 @@ impl Channel {
         };
         let consumer =
             Consumer::open(&client.gateway, queue.clone(), spec, &client.answers, outlet).await;
-        let consumer = consumer.map_err(|error| explain(client, name, error))?;
-        let source = source.expect("a consumer has its sink");
+        let (consumer, Outlet { source, .. }) =
+            consumer.map_err(|error| explain(client, name, error))?;
         self.consumers.by_tag.insert(tag, Attached { consumer, source, prefetch, _counted });
         Ok(())
     }
@@ -172,7 +169,7 @@ impl Channel {
     }
 
     /// As [`Deliveries::settle`](super::deliveries::Deliveries::settle).
-    pub(super) fn end_deliveries(&mut self, taken: &[(u64, Unsettled)], verdict: Option<Verdict>) {
+    pub(super) fn end_deliveries(&mut self, taken: &[(u64, Delivery)], verdict: Option<Verdict>) {
         self.deliveries.settle(taken, verdict);
         self.consumers.dismiss();
     }

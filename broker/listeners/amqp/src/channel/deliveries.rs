@@ -7,14 +7,14 @@ use crate::errors::{Exception, Result, refuse};
 use crate::message::{Address, write_message};
 use crate::output::Output;
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::Held;
 use weir_engine::queues::FoundQueue;
 use weir_gateway::{AckId, ReceivedMessage, Settlement};
-use weir_queues::{Ledger, Sink, arguments, is_deletion};
+use weir_queues::{Ledger, Sink, Unsettled, arguments, is_deletion};
 use weir_records::Record;
 
 /// Bytes of the frames of a delivery beside its body, for most messages.
@@ -68,6 +68,15 @@ impl Source {
         })
     }
 
+    pub(super) fn settlement(&self, verdict: Verdict) -> Settlement {
+        match verdict {
+            Verdict::Ack => Settlement::Ack,
+            Verdict::Requeue => self.requeue.clone(),
+            Verdict::Reject => Settlement::reject(""),
+            Verdict::Recover => Settlement::Release,
+        }
+    }
+
     pub(super) fn has_failed(&self) -> bool {
         self.has_failed.load(Ordering::Acquire)
     }
@@ -79,7 +88,7 @@ impl Source {
 }
 
 /// A delivery that is not settled.
-pub(super) struct Unsettled {
+pub(super) struct Delivery {
     pub(super) source: Arc<Source>,
     pub(super) id: AckId,
 }
@@ -87,7 +96,7 @@ pub(super) struct Unsettled {
 #[derive(Default)]
 struct State {
     last_tag: u64,
-    unsettled: BTreeMap<u64, Unsettled>,
+    unsettled: Unsettled<Delivery>,
     /// Limit of the unsettled deliveries of all consumers together; 0 for none.
     prefetch: u16,
     limited: usize,
@@ -129,7 +138,7 @@ impl Deliveries {
         if !source.no_ack {
             state
                 .unsettled
-                .insert(delivery_tag, Unsettled { source: source.clone(), id: message.ack_id });
+                .insert(delivery_tag, Delivery { source: source.clone(), id: message.ack_id });
             state.limited += usize::from(source.is_limited());
         }
         let topic = weir_proto::names::short_text(&message.topic);
@@ -245,45 +254,33 @@ impl Deliveries {
     }
 
     /// Takes the delivery with a tag, and with `multiple` all earlier ones. Then 0 stands for all.
-    pub(super) fn take(&self, tag: u64, multiple: bool) -> Result<Vec<(u64, Unsettled)>> {
+    pub(super) fn take(&self, tag: u64, multiple: bool) -> Result<Vec<(u64, Delivery)>> {
         let unsettled = &mut self.state.lock().unsettled;
         if multiple && tag == 0 {
-            return Ok(std::mem::take(unsettled).into_iter().collect());
+            return Ok(unsettled.take_range(..));
         }
-        let Some(last) = unsettled.remove_entry(&tag) else {
-            return refuse(format!("unknown delivery tag {tag}"));
-        };
-        let earlier = || {
-            Some(
-                unsettled
-                    .first_entry()
-                    .filter(|first| multiple && *first.key() < tag)?
-                    .remove_entry(),
-            )
-        };
-        Ok(std::iter::from_fn(earlier).chain([last]).collect())
+        unsettled
+            .take(tag, multiple)
+            .map_or_else(|| refuse(format!("unknown delivery tag {tag}")), Ok)
     }
 
     /// Reverses [`Self::take`].
-    pub(super) fn put_back(&self, taken: impl IntoIterator<Item = (u64, Unsettled)>) {
-        self.state.lock().unsettled.extend(taken);
+    pub(super) fn put_back(&self, taken: impl IntoIterator<Item = (u64, Delivery)>) {
+        let unsettled = &mut self.state.lock().unsettled;
+        for (tag, delivery) in taken {
+            unsettled.insert(tag, delivery);
+        }
     }
 
-    /// Ends taken deliveries. Without a verdict, a transaction has acknowledged them.
-    pub(super) fn settle(&self, taken: &[(u64, Unsettled)], verdict: Option<Verdict>) {
+    /// Ends taken deliveries. Without a verdict, a transaction has settled them.
+    pub(super) fn settle(&self, taken: &[(u64, Delivery)], verdict: Option<Verdict>) {
         let state = &mut *self.state.lock();
         for same in taken.chunk_by(|(_, a), (_, b)| Arc::ptr_eq(&a.source, &b.source)) {
             let source = &same[0].1.source;
             state.limited -= if source.is_limited() { same.len() } else { 0 };
             let ids = same.iter().map(|(_, delivery)| delivery.id);
-            match verdict {
-                None => ids.for_each(|id| source.ledger.forget(&id)),
-                Some(Verdict::Ack) => source.ledger.settle(ids, &Settlement::Ack),
-                Some(Verdict::Requeue) => source.ledger.settle(ids, &source.requeue),
-                Some(Verdict::Reject) => {
-                    source.ledger.settle(ids, &Settlement::Reject { reason: String::new() })
-                }
-                Some(Verdict::Recover) => source.ledger.settle(ids, &Settlement::Release),
+            if let Some(verdict) = verdict {
+                source.ledger.settle(ids, &source.settlement(verdict));
             }
         }
         self.send_waiting(state);
@@ -296,6 +293,7 @@ impl Deliveries {
 }
 
 /// Passes the messages of a consumer to its channel.
+#[derive(Clone)]
 pub(super) struct Outlet {
     pub(super) deliveries: Arc<Deliveries>,
     pub(super) source: Arc<Source>,

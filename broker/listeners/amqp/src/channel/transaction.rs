@@ -1,19 +1,25 @@
 //! An open transaction.
 
-use super::deliveries::{Unsettled, Verdict};
+use super::deliveries::{Delivery, Verdict};
 use weir_queues::Transaction;
 
 /// What a channel has done since its last commit or rollback.
 #[derive(Default)]
 pub(super) struct Open {
     pub(super) staged: Transaction,
-    pub(super) settled: Vec<(Vec<(u64, Unsettled)>, Verdict)>,
+    pub(super) settled: Vec<(u64, Delivery)>,
 }
 
 impl Open {
-    pub(super) fn settle(&mut self, taken: Vec<(u64, Unsettled)>, verdict: Verdict) {
-        if !taken.is_empty() {
-            self.settled.push((taken, verdict));
+    pub(super) fn settle(&mut self, taken: Vec<(u64, Delivery)>, verdict: Verdict) {
+        for (_, Delivery { source, id }) in &taken {
+            self.staged.settle(
+                &source.ledger,
+                &source.subscription,
+                *id,
+                &source.settlement(verdict),
+            );
         }
+        self.settled.extend(taken);
     }
 }

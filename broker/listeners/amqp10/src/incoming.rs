@@ -285,10 +285,9 @@ impl Incoming {
             record.set_header(SENDER, client.container.clone());
         }
         let open = transaction.map(|id| client.transactions.get(id)).transpose()?;
-        match (
-            client.common.send(&to, record, at_ms, open.map(|open| &mut open.staged)).await?,
-            &*to,
-        ) {
+        let staged = open.map(|open| &mut open.staged);
+        let copies = client.common.send(&to, record, at_ms, staged, &*client.output).await?;
+        match (copies, &*to) {
             (None, Address::Queue { name, .. }) => Err(missing(name)),
             (copies, _) => Ok(copies.unwrap_or_default()),
         }

@@ -1,17 +1,14 @@
-//! The destinations that JMS and STOMP name in texts, and the publishing and subscribing to them.
+//! The destinations that JMS and STOMP name in texts, and the subscribing to them.
 
 use crate::arguments::QueueArguments;
 use crate::client::QueueClient;
-use crate::publisher::{Copies, Destination};
-use crate::transaction::Transaction;
+use crate::publisher::Destination;
 use std::borrow::Cow;
 use std::sync::Arc;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::Routed;
 use weir_engine::queues::{FoundQueue, generated_name};
-use weir_gateway::message::{
-    EXCHANGE, REPLY_QUEUE, RESERVED_PREFIX, ROUTING_KEY, inbox_of, is_inbox,
-};
+use weir_gateway::message::{REPLY_QUEUE, RESERVED_PREFIX, is_inbox};
 use weir_proto::names::decode;
 use weir_records::Record;
 use weir_security::Action;
@@ -26,7 +23,7 @@ const KEY_BYTES_MAX: usize = 255;
 /// Where a client sends to, or receives from. Names lack their namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Address {
-    /// A queue, or the inbox that such a name [stands for](inbox_of).
+    /// A queue, or the inbox that such a name [stands for](weir_gateway::message::inbox_of).
     Queue {
         /// Its name.
         name: String,
@@ -147,52 +144,6 @@ impl QueueClient {
         }
         let exchange = self.full_name(exchange)?;
         self.publisher.route(&exchange, Routed { keys: &[key], headers: &headers })
-    }
-
-    /// Publishes a message at `at_ms` since the epoch if that is later, or adds it to a transaction.
-    /// Returns `None` if no queue receives it.
-    pub async fn send(
-        &mut self,
-        to: &Address,
-        mut record: Record,
-        at_ms: u64,
-        transaction: Option<&mut Transaction>,
-    ) -> Result<Option<Copies>, Error> {
-        if let Address::Queue { name, .. } = to
-            && let Some(inbox) = inbox_of(name)
-        {
-            match transaction {
-                Some(open) => open.reply(self, inbox.to_owned(), record)?,
-                None => Box::pin(self.reply(inbox.to_owned(), record)).await?,
-            }
-            return Ok(Some(Copies::default()));
-        }
-        let found = self.destination(to, &record).await?;
-        if found.route().targets.is_empty() {
-            if let Address::Queue { name, creates: true } = to {
-                let text = format!(
-                    "no topic has the name {name}; publish to the topic of that subscription"
-                );
-                return Err(Error::new(ErrorKind::UnknownTopic, text));
-            }
-            self.broker().metrics().unroutable.inc();
-            return Ok(None);
-        }
-        if let Address::Exchange { name, key } = to {
-            record.set_header(ROUTING_KEY, key.clone());
-            record.set_header(EXCHANGE, name.clone());
-        }
-        let is_delayed = at_ms > 0 && at_ms > weir_records::now_ms();
-        match transaction {
-            Some(_) if is_delayed => {
-                Err(Error::new(ErrorKind::Invalid, "a transaction cannot have a delayed message"))
-            }
-            Some(open) => open.publish(self, &found, &record).map(|()| Some(Copies::default())),
-            None if is_delayed => {
-                Box::pin(self.publisher.schedule(found, &record, at_ms)).await.map(Some)
-            }
-            None => self.publisher.publish(found, &record).await.map(Some),
-        }
     }
 
     /// Creates a temporary queue, and returns its name.

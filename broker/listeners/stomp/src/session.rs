@@ -210,7 +210,8 @@ impl Session {
         if let Some(name) = self.client.missing_queue(&to).await? {
             Box::pin(self.client.declare(name, &arguments(head, true)?, "")).await?;
         }
-        let copies = self.client.send(&to, record, at_ms, transaction).await?.unwrap_or_default();
+        let copies = self.client.send(&to, record, at_ms, transaction, &self.wire.output).await?;
+        let copies = copies.unwrap_or_default();
         let receipt = head.get("receipt").map(str::to_owned);
         self.confirmations
             .add(&self.client.gateway, (receipt, copies), || Receipts(self.wire.clone()))

@@ -182,7 +182,7 @@ impl Worker {
             correlation_id.into_iter().for_each(|id| reply.set_header(CORRELATION_ID, id));
             if let Some(to) = reply_to {
                 client.is_caught_up = false;
-                let stored = match Box::pin(client.send(&to, reply, 0, None)).await {
+                let stored = match Box::pin(client.send(&to, reply, 0, None, &*peer.output)).await {
                     Ok(copies) => copies.unwrap_or_default().wait(&client.gateway).await,
                     Err(why) => Err(why),
                 };

@@ -1,25 +1,19 @@
 //! The way of a complete message to its queues.
 
 use super::partial::Publish;
+use crate::output::Output;
 
 use super::state::Channel;
 use crate::client::Client;
 use crate::codec::methods::{BasicPublish, BasicReturn, ConnectionBlocked, ConnectionUnblocked};
-use crate::codec::{Method, Payload, Short};
+use crate::codec::{Payload, Short};
 use crate::errors::{Code, Exception, Result, refuse};
 use crate::message::{Incoming, inbox_of, write_message};
 use bytes::Bytes;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::time::sleep;
 use weir_engine::error::ErrorKind;
-use weir_engine::memory::budget::STALLED_AFTER;
 use weir_engine::model::Routed;
-use weir_queues::{Copies, Destination};
-use weir_records::Record;
-
-/// Interval at which a blocked connection checks the disks.
-const BLOCKED_INTERVAL: Duration = Duration::from_millis(200);
+use weir_queues::{Blockable, Copies, Destination};
 
 fn route(client: &mut Client, message: &Incoming) -> Result<Arc<Destination>> {
     let name = &message.exchange;
@@ -37,18 +31,24 @@ fn route(client: &mut Client, message: &Incoming) -> Result<Arc<Destination>> {
     })
 }
 
-/// Stops reading while a disk is too full for a message.
-async fn await_space(client: &Client, to: &Destination) {
-    let tell = |method: Method<'_>| {
-        if client.capabilities.takes_blocked {
-            client.output.send(0, method);
-        }
-    };
-    tell(ConnectionBlocked { reason: Short::truncated("low on disk") }.into());
-    while client.queues().lacks_space(to.route()).await && !client.output.has_ended() {
-        sleep(BLOCKED_INTERVAL).await;
+/// Sends `connection.blocked` to a client that understands it.
+struct BlockedNotices<'a> {
+    output: &'a Output,
+    are_understood: bool,
+}
+
+impl Blockable for BlockedNotices<'_> {
+    fn has_left(&self) -> bool {
+        self.output.has_ended()
     }
-    tell(ConnectionUnblocked {}.into());
+
+    fn set_blocked(&self, is_blocked: bool) {
+        if self.are_understood && is_blocked {
+            self.output.send(0, ConnectionBlocked { reason: Short::truncated("low on disk") });
+        } else if self.are_understood {
+            self.output.send(0, ConnectionUnblocked {});
+        }
+    }
 }
 
 impl Channel {
@@ -76,14 +76,29 @@ impl Channel {
     }
 
     async fn end_publish(&mut self, client: &mut Client, mut publish: Publish) -> Result {
+        let copies = self.send(client, &mut publish).await?;
+        if copies.is_none() && publish.is_mandatory {
+            self.send_back(client, &publish.message);
+        }
+        if self.transaction.is_none() {
+            self.confirms.add(client, copies.unwrap_or_default()).await;
+        }
+        Ok(())
+    }
+
+    /// Returns `None` if no queue receives the message.
+    async fn send(&mut self, client: &mut Client, publish: &mut Publish) -> Result<Option<Copies>> {
+        let transaction = self.transaction.as_mut().map(|open| &mut open.staged);
         let message = &mut publish.message;
         let body = Bytes::from(std::mem::take(&mut publish.body));
         let now_ms = weir_records::now_ms();
         if let Some(inbox) = inbox_of(&message.key).filter(|_| message.exchange.is_empty()) {
             let inbox = inbox.to_owned();
             message.complete(body, now_ms, 0);
-            return Box::pin(self.reply(client, inbox, std::mem::take(&mut message.record))).await;
+            let reply = std::mem::take(&mut message.record);
+            return Ok(Some(client.send_reply(&inbox, reply, transaction).await?));
         }
+
         client.catch_up().await?;
         let to = route(client, message)?;
         let delay_ms = if to.route().delays { message.delay_ms } else { 0 };
@@ -92,44 +107,13 @@ impl Channel {
             return refuse(format!("x-delay is {delay_ms} ms, and may be ten years at most"));
         }
         message.complete(body, now_ms, delay_ms);
-        if to.route().targets.is_empty() {
-            client.broker().metrics().unroutable.inc();
-            if publish.is_mandatory {
-                self.send_back(client, message);
-            }
-        }
-        if client.queues().lacks_space(to.route()).await {
-            let overdue = client.broker().budget().client_streams.overdue(STALLED_AFTER);
-            let blocked = async {
-                tokio::select! {
-                    () = await_space(client, &to) => Ok(()),
-                    () = overdue => Err(Code::ResourceError.because("a disk is full, and others need memory")),
-                }
-            };
-            Box::pin(blocked).await?;
-        }
-        let record = &message.record;
-        let outcome = match &mut self.transaction {
-            Some(_) if delay_ms > 0 => {
-                return refuse("a transaction cannot have a delayed message");
-            }
-            Some(open) => return Ok(open.staged.publish(client, &to, record)?),
-            None if to.route().targets.is_empty() => Copies::default(),
-            None if delay_ms > 0 => Box::pin(client.publisher.schedule(to, record, at_ms)).await?,
-            None => client.publisher.publish(to, record).await?,
-        };
-        self.confirms.add(client, outcome).await;
-        Ok(())
-    }
 
-    /// Publishes a message whose routing key names an inbox.
-    async fn reply(&mut self, client: &Client, inbox: String, reply: Record) -> Result {
-        if let Some(open) = &mut self.transaction {
-            return Ok(open.staged.reply(client, inbox, reply)?);
-        }
-        client.reply(inbox, reply).await?;
-        self.confirms.add(client, Copies::default()).await;
-        Ok(())
+        let due_ms = (delay_ms > 0).then_some(at_ms);
+        let notices = BlockedNotices {
+            output: &self.output,
+            are_understood: client.capabilities.takes_blocked,
+        };
+        Ok(client.send_routed(to, &message.record, due_ms, transaction, &notices).await?)
     }
 
     /// Returns a message that no queue receives.

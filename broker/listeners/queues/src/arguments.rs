@@ -46,6 +46,68 @@ pub enum Values {
     Bool,
 }
 
+/// The value that a client has given an argument.
+#[derive(Clone, Copy, Debug)]
+pub enum ArgumentValue<'a> {
+    /// An integer of any width.
+    Integer(i64),
+    /// A text, which need not be UTF-8.
+    Text(&'a [u8]),
+    /// `true` or `false`.
+    Bool(bool),
+    /// A value of any other type.
+    Other,
+}
+
+/// The reason why an argument cannot have a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InvalidValue {
+    /// It has another type.
+    Type,
+    /// This number is below the bounds.
+    TooSmall(i64),
+    /// This number is above them.
+    TooLarge(i64),
+    /// It is not UTF-8, or is too long.
+    NoName,
+    /// It is none of these words.
+    NoneOf(&'static [&'static str]),
+}
+
+impl Values {
+    /// Checks a value, and returns the text as which it is stored.
+    pub fn check(self, value: ArgumentValue<'_>) -> Result<String, InvalidValue> {
+        match (self, value) {
+            (Self::Integer { min, max }, ArgumentValue::Integer(number)) => match number {
+                _ if number < min => Err(InvalidValue::TooSmall(number)),
+                _ if number > max => Err(InvalidValue::TooLarge(number)),
+                _ => Ok(number.to_string()),
+            },
+            (Self::Text, ArgumentValue::Text(text)) => match str::from_utf8(text) {
+                Ok(text) if text.len() <= u8::MAX.into() => Ok(text.into()),
+                _ => Err(InvalidValue::NoName),
+            },
+            (Self::OneOf(words), ArgumentValue::Text(text)) => {
+                let found = words.iter().find(|word| word.as_bytes() == text);
+                found.map(|word| (*word).into()).ok_or(InvalidValue::NoneOf(words))
+            }
+            (Self::Bool, ArgumentValue::Bool(value)) => Ok(value.to_string()),
+            _ => Err(InvalidValue::Type),
+        }
+    }
+
+    /// Gives a value its type, for a protocol that has only texts.
+    fn parse(self, text: &str) -> ArgumentValue<'_> {
+        match self {
+            Self::Integer { .. } => {
+                text.parse().map_or(ArgumentValue::Other, ArgumentValue::Integer)
+            }
+            Self::Bool => text.parse().map_or(ArgumentValue::Other, ArgumentValue::Bool),
+            Self::Text | Self::OneOf(_) => ArgumentValue::Text(text.as_bytes()),
+        }
+    }
+}
+
 const NATURAL: Values = Values::Integer { min: 0, max: i64::MAX };
 const POSITIVE: Values = Values::Integer { min: 1, max: i64::MAX };
 /// The arguments that have an effect.
@@ -108,20 +170,27 @@ impl QueueArguments {
     pub fn with<'a>(mut self, given: impl Fn(&str) -> Option<&'a str>) -> Result<Self, Error> {
         for (name, values) in KNOWN {
             let Some(text) = given(name) else { continue };
-            let valid = match values {
-                Values::Integer { min, max } => {
-                    let number = text.parse().ok().filter(|number| (min..=max).contains(number));
-                    number.map(|number: i64| number.to_string())
-                }
-                Values::Text => (text.len() <= u8::MAX.into()).then(|| text.to_owned()),
-                Values::OneOf(all) => all.contains(&text).then(|| text.to_owned()),
-                Values::Bool => text.parse::<bool>().ok().map(|value| value.to_string()),
-            };
             let invalid =
-                || Error::new(ErrorKind::InvalidSpec, format!("{name} cannot be '{text}'"));
-            self.texts.insert(name.to_owned(), valid.ok_or_else(invalid)?);
+                |_| Error::new(ErrorKind::InvalidSpec, format!("{name} cannot be '{text}'"));
+            self.texts.insert(name.to_owned(), values.check(values.parse(text)).map_err(invalid)?);
         }
         Ok(self)
+    }
+
+    /// Returns an argument that has no effect, and what it would need.
+    pub fn ineffective(&self) -> Option<(&'static str, &'static str)> {
+        if self.text(DEAD_LETTER_KEY).is_some() && self.text(DEAD_LETTER_EXCHANGE).is_none() {
+            Some((DEAD_LETTER_KEY, DEAD_LETTER_EXCHANGE))
+        } else if self.text(DELIVERY_LIMIT).is_some() && !self.is_quorum() {
+            Some((DELIVERY_LIMIT, "x-queue-type:quorum"))
+        } else {
+            None
+        }
+    }
+
+    /// Returns true for a quorum queue.
+    pub fn is_quorum(&self) -> bool {
+        self.text(TYPE) == Some("quorum")
     }
 
     /// The value of a flag or an argument.
@@ -146,7 +215,7 @@ impl QueueArguments {
         };
         let failures_max = self.text(DELIVERY_LIMIT).and_then(|text| text.parse().ok());
         let failures_max = u64::try_from(failures_max.unwrap_or(DELIVERY_LIMIT_DEFAULT)).ok();
-        let failures_max = failures_max.filter(|_| self.text(TYPE) == Some("quorum"));
+        let failures_max = failures_max.filter(|_| self.is_quorum());
         let expire_after_ms = within("x-expires", &EXPIRE_AFTER);
         let waits_for_consumer =
             is_set("auto_delete") && !self.is_exclusive && expire_after_ms.is_none();
@@ -183,5 +252,35 @@ impl QueueArguments {
                 consumer_timeout_ms: self.number("x-consumer-timeout").unwrap_or(0),
             },
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn declare(given: &[(&str, &str)]) -> Result<QueueArguments, Error> {
+        let given = BTreeMap::from_iter(given.iter().copied());
+        QueueArguments::temporary().with(|name| given.get(name).copied())
+    }
+
+    #[test]
+    fn a_text_is_stored_and_refused_like_the_typed_value() {
+        assert_eq!(declare(&[("x-expires", "+07")]).unwrap().text("x-expires"), Some("7"));
+        for invalid in
+            [("x-expires", "0"), ("x-expires", "soon"), ("x-max-priority", "256"), (TYPE, "stream")]
+        {
+            assert!(declare(&[invalid]).is_err(), "{invalid:?}");
+        }
+    }
+
+    #[test]
+    fn an_argument_without_its_companion_is_named() {
+        for (argument, companion) in
+            [(DEAD_LETTER_KEY, (DEAD_LETTER_EXCHANGE, "")), (DELIVERY_LIMIT, (TYPE, "quorum"))]
+        {
+            assert_eq!(declare(&[(argument, "1")]).unwrap().ineffective().unwrap().0, argument);
+            assert_eq!(declare(&[(argument, "1"), companion]).unwrap().ineffective(), None);
+        }
     }
 }

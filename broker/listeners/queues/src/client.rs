@@ -141,7 +141,24 @@ impl QueueClient {
         self.broker().quotas().admit_request(&self.session).await?;
         let mut spec = arguments.spec(&self.full_name(name)?)?;
         spec.subscription.selector = selector.to_owned();
-        self.queues().declare(&self.session, &self.ownership, spec).await.map(drop)
+        self.queues().declare(&self.session, &self.ownership, spec).await?;
+
+        if let Some((argument, needed)) = arguments.ineffective() {
+            self.warn(
+                argument,
+                format_args!("{argument} of queue {name} has no effect without {needed}"),
+            );
+        }
+        Ok(())
+    }
+
+    /// Logs that a request is accepted without its full effect, unless `subject` was logged lately.
+    pub fn warn(&self, subject: &'static str, what: impl std::fmt::Display) {
+        let Session { origin, principal, .. } = &self.session;
+        if let Some(left_out) = self.broker().metrics().log_limiter.admit(origin.protocol, subject)
+        {
+            tracing::warn!(%principal, left_out, "{}", what.to_string().escape_debug());
+        }
     }
 
     /// Routes the messages of an exchange that match a key to a queue.

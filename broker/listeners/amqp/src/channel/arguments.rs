@@ -7,31 +7,26 @@ use crate::errors::{Result, refuse};
 use crate::message::{integer, type_name};
 use weir_engine::model::Queue;
 use weir_queues::QueueArguments;
-use weir_queues::arguments::{
-    DEAD_LETTER_EXCHANGE, DEAD_LETTER_KEY, DELIVERY_LIMIT, KNOWN, TYPE, Values,
-};
+use weir_queues::arguments::{ArgumentValue, DEAD_LETTER_KEY, InvalidValue, KNOWN, Values};
 
-/// Returns a value as text, or what is wrong with it.
+/// Returns a value as text, or what is wrong with it in RabbitMQ's words.
 fn read(kind: Values, value: Value<'_>) -> Result<String, String> {
-    match (kind, value) {
-        (Values::Integer { min, max }, _) => match integer(value) {
-            None => Err(format!("\"expected integer, got {}\"", type_name(value))),
-            Some(0) if min > 0 => Err("{value_zero,0}".into()),
-            Some(number) if number < min => Err(format!("{{value_negative,{number}}}")),
-            Some(number) if number > max => Err(format!("{{max_value_exceeded,{number}}}")),
-            Some(number) => Ok(number.to_string()),
-        },
-        (Values::Text, Value::Text(text)) => match str::from_utf8(text) {
-            Ok(text) if text.len() <= u8::MAX.into() => Ok(text.into()),
-            _ => Err("it must be UTF-8 of at most 255 bytes".into()),
-        },
-        (Values::OneOf(all), Value::Text(text)) => {
-            let found = all.iter().find(|one| one.as_bytes() == text);
-            found.map(|one| (*one).into()).ok_or_else(|| format!("it must be {}", all.join(" or ")))
+    let given = match value {
+        Value::Text(text) => ArgumentValue::Text(text),
+        Value::Bool(flag) => ArgumentValue::Bool(flag),
+        _ => integer(value).map_or(ArgumentValue::Other, ArgumentValue::Integer),
+    };
+    kind.check(given).map_err(|why| match why {
+        InvalidValue::Type if matches!(kind, Values::Integer { .. }) => {
+            format!("\"expected integer, got {}\"", type_name(value))
         }
-        (Values::Bool, Value::Bool(value)) => Ok(value.to_string()),
-        _ => Err(format!("{{unacceptable_type,{}}}", type_name(value))),
-    }
+        InvalidValue::Type => format!("{{unacceptable_type,{}}}", type_name(value)),
+        InvalidValue::TooSmall(0) => "{value_zero,0}".into(),
+        InvalidValue::TooSmall(number) => format!("{{value_negative,{number}}}"),
+        InvalidValue::TooLarge(number) => format!("{{max_value_exceeded,{number}}}"),
+        InvalidValue::NoName => "it must be UTF-8 of at most 255 bytes".into(),
+        InvalidValue::NoneOf(words) => format!("it must be {}", words.join(" or ")),
+    })
 }
 
 fn name_of(kind: Values) -> &'static str {
@@ -84,15 +79,15 @@ impl Arguments {
             texts
                 .insert(name.into(), read(kind, value).or_else(|why| refuse(invalid(name, &why)))?);
         }
-        if texts.contains_key(DEAD_LETTER_KEY) && !texts.contains_key(DEAD_LETTER_EXCHANGE) {
-            return refuse(invalid(DEAD_LETTER_KEY, "routing_key_but_no_dlx_defined"));
+        if let Some((name, _)) = declared.ineffective() {
+            return refuse(match name {
+                DEAD_LETTER_KEY => invalid(name, "routing_key_but_no_dlx_defined"),
+                _ => {
+                    format!("invalid arg '{name}' for {object} of queue type rabbit_classic_queue")
+                }
+            });
         }
-        let is_quorum = texts[TYPE] == "quorum";
-        if !is_quorum && texts.contains_key(DELIVERY_LIMIT) {
-            return refuse(format!(
-                "invalid arg '{DELIVERY_LIMIT}' for {object} of queue type rabbit_classic_queue"
-            ));
-        }
+        let is_quorum = declared.is_quorum();
         let flags = [
             ("exclusive-owner", declare.exclusive),
             ("auto-delete", declare.auto_delete),

@@ -22,7 +22,7 @@ use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::machine::metadata::command::{Command, Placement};
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::placement;
-use weir_core::machine::metadata::state::TopicSpec;
+use weir_core::machine::metadata::state::{Phase, Topic, TopicSpec};
 use weir_security::settings::Settings;
 use weir_security::{Action, Resource, Session};
 
@@ -215,12 +215,27 @@ pub(crate) async fn check_range(
     Err(Error::new(ErrorKind::OffsetOutOfRange, text))
 }
 
+/// Returns the broker with the only replica of a temporary queue, and `None` for another topic.
+pub(crate) fn broker_of_temporary(meta: &Metadata, topic: &Topic) -> Option<BrokerId> {
+    let group = RaftGroupId(*topic.groups.first().filter(|_| topic.is_temporary)?);
+    Some(BrokerId(meta.assignment(group)?.replicas.first()?.broker))
+}
+
 /// Chooses brokers for the partitions that a topic lacks.
 pub(crate) fn placements(
     meta: &Metadata,
     name: &str,
     spec: &TopicSpec,
 ) -> Result<Vec<Placement>, Error> {
+    // Its delayed messages must not make a temporary queue depend on a second broker.
+    if let Some(queue) = meta.topics.get(&spec.schedule_for)
+        && !meta.topics.contains_key(name)
+        && let Some(broker) = broker_of_temporary(meta, queue)
+        && meta.broker(broker).is_some_and(|broker| broker.phase() == Phase::Active)
+    {
+        return Ok(vec![Placement { brokers: vec![broker.0] }]);
+    }
+
     let placed = match spec.memory {
         true => placement::place_in_memory(meta, name, spec.partitions)?,
         false => {

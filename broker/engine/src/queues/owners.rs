@@ -2,7 +2,7 @@
 
 use crate::error::{Error, ErrorKind};
 use parking_lot::Mutex;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use tokio::sync::{Notify, SetOnce};
 use weir_core::machine::metadata::placement::REPLICAS_MAX;
@@ -24,6 +24,8 @@ pub(super) struct Owners {
     by_connection: Mutex<HashMap<u64, Owned>>,
     /// Notified when a connection has left queues behind.
     pub(super) ended: Notify,
+    /// Ids of the topics for which publishers here have waited since the last check.
+    pub(super) awaited: Mutex<HashSet<u64>>,
 }
 
 /// The right of a connection to own queues. When it is dropped, they are deleted.

@@ -1,14 +1,18 @@
-//! The end of temporary queues: those whose connection has ended, and those that are full. It also
-//! tells connections about queues that they have lost.
+//! The end of temporary queues: those whose connection has ended, those that are full, and
+//! those that keep publishers waiting for a lost broker. It also tells connections about queues
+//! that they have lost.
 
 use super::declare::DELETIONS_MAX;
 use super::state::Queues;
+use super::visibility::is_unreachable;
+use crate::engine::broker_of_temporary;
 use crate::error::{Error, ErrorKind};
 use crate::runtime::clock;
 use futures::StreamExt as _;
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use weir_core::ids::{RaftGroupId, SubscriptionId};
+use weir_core::ids::{BrokerId, RaftGroupId, SubscriptionId, TopicId};
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::state::Subscription;
 use weir_core::node::Node;
@@ -16,6 +20,10 @@ use weir_core::node::Node;
 const INTERVAL: Duration = Duration::from_millis(200);
 /// Number of intervals after which all queues are reviewed, even if nothing has changed.
 const REVIEW_INTERVALS: u32 = 300;
+/// Silence of a broker after which publishers no longer wait for its temporary queues, ms.
+const SILENCE_MS_MAX: u64 = 3_000;
+/// Time within which a silent broker must answer a call to keep those queues.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Queues {
     /// Runs for as long as the broker does.
@@ -35,6 +43,7 @@ impl Queues {
                 self.owners.review(|id, name| end_of(&meta, id, name));
                 ended.extend(meta.subscriptions.values().filter(|queue| self.is_orphan(queue)));
             }
+            ended.extend(self.awaited_in_vain(&meta).await);
             let deletions = ended.into_iter().map(|queue| self.remove(&queue.name, queue.id));
             let deletions = futures::stream::iter(Vec::from_iter(deletions));
             let outcomes: Vec<_> = deletions.buffer_unordered(DELETIONS_MAX).collect().await;
@@ -43,6 +52,68 @@ impl Queues {
                 self.engine.metrics.forget_deleted(&|| self.engine.view.metadata());
             }
         }
+    }
+
+    /// Returns true if a topic is that of a temporary queue. It is not authorized.
+    pub fn is_temporary(&self, topic_id: u64) -> bool {
+        self.engine
+            .view
+            .metadata
+            .borrow()
+            .topic(TopicId(topic_id))
+            .is_some_and(|topic| topic.is_temporary)
+    }
+
+    /// Notes that a publisher waits for some topics. The temporary queues among them are deleted if
+    /// their broker is lost, because no other replica will take over.
+    pub fn report_waiting(&self, topic_ids: impl IntoIterator<Item = u64>) {
+        self.owners.awaited.lock().extend(topic_ids);
+    }
+
+    /// Returns true for a temporary queue that [`Self::report_waiting`] is likely to delete.
+    pub async fn is_at_silent_broker(&self, topic_id: u64) -> bool {
+        let meta = self.engine.view.metadata();
+        let Some((broker, _)) = locate_temporary(&meta, topic_id) else { return false };
+        self.is_silent(broker, SILENCE_MS_MAX / 2).await
+    }
+
+    async fn is_silent(&self, broker: BrokerId, silence_ms: u64) -> bool {
+        let is_silent = move |node: &Node| node.is_silent(broker, silence_ms);
+        broker != self.engine.view.broker
+            && self.engine.driver.inspect(is_silent).await.unwrap_or(false)
+    }
+
+    /// The temporary queues at lost brokers for which publishers wait.
+    async fn awaited_in_vain<'a>(&self, meta: &'a Metadata) -> Vec<&'a Subscription> {
+        let awaited = std::mem::take(&mut *self.owners.awaited.lock());
+        let mut by_broker = BTreeMap::<_, Vec<_>>::new();
+        for (broker, queue) in awaited.into_iter().filter_map(|id| locate_temporary(meta, id)) {
+            by_broker.entry(broker).or_default().push(queue);
+        }
+
+        let mut lost = Vec::new();
+        for (broker, queues) in by_broker {
+            if self.is_lost(broker).await {
+                tracing::warn!(
+                    broker = broker.0,
+                    queues = queues.len(),
+                    "deleting temporary queues whose broker does not answer their publishers"
+                );
+                lost.extend(queues);
+            }
+        }
+        lost
+    }
+
+    /// All others are silent for a broker that was paused or cut off itself. It therefore has to
+    /// reach the metadata leader, and then to call the silent one in vain.
+    async fn is_lost(&self, broker: BrokerId) -> bool {
+        self.is_silent(broker, SILENCE_MS_MAX).await
+            && self.catch_up().await.is_ok()
+            && tokio::time::timeout(PROBE_TIMEOUT, is_unreachable(&self.engine, broker))
+                .await
+                .unwrap_or(true)
+            && self.is_silent(broker, SILENCE_MS_MAX).await
     }
 
     fn is_orphan(&self, queue: &Subscription) -> bool {
@@ -62,6 +133,12 @@ impl Queues {
         self.engine.metrics.rejected.with_label_values(&["QUEUE_FULL"]).inc();
         Some(queue)
     }
+}
+
+/// Returns the temporary queue of a topic, with the broker that has its only replica.
+fn locate_temporary(meta: &Metadata, topic_id: u64) -> Option<(BrokerId, &Subscription)> {
+    let topic = meta.topic(TopicId(topic_id))?;
+    Some((broker_of_temporary(meta, topic)?, meta.subscriptions.get(&topic.name)?))
 }
 
 /// How a temporary queue has ended, if it has. It may expire, because its owner has declared that.

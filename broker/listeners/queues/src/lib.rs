@@ -21,6 +21,7 @@ mod send;
 mod transaction;
 mod transaction_ids;
 mod unsettled;
+mod waiting;
 
 pub use address::Address;
 pub use arguments::QueueArguments;

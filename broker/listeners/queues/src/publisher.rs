@@ -1,8 +1,10 @@
 //! Publishing to exchanges. Concurrent calls of [`Gateway::publish`] may overtake each other, so
 //! these messages always take the ordered, idempotent producers, also to a leader that is here.
 
+use crate::waiting::{is_deleted, waiting_for};
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use weir_client::producer::Receipt;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::Routed;
@@ -20,6 +22,8 @@ pub struct Destination {
     route: Route,
     /// for each target, that of the messages without a key
     producers: Vec<Arc<Producer>>,
+    /// See [`is_deleted`].
+    has_waited: AtomicBool,
 }
 
 impl Destination {
@@ -63,35 +67,24 @@ impl Copies {
             to.route.targets.iter().zip(self.first.into_iter().chain(self.further))
         {
             let stored = match receipt {
-                Ok(receipt) => receipt.await.map(drop).map_err(from_receipt),
+                Ok(receipt) => {
+                    let stored = waiting_for(gateway.broker(), &to.route.targets, receipt).await;
+                    stored.map(drop).map_err(from_receipt)
+                }
                 Err(error) => Err(error),
             };
             let Err(error) = stored else { continue };
             // a full backlog is the answer that its queue has asked for, and must hide no failure
             let has_failed =
                 outcome.as_ref().is_err_and(|e: &Error| e.kind != ErrorKind::BacklogFull);
-            // the leader may learn of a deletion before this broker does
-            let is_deleted = error.kind == ErrorKind::TopicRecreated
-                || error.kind == ErrorKind::UnknownTopic
-                    && Box::pin(disappears(gateway, target)).await;
-            if !has_failed && !is_deleted && gateway.broker().has_topic(target.route.id) {
+            if !has_failed
+                && !Box::pin(is_deleted(gateway.broker(), target, &error, &to.has_waited)).await
+            {
                 outcome = Err(error);
             }
         }
         outcome
     }
-}
-
-/// Waits briefly for the deletion of a topic. A leader that does not know a topic may also be
-/// behind, and then the message is not stored.
-async fn disappears(gateway: &Gateway, target: &Target) -> bool {
-    for _ in 0..20 {
-        if !gateway.broker().has_topic(target.route.id) {
-            return true;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-    }
-    false
 }
 
 /// The last destination, and what it was found for.
@@ -147,7 +140,11 @@ impl Publisher {
         }
         let route = broker.queues.route(&self.session, &self.namespace, exchange, message)?;
         let producers = route.targets.iter().map(|to| self.producer(to, self.partition(to, None)));
-        let to = Arc::new(Destination { producers: producers.collect(), route });
+        let to = Arc::new(Destination {
+            producers: producers.collect(),
+            route,
+            has_waited: AtomicBool::new(false),
+        });
         if let Some([key]) = only_key {
             let (exchange, key) = (exchange.to_owned(), (*key).to_owned());
             self.last = Some(Last { exchange, key, version, to: to.clone() });
@@ -177,7 +174,8 @@ impl Publisher {
             let key = record.key.as_deref().filter(|_| target.route.partitions > 1);
             let of_key = key.map(|key| self.producer(target, self.partition(target, Some(key))));
             let producer = of_key.as_ref().unwrap_or(usual);
-            let share = producer.share(bytes).await;
+            let share =
+                waiting_for(self.gateway.broker(), &to.route.targets, producer.share(bytes)).await;
             let mut budget = None;
             if self.reserved < bytes {
                 self.reserved = bytes.max(RESERVED_BYTES_MIN);
@@ -215,9 +213,10 @@ impl Publisher {
                 messages: vec![Outgoing { deliver_at_ms: Some(at_ms), ..record.clone().into() }],
                 ..Default::default()
             };
-            let stored = self.gateway.publish(&self.authorized, request).await;
+            let publishing = self.gateway.publish(&self.authorized, request);
+            let stored = waiting_for(self.gateway.broker(), &to.route.targets, publishing).await;
             if let Err(error) = stored.and_then(|mut results| results.remove(0))
-                && self.gateway.broker().has_topic(target.route.id)
+                && !is_deleted(self.gateway.broker(), target, &error, &to.has_waited).await
             {
                 return Ok(Copies { first: Some(Err(error)), ..Copies::default() });
             }

@@ -1,0 +1,76 @@
+"""The rules that AMQP 0-9-1, AMQP 1.0 and STOMP share. Each case runs through all three."""
+
+import contextlib
+import json
+import os
+import signal
+import subprocess
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from peers import PROTOCOLS, Amqp, Amqp10, Login, Peer, RefusedError, Stomp
+from servers import PATIENCE, WEIR, unique, until, weir
+
+pytestmark = [
+    pytest.mark.differs("no oracle has all three protocols with these rules"),
+    pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated"),
+]
+LISTENERS = ("--amqp=0", "--stomp=0")
+each_protocol = pytest.mark.parametrize("protocol", PROTOCOLS)
+Connect = Callable[..., Peer]
+
+
+@pytest.fixture
+def connect() -> Iterator[Connect]:
+    peers: list[Peer] = []
+
+    def connect(protocol: type[Peer], broker: dict, login: Login | None = None) -> Peer:
+        peers.append(protocol(broker, login))
+        return peers[-1]
+
+    yield connect
+    for peer in peers:
+        with contextlib.suppress(RefusedError):
+            peer.close()
+
+
+@each_protocol
+def test_a_deleted_queue_ends_its_consumer_and_fails_no_commit(broker: dict, connect: Connect, protocol: type) -> None:
+    deleted, kept = unique(), unique()
+    owner, consumer, publisher = connect(Amqp, broker), connect(protocol, broker), connect(protocol, broker)
+    publisher.begin()
+    for queue in (deleted, kept):
+        owner.channel.queue_declare(queue)
+        publisher.send(f"/queue/{queue}", "job")
+    consumer.subscribe(f"/queue/{deleted}")
+
+    owner.channel.queue_delete(deleted)
+    with pytest.raises(RefusedError, match="deleted"):
+        consumer.take()
+    publisher.commit()
+    assert owner.channel.queue_declare(kept).method.message_count == 1
+
+
+def test_a_subscriber_at_a_killed_broker_fails_no_publisher(tmp_path: Path, connect: Connect) -> None:
+    with weir(tmp_path, *LISTENERS, "--brokers=3", "--no-restart") as brokers:
+        staying, lost = connect(Stomp, brokers[0]), connect(Stomp, brokers[2])
+        cases = [(protocol, way) for way in ("send", "commit") for protocol in PROTOCOLS] + [(Stomp, "delay")]
+        for number in range(len(cases)):
+            lost.subscribe(f"/topic/t.{number}")
+        staying.subscribe("/topic/t.*")
+        first = connect(Stomp, brokers[1])
+        first.begin()
+        first.send("/queue/q", "creates the coordinators")
+        first.commit()
+
+        os.kill(brokers[2]["pid"], signal.SIGKILL)
+        for number, (protocol, way) in enumerate(cases):
+            publisher = connect(protocol, brokers[1])
+            if way == "commit":
+                publisher.begin()
+            publisher.send(f"/topic/t.{number}", str(number), **({"x-delay": 1000} if way == "delay" else {}))
+            if way == "commit":
+                publisher.commit()
+            assert staying.take() == str(number)

@@ -74,3 +74,40 @@ def test_a_subscriber_at_a_killed_broker_fails_no_publisher(tmp_path: Path, conn
             if way == "commit":
                 publisher.commit()
             assert staying.take() == str(number)
+
+
+@each_protocol
+def test_a_subscriber_that_leaves_during_a_commit_does_not_fail_it(tmp_path: Path, connect: Connect, protocol: type) -> None:
+    with weir(tmp_path, *LISTENERS) as [broker], ThreadPoolExecutor() as pool:
+        staying, leaving, publisher = connect(Stomp, broker), connect(Stomp, broker), connect(protocol, broker)
+        staying.subscribe("/topic/shared")
+        for number, topic in enumerate(["/topic/shared", "/topic/alone"] * 3):
+            for subscription in range(10):
+                leaving.subscribe(topic, id=subscription)
+            publisher.begin()
+            publisher.send(topic, str(number))
+            publisher.send("/queue/amq.gen-of-a-requester-that-has-left", "reply")
+
+            # the first commit is slow, because it creates the coordinators
+            committed = pool.submit(publisher.commit)
+            for subscription in range(10):
+                leaving.call("UNSUBSCRIBE", id=subscription)
+            committed.result()
+        assert [staying.take() for _ in range(3)] == ["0", "2", "4"]
+
+
+@each_protocol
+def test_subscribers_do_not_count_for_the_size_of_a_transaction(broker: dict, connect: Connect, protocol: type) -> None:
+    topic, bodies = f"/topic/{unique()}", ["x" * 500_000, "second"]
+    subscribers = [connect(Stomp, broker) for _ in range(20)]
+    for subscriber in subscribers:
+        subscriber.subscribe(topic, durable=subscriber is subscribers[0])
+
+    publisher = connect(protocol, broker)
+    publisher.begin()
+    for body in bodies:
+        publisher.send(topic, body)
+    publisher.commit()
+    connect(Stomp, broker).send(topic, "last")
+    for subscriber in subscribers:
+        assert [subscriber.take() for _ in range(3)] == [*bodies, "last"]

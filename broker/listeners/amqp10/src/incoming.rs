@@ -11,7 +11,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Instant;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::queues::generated_name;
+use weir_engine::queues::{GENERATED_PREFIX, generated_name};
 use weir_gateway::message::{SENDER, inbox_of};
 use weir_queues::{Address, Body, Confirmations, Copies, Report, activemq, jms};
 use weir_records::Record;
@@ -288,6 +288,12 @@ impl Incoming {
         let staged = open.map(|open| &mut open.staged);
         let copies = client.common.send(&to, record, at_ms, staged, &*client.output).await?;
         match (copies, &*to) {
+            // a requester that has left must not roll back the work of its responder
+            (None, Address::Queue { name, .. })
+                if transaction.is_some() && name.starts_with(GENERATED_PREFIX) =>
+            {
+                Ok(Copies::default())
+            }
             (None, Address::Queue { name, .. }) => Err(missing(name)),
             (copies, _) => Ok(copies.unwrap_or_default()),
         }
@@ -315,7 +321,7 @@ impl Incoming {
             }
             Some((codes::DISCHARGE, fields)) => {
                 let of = mandatory(fields[0].binary(), "txn-id")?;
-                client.transactions.discharge(&client.common, of, fields[1].is_true()).await?;
+                client.transactions.discharge(&mut client.common, of, fields[1].is_true()).await?;
                 dispose(outbox, (id, id), &ACCEPTED);
             }
             _ => return Err(Fault::new(NOT_IMPLEMENTED, "only local transactions are offered")),

@@ -49,7 +49,7 @@ impl OpenTransaction {
     }
 
     /// Publishes and acknowledgements take effect together. Other outcomes follow.
-    async fn commit(mut self, client: &QueueClient) -> Result {
+    async fn commit(mut self, client: &mut QueueClient) -> Result {
         if let Some(why) = self.doomed.take() {
             self.roll_back();
             return Err(Fault { condition: "amqp:transaction:rollback", ..why });
@@ -130,7 +130,7 @@ impl Transactions {
 
     pub(crate) async fn discharge(
         &mut self,
-        client: &QueueClient,
+        client: &mut QueueClient,
         id: &[u8],
         fails: bool,
     ) -> Result {

@@ -19,6 +19,9 @@ const RESERVED_BYTES_MIN: usize = 16 << 10;
 
 /// Where a message goes.
 pub struct Destination {
+    /// The full name of the exchange, and the routing keys, which its grant was checked for.
+    exchange: String,
+    keys: Vec<String>,
     route: Route,
     /// for each target, that of the messages without a key
     producers: Vec<Arc<Producer>>,
@@ -30,6 +33,36 @@ impl Destination {
     /// The topics, and whether the exchange delays messages.
     pub fn route(&self) -> &Route {
         &self.route
+    }
+
+    /// The same destination with only some of its topics.
+    pub fn only(&self, is_kept: impl Fn(&Target) -> bool) -> Arc<Self> {
+        let all = self.route.targets.iter().zip(&self.producers);
+        let kept = all.filter(|(target, _)| is_kept(target));
+        let (targets, producers) =
+            kept.map(|(target, producer)| (target.clone(), producer.clone())).unzip();
+        Arc::new(Self {
+            exchange: self.exchange.clone(),
+            keys: self.keys.clone(),
+            route: Route { targets, delays: self.route.delays },
+            producers,
+            has_waited: AtomicBool::new(false),
+        })
+    }
+
+    /// The memory that it takes, in bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        let keys = self.keys.iter().map(|key| size_of::<String>() + key.len());
+        let targets = self.route.targets.iter().map(|to| size_of::<Target>() + to.topic.len());
+        size_of::<Self>() + self.exchange.len() + keys.chain(targets).sum::<usize>()
+    }
+
+    /// Returns true if both were authorized for the same names, and have the same topics.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        let id = |target: &Target| target.route.id;
+        self.exchange == other.exchange
+            && self.keys == other.keys
+            && self.route.targets.iter().map(id).eq(other.route.targets.iter().map(id))
     }
 
     /// Refuses a message that one of the topics would refuse. Returns the size of its batch.
@@ -87,10 +120,8 @@ impl Copies {
     }
 }
 
-/// The last destination, and what it was found for.
+/// The last destination, which had one key and no headers.
 struct Last {
-    exchange: String,
-    key: String,
     version: (u64, u64),
     to: Arc<Destination>,
 }
@@ -133,7 +164,9 @@ impl Publisher {
         let version = broker.routes_version();
         let only_key = Some(message.keys).filter(|_| message.headers.is_empty());
         let is_same = |last: &&Last| {
-            last.version == version && last.exchange == exchange && only_key == Some(&[&last.key])
+            last.version == version
+                && last.to.exchange == exchange
+                && only_key == Some(&[&last.to.keys[0]])
         };
         if let Some(last) = self.last.as_ref().filter(is_same) {
             return Ok(last.to.clone());
@@ -141,15 +174,32 @@ impl Publisher {
         let route = broker.queues.route(&self.session, &self.namespace, exchange, message)?;
         let producers = route.targets.iter().map(|to| self.producer(to, self.partition(to, None)));
         let to = Arc::new(Destination {
+            exchange: exchange.to_owned(),
+            keys: message.keys.iter().map(|key| (*key).to_owned()).collect(),
             producers: producers.collect(),
             route,
             has_waited: AtomicBool::new(false),
         });
-        if let Some([key]) = only_key {
-            let (exchange, key) = (exchange.to_owned(), (*key).to_owned());
-            self.last = Some(Last { exchange, key, version, to: to.clone() });
+        if let Some([_]) = only_key {
+            self.last = Some(Last { version, to: to.clone() });
         }
         Ok(to)
+    }
+
+    /// Fails if the session has lost the grant with which a destination was found.
+    pub(crate) fn authorize_again(&self, to: &Destination) -> Result<(), Error> {
+        let keys = Vec::from_iter(to.keys.iter().map(String::as_str));
+        let message = Routed { keys: &keys, headers: &[] };
+        match self.gateway.broker().queues.route(
+            &self.session,
+            &self.namespace,
+            &to.exchange,
+            message,
+        ) {
+            // The grant is checked first, and the exchange has already done its work.
+            Err(Error { kind: ErrorKind::NotFound | ErrorKind::InternalName, .. }) => Ok(()),
+            routed => routed.map(drop),
+        }
     }
 
     /// Chooses the partition of a message.

@@ -3,21 +3,23 @@
 
 use crate::client::QueueClient;
 use crate::publisher::Destination;
-use crate::transaction_ids::{IDLE_IDS_MAX, Id};
-use std::collections::BTreeMap;
+use crate::waiting::waiting_for;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tokio::time::{Instant, sleep};
-use weir_client::follow::{self, BACKOFF_MAX};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::{CallerKey, Reservation};
 use weir_engine::model::OffsetRange;
+use weir_engine::queues::Target;
 use weir_engine::subscribe::SubscriptionPartition;
 use weir_engine::transactions::{
-    NativeCommit, STAGED_BYTES_MAX, StagedAck, StagedPublish, TransactionName,
+    NativeCommit, PARTICIPANTS_MAX, STAGED_BYTES_MAX, StagedAck, StagedPublish,
 };
-use weir_gateway::{AckId, Ledger, PATIENCE, Settlement, is_passing};
+use weir_gateway::{AckId, Ledger, Settlement};
 use weir_records::Record;
-use weir_security::Session;
+use weir_security::Action;
+
+/// Number of the messages that are published at a time after a commit.
+const POSTPONED_IN_FLIGHT: usize = 64;
 
 /// Deliveries of one consumer that a transaction settles in the same way.
 struct Settled {
@@ -30,12 +32,17 @@ struct Settled {
 /// An open transaction.
 #[derive(Default)]
 pub struct Transaction {
-    /// by the id of the topic and the partition
-    publishes: BTreeMap<(u64, u32), StagedPublish>,
+    /// Consecutive messages with the same destination are together.
+    messages: Vec<(Arc<Destination>, Vec<Record>)>,
     settled: Vec<Settled>,
     /// with the addresses of their inboxes
     replies: Vec<(String, Record)>,
+    /// What counts for the limit. The copies for temporary queues do not.
     bytes: usize,
+    /// The size of those further copies.
+    temporary_bytes: usize,
+    /// The memory of the destinations.
+    route_bytes: usize,
     memory: Option<Reservation>,
 }
 
@@ -45,13 +52,16 @@ impl Transaction {
         let QueueClient { gateway, session, .. } = by;
         self.bytes += bytes;
         if self.bytes > STAGED_BYTES_MAX {
-            let text =
-                format!("a transaction can have {STAGED_BYTES_MAX} bytes of messages; divide it");
+            let text = format!(
+                "a transaction can have {STAGED_BYTES_MAX} bytes of messages, with a copy for \
+                 each queue that is not temporary; divide it"
+            );
             return Err(Error::new(ErrorKind::TransactionTooLarge, text));
         }
         let pool = &gateway.broker().budget().client_streams;
         let memory = self.memory.get_or_insert_with(|| pool.empty(Some(CallerKey::of(session))));
-        Ok(memory.try_grow_to(self.bytes)?)
+        let staged_bytes = STAGED_BYTES_MAX.min(self.bytes + self.temporary_bytes);
+        Ok(memory.try_grow_to(staged_bytes + self.route_bytes)?)
     }
 
     /// Adds a reply, which is passed to its inbox after the commit.
@@ -66,22 +76,21 @@ impl Transaction {
     pub fn publish(
         &mut self,
         by: &QueueClient,
-        to: &Destination,
+        to: &Arc<Destination>,
         record: &Record,
     ) -> Result<(), Error> {
-        self.hold(by, to.check(record)? * to.route().targets.len())?;
-        for target in &to.route().targets {
-            let partition = by.publisher.partition(target, record.key.as_deref());
-            let staged = self.publishes.entry((target.route.id, partition)).or_insert_with(|| {
-                let topic = target.topic.clone();
-                StagedPublish {
-                    topic,
-                    topic_id: target.route.id,
-                    partition: Some(partition),
-                    records: Vec::new(),
-                }
-            });
-            staged.records.push(record.clone());
+        let bytes = to.check(record)?;
+        let targets = &to.route().targets;
+        let lasting = targets.iter().filter(|target| !by.queues().is_temporary(target.route.id));
+        let counted = lasting.count().max(1);
+        let is_same = self.messages.last().is_some_and(|(last, _)| last.is_same(to));
+        self.temporary_bytes += bytes * targets.len().saturating_sub(counted);
+        self.route_bytes += if is_same { 0 } else { to.bytes() };
+        self.hold(by, bytes * counted)?;
+
+        match self.messages.last_mut() {
+            Some((_, records)) if is_same => records.push(record.clone()),
+            _ => self.messages.push((to.clone(), vec![record.clone()])),
         }
         Ok(())
     }
@@ -145,84 +154,128 @@ impl Transaction {
     /// their consumers, which the caller must close.
     pub async fn commit(
         mut self,
-        by: &QueueClient,
+        by: &mut QueueClient,
         on_failure: Option<&Settlement>,
     ) -> Result<(), Error> {
         let stored = Box::pin(self.store(by)).await;
         for Settled { ledger, ids, how, .. } in self.settled.drain(..) {
             match (&stored, on_failure) {
-                (Ok(()), _) if how == Settlement::Ack => {
-                    ids.iter().for_each(|id| ledger.forget(id))
-                }
-                (Ok(()), _) => ledger.settle(ids, &how),
+                (Ok(_), _) if how == Settlement::Ack => ids.iter().for_each(|id| ledger.forget(id)),
+                (Ok(_), _) => ledger.settle(ids, &how),
                 (Err(_), Some(failed)) => ledger.settle(ids, failed),
                 (Err(_), None) => {}
             }
         }
-        stored?;
+        let postponed = stored?;
 
-        for (inbox, reply) in self.replies {
+        for (inbox, reply) in std::mem::take(&mut self.replies) {
             // the transaction has committed, also if the grant was withdrawn meanwhile
             let _ = by.reply(inbox, reply).await;
+        }
+        if !postponed.is_empty() {
+            Box::pin(self.publish_postponed(by, &postponed)).await.map_err(|error| {
+                let text =
+                    format!("a temporary queue may lack a committed message: {}", error.message);
+                Error::new(ErrorKind::LeaderUnreachable, text)
+            })?;
         }
         Ok(())
     }
 
-    async fn store(&mut self, by: &QueueClient) -> Result<(), Error> {
-        let QueueClient { gateway, transaction_ids: ids, session, namespace, .. } = by;
-        let broker = gateway.broker();
-        let publishes = std::mem::take(&mut self.publishes)
-            .into_values()
-            .filter(|to| broker.has_topic(to.topic_id));
-        let acks = self.acks().into_iter().filter(|ack| broker.has_topic(ack.at.topic_id));
-        let commit = NativeCommit {
-            publishes: publishes.collect(),
-            acks: acks.collect(),
-            waits: true,
-            ..Default::default()
-        };
-        if commit.publishes.is_empty() && commit.acks.is_empty() {
-            return Ok(());
+    /// Fails if a grant was removed while the transaction was open.
+    async fn authorize(&self, by: &QueueClient, acks: &[StagedAck]) -> Result<(), Error> {
+        for (destination, _) in &self.messages {
+            by.publisher.authorize_again(destination)?;
         }
-        let session = &Session { is_authorized: true, ..session.clone() };
-        let deadline = Instant::now() + PATIENCE;
-        let mut backoff = follow::backoff();
-        let unused = ids.0.lock().get_mut(namespace).and_then(Vec::pop);
-        let mut id = unused.unwrap_or_else(|| {
-            let name = format!("{namespace}/amqp-{}", TransactionName::random_id());
-            Id { name: TransactionName::new(name), next: None }
-        });
-        let mut is_first = true;
-        let outcome = loop {
-            let attempt = async {
-                let (epoch, sequence) = match id.next {
-                    Some(next) => next,
-                    None => {
-                        *id.next.insert((broker.transactions.init(session, &id.name).await?, 1))
-                    }
-                };
-                let commit = NativeCommit { epoch, sequence, ..commit.clone() };
-                broker.transactions.commit(session, &id.name, commit).await
-            };
-            match attempt.await {
-                // nothing was stored under it; after a repetition, something may have been
-                Err(Error {
-                    kind: ErrorKind::TransactionalIdExpired | ErrorKind::ProducerFenced,
-                    ..
-                }) if is_first => id.next = None,
-                Err(error) if is_passing(&error) && Instant::now() < deadline => {
-                    sleep(backoff.next().unwrap_or(BACKOFF_MAX)).await;
-                }
-                outcome => break outcome,
-            }
-            is_first = false;
+        for ack in acks {
+            by.queues()
+                .find(&by.session, &by.ownership, Action::Consume, &ack.at.subscription)
+                .await?;
+        }
+        if !self.replies.is_empty() {
+            by.broker().inboxes.authorize_reply(&by.session)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the topic ids of the temporary queues if their copies are too much for a coordinator.
+    /// They then follow the commit, so that no number of subscribers can make it fail.
+    async fn store(&self, by: &QueueClient) -> Result<BTreeSet<u64>, Error> {
+        let acks = self.acks();
+        self.authorize(by, &acks).await?;
+
+        let targets = self.targets();
+        let mut postponed = BTreeSet::new();
+        if self.bytes + self.temporary_bytes > STAGED_BYTES_MAX
+            || targets.len() + acks.len() > PARTICIPANTS_MAX
+        {
+            let ids = targets.iter().map(|target| target.route.id);
+            postponed.extend(ids.filter(|id| by.queues().is_temporary(*id)));
+        }
+
+        let publishes = self.publishes(by, &postponed);
+        let commit = NativeCommit { publishes, acks, waits: true, ..Default::default() };
+        let committing = by.transaction_ids.commit(by.broker(), &by.session, &by.namespace, commit);
+        waiting_for(by.broker(), &targets, committing).await?;
+        Ok(postponed)
+    }
+
+    /// The topics of its messages, each once.
+    fn targets(&self) -> Vec<Target> {
+        let all = self.messages.iter().flat_map(|(to, _)| &to.route().targets);
+        BTreeMap::from_iter(all.map(|target| (target.route.id, target)))
+            .into_values()
+            .cloned()
+            .collect()
+    }
+
+    /// The copies for each partition, except those for postponed or deleted topics.
+    fn publishes(&self, by: &QueueClient, postponed: &BTreeSet<u64>) -> Vec<StagedPublish> {
+        let is_staged = |target: &&Target| {
+            !postponed.contains(&target.route.id) && by.broker().has_topic(target.route.id)
         };
-        id.next =
-            id.next.filter(|_| outcome.is_ok()).map(|(epoch, sequence)| (epoch, sequence + 1));
-        let mut all = ids.0.lock();
-        let idle = all.entry(namespace.to_owned()).or_default();
-        if idle.len() < IDLE_IDS_MAX {
-            idle.push(id);
+        let mut publishes = BTreeMap::new();
+        for (to, records) in &self.messages {
+            for target in to.route().targets.iter().filter(is_staged) {
+                let topic_id = target.route.id;
+                for record in records {
+                    let partition = Some(by.publisher.partition(target, record.key.as_deref()));
+                    let empty = || StagedPublish {
+                        topic: target.topic.clone(),
+                        topic_id,
+                        partition,
+                        records: Vec::new(),
+                    };
+                    let staged = publishes.entry((topic_id, partition)).or_insert_with(empty);
+                    staged.records.push(record.clone());
+                }
+            }
+        }
+        publishes.into_values().collect()
+    }
+
+    async fn publish_postponed(
+        &self,
+        by: &mut QueueClient,
+        postponed: &BTreeSet<u64>,
+    ) -> Result<(), Error> {
+        // A queue that fails must not keep the later messages from the others.
+        let mut outcome = Ok(());
+        for (to, records) in &self.messages {
+            let to = to.only(|target| postponed.contains(&target.route.id));
+            for together in records.chunks(POSTPONED_IN_FLIGHT) {
+                let mut pending = Vec::new();
+                for record in together {
+                    pending.push(by.publisher.publish(to.clone(), record).await?);
+                }
+                for copies in pending {
+                    match copies.wait(&by.gateway).await {
+                        // the declaration of the queue asks for that
+                        Err(error) if error.kind == ErrorKind::BacklogFull => {}
+                        stored => outcome = outcome.and(stored),
+                    }
+                }
+            }
         }
         outcome
     }

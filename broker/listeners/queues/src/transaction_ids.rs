@@ -2,17 +2,95 @@
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
-use weir_engine::transactions::TransactionName;
+use tokio::time::{Instant, sleep};
+use weir_client::follow::{self, BACKOFF_MAX};
+use weir_engine::Broker;
+use weir_engine::error::{Class, Error, ErrorKind};
+use weir_engine::transactions::{NativeCommit, TransactionName};
+use weir_gateway::{PATIENCE, is_passing};
+use weir_security::Session;
 
 /// Limit of the unused transactional ids of one namespace.
-pub(crate) const IDLE_IDS_MAX: usize = 256;
+const IDLE_IDS_MAX: usize = 256;
 
-pub(crate) struct Id {
-    pub(crate) name: TransactionName,
+struct Id {
+    name: TransactionName,
     /// The epoch and the sequence number of its next transaction; `None` if it needs a new epoch.
-    pub(crate) next: Option<(u64, u64)>,
+    next: Option<(u64, u64)>,
 }
 
 /// The unused transactional ids of a broker, by namespace.
 #[derive(Default)]
-pub struct TransactionIds(pub(crate) Mutex<HashMap<String, Vec<Id>>>);
+pub struct TransactionIds(Mutex<HashMap<String, Vec<Id>>>);
+
+/// Removes what concerns deleted queues. Returns true if there was any.
+fn leave_out_deleted(broker: &Broker, commit: &mut NativeCommit) -> bool {
+    let before = commit.publishes.len() + commit.acks.len();
+    commit.publishes.retain(|publish| broker.has_topic(publish.topic_id));
+    commit.acks.retain(|ack| broker.has_topic(ack.at.topic_id));
+    commit.publishes.len() + commit.acks.len() < before
+}
+
+impl TransactionIds {
+    /// Commits an authorized transaction once, through failovers and deletions of its queues.
+    pub(crate) async fn commit(
+        &self,
+        broker: &Broker,
+        session: &Session,
+        namespace: &str,
+        mut commit: NativeCommit,
+    ) -> Result<(), Error> {
+        leave_out_deleted(broker, &mut commit);
+        if commit.publishes.is_empty() && commit.acks.is_empty() {
+            return Ok(());
+        }
+
+        let session = &Session { is_authorized: true, ..session.clone() };
+        let deadline = Instant::now() + PATIENCE;
+        let mut backoff = follow::backoff();
+        let unused = self.0.lock().get_mut(namespace).and_then(Vec::pop);
+        let mut id = unused.unwrap_or_else(|| {
+            let name = format!("{namespace}/amqp-{}", TransactionName::random_id());
+            Id { name: TransactionName::new(name), next: None }
+        });
+        let mut may_be_stored = false;
+        let outcome = loop {
+            let attempt = async {
+                let (epoch, sequence) = match id.next {
+                    Some(next) => next,
+                    None => {
+                        *id.next.insert((broker.transactions.init(session, &id.name).await?, 1))
+                    }
+                };
+                let commit = NativeCommit { epoch, sequence, ..commit.clone() };
+                broker.transactions.commit(session, &id.name, commit).await
+            };
+            let outcome = attempt.await;
+            match outcome {
+                // nothing was stored under it; after a repetition, something may have been
+                Err(Error {
+                    kind: ErrorKind::TransactionalIdExpired | ErrorKind::ProducerFenced,
+                    ..
+                }) if !may_be_stored && Instant::now() < deadline => id.next = None,
+                Err(error) if is_passing(&error) && Instant::now() < deadline => {
+                    may_be_stored = true;
+                    sleep(backoff.next().unwrap_or(BACKOFF_MAX)).await;
+                }
+                // This broker has refused it, so its sequence number is as unused as before.
+                Err(error)
+                    if (error.kind.class() == Class::NotFound
+                        || error.kind == ErrorKind::TopicRecreated)
+                        && leave_out_deleted(broker, &mut commit) => {}
+                outcome => break outcome,
+            }
+        };
+        id.next =
+            id.next.filter(|_| outcome.is_ok()).map(|(epoch, sequence)| (epoch, sequence + 1));
+        let mut all = self.0.lock();
+        let idle = all.entry(namespace.to_owned()).or_default();
+        if idle.len() < IDLE_IDS_MAX {
+            idle.push(id);
+        }
+        outcome
+    }
+}

@@ -367,7 +367,7 @@ impl Session {
                 staged.settle(of.consumer.ledger(), &of.queue.subscription.name, id, &how);
             }
         }
-        Ok(staged.commit(&self.client, None).await?)
+        Ok(staged.commit(&mut self.client, None).await?)
     }
 
     /// Completes what the frames have begun, and returns the unsettled messages to their queues.

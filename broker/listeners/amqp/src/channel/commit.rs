@@ -30,7 +30,7 @@ impl Channel {
         self.answer(false, TxRollbackOk {})
     }
 
-    pub(super) async fn commit(&mut self, client: &Client) -> Result {
+    pub(super) async fn commit(&mut self, client: &mut Client) -> Result {
         let Open { staged, settled } = self.end_transaction()?;
         staged.commit(client, None).await.map_err(|error| match error.kind {
             ErrorKind::BacklogFull => Exception { code: Code::PreconditionFailed, ..error.into() },

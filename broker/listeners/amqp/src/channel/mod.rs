@@ -114,7 +114,7 @@ impl Channel {
     }
 
     /// Handles a method that sees the effects of all earlier ones.
-    async fn request_in_order(&mut self, client: &Client, method: &Method<'_>) -> Result {
+    async fn request_in_order(&mut self, client: &mut Client, method: &Method<'_>) -> Result {
         match *method {
             Method::ExchangeDeclare(declare) => self.declare_exchange(client, declare).await,
             Method::ExchangeDelete(delete) => self.delete_exchange(client, delete).await,

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 from peers import PROTOCOLS, Amqp, Amqp10, Login, Peer, RefusedError, Stomp
 from servers import PATIENCE, WEIR, unique, until, weir
+from test_security import Server
 
 pytestmark = [
     pytest.mark.differs("no oracle has all three protocols with these rules"),
@@ -111,3 +112,55 @@ def test_subscribers_do_not_count_for_the_size_of_a_transaction(broker: dict, co
     connect(Stomp, broker).send(topic, "last")
     for subscriber in subscribers:
         assert [subscriber.take() for _ in range(3)] == [*bodies, "last"]
+
+
+def grant(folder: Path, topics: list[str]) -> None:
+    """Lets the user `app` read and publish some topics, beside its queues."""
+    rules = [
+        {"from": [{"user": "app"}], "allow": ["Manage", "Consume"], "topics": ["#"], "subscriptions": ["#"]},
+        {"from": [{"user": "app"}], "allow": ["Read", "Publish"], "topics": ["own.#", "jms.#", *topics]},
+    ]
+    resources = [{"kind": "StreamUser", "spec": {}}, {"kind": "AccessPolicy", "spec": {"rules": rules}}]
+    head = {"apiVersion": "weir.dev/v1alpha1", "metadata": {"name": "app"}}
+    (folder / "next").write_text("\n---\n".join(json.dumps(head | resource) for resource in resources))
+    (folder / "manifests").mkdir(exist_ok=True)
+    (folder / "next").rename(folder / "manifests/access.yaml")
+
+
+def test_subscribers_and_transactions_end_with_their_grant(tmp_path: Path, connect: Connect) -> None:
+    grant(tmp_path, ["news"])
+    with weir(tmp_path, *LISTENERS, "--secure", f"--manifests={tmp_path / 'manifests'}") as [broker]:
+        server = Server(tmp_path, broker, {})
+        until(lambda: server.lists("user", ["default/app"]) and server.lists("policy", ["default/app"]))
+        login = Login(*server.login("app"), server.ca)
+        unaffected, durable = connect(Stomp, broker, login), connect(Stomp, broker, login)
+        unaffected.subscribe("/topic/own.news")
+        named = {"durable-subscription-name": "n"}
+        durable.subscribe("/topic/news", **named)
+        subscribers = [connect(protocol, broker, login) for protocol in PROTOCOLS]
+        workers = [connect(protocol, broker, login) for protocol in PROTOCOLS]
+        for number, (subscriber, worker) in enumerate(zip(subscribers, workers, strict=True)):
+            subscriber.subscribe("/topic/news")
+            unaffected.send(f"/queue/own.{number}", "job")
+            worker.begin()
+            worker.subscribe(f"/queue/own.{number}")
+            worker.send("/topic/own.news", worker.take())
+            worker.send("/topic/news", "result")
+
+        grant(tmp_path, [])
+        for subscriber in (*subscribers, durable):
+            with pytest.raises(RefusedError, match="may not Read"):
+                subscriber.take()
+        with pytest.raises(RefusedError, match="may not Read"):
+            connect(Stomp, broker, login).subscribe("/topic/news", **named)
+        for worker in workers:
+            with pytest.raises(RefusedError, match="may not Publish"):
+                worker.commit()
+            worker.close()
+
+        # a failed commit has neither published nor acknowledged
+        unaffected.send("/topic/own.news", "first")
+        assert unaffected.take() == "first"
+        for number in range(len(workers)):
+            unaffected.subscribe(f"/queue/own.{number}")
+            assert unaffected.take() == "job"

@@ -1,9 +1,11 @@
 //! Exchanges and bindings. An exchange is authorized as the topic of its name.
 
+use super::declare::FoundQueue;
 use super::owners::Ownership;
 use super::route::selected_by;
 use super::state::{Queues, is_generated};
 use super::visibility;
+use super::visibility::PATIENCE;
 use crate::declarations::Object;
 use crate::error::{Error, ErrorKind};
 use weir_core::ids::TopicId;
@@ -158,6 +160,58 @@ impl Queues {
         match owner {
             Some(_) => self.change_routes(command).await,
             None => self.audited(session, action, &resource, command).await,
+        }
+    }
+}
+
+/// The grants of subscribers. A leader checks only `Consume`, and nothing for a temporary queue.
+impl Queues {
+    /// Fails unless the consumer of a queue may read what the queue receives on its behalf: through
+    /// any binding of a temporary queue, or through the binding by which it has `subscribed`.
+    pub fn authorize_subscriber(
+        &self,
+        queue: &FoundQueue,
+        subscribed: Option<&Binding>,
+    ) -> Result<(), Error> {
+        let session = Session { is_authorized: false, ..queue.session.clone() };
+        let may_read = |binding: &Binding| {
+            let name = selected_by(&binding.source, &binding.key);
+            self.engine.authorize(&session, Action::Read, Resource::Topic(&name))
+        };
+        if queue.subscription.owner().is_none() {
+            // an administrator who declares a queue decides what it receives
+            return subscribed.filter(|_| queue.declared().is_some()).map_or(Ok(()), may_read);
+        }
+
+        let name = &queue.subscription.name;
+        if !is_generated(name) {
+            self.engine.authorize(&session, Action::Consume, Resource::Subscription(name))?;
+        }
+        let meta = self.engine.view.metadata();
+        meta.routes.bindings_to(name, false).try_for_each(|binding| may_read(&binding))
+    }
+
+    /// Waits until [`Self::authorize_subscriber`] fails.
+    pub async fn subscriber_revocation(
+        &self,
+        queue: &FoundQueue,
+        subscribed: Option<&Binding>,
+    ) -> Error {
+        if subscribed.is_none() && queue.subscription.owner().is_none() {
+            return std::future::pending().await;
+        }
+
+        let mut changes = self.engine.access.changes();
+        let mut has_just_changed = true;
+        loop {
+            if let Err(error) = self.authorize_subscriber(queue, subscribed) {
+                return error;
+            }
+            has_just_changed = tokio::select! {
+                _ = changes.changed() => true,
+                // a binding that was authorized before the change may still be on its way
+                () = tokio::time::sleep(PATIENCE), if has_just_changed => false,
+            };
         }
     }
 }

@@ -108,7 +108,7 @@ pub(crate) async fn of_source(client: &Client, link: &str, source: &Terminus<'_>
         let wanted =
             Wanted { text: subscribed, exchange: &exchange, key: &key, selector: &selector };
         jms::keep_subscription(common, &queue, wanted, source.is_durable()).await?;
-        common.subscribe(&queue, &exchange, &key).await?
+        common.subscribe(&queue, &exchange, &key, &mut spec).await?
     } else {
         let temporary = QueueArguments::temporary();
         let (name, queue) =

@@ -2,6 +2,7 @@
 
 use crate::arguments::QueueArguments;
 use crate::client::QueueClient;
+use crate::getter::ConsumerSpec;
 use crate::publisher::Destination;
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -162,21 +163,24 @@ impl QueueClient {
     ) -> Result<(String, FoundQueue), Error> {
         let name = generated_name();
         self.declare(&name, arguments, selector).await?;
-        let found = self.subscribe(&name, exchange, key).await;
+        let found = self.subscribe(&name, exchange, key, &mut ConsumerSpec::default()).await;
         if found.is_err() {
             let _ = self.delete(&name).await; // or else with the connection
         }
         Ok((name, found?))
     }
 
-    /// Binds a queue to an exchange, and finds it for consuming.
+    /// Binds a queue to an exchange, and finds it for a consumer.
     pub async fn subscribe(
         &self,
         queue: &str,
         exchange: &str,
         key: &str,
+        consumer: &mut ConsumerSpec,
     ) -> Result<FoundQueue, Error> {
-        self.bind(queue, exchange, &pattern(exchange, key)).await?;
+        let pattern = pattern(exchange, key);
+        self.bind(queue, exchange, &pattern).await?;
+        consumer.subscribed = Some(self.binding(queue, exchange, &pattern)?);
 
         self.require(Action::Consume, queue).await
     }

@@ -163,13 +163,17 @@ impl QueueClient {
 
     /// Routes the messages of an exchange that match a key to a queue.
     pub async fn bind(&self, queue: &str, exchange: &str, key: &str) -> Result<(), Error> {
-        let binding = Binding {
+        let binding = self.binding(queue, exchange, key)?;
+        self.queues().set_binding(&self.session, &self.ownership, binding, true).await
+    }
+
+    pub(crate) fn binding(&self, queue: &str, exchange: &str, key: &str) -> Result<Binding, Error> {
+        Ok(Binding {
             source: self.full_name(exchange)?,
             key: key.to_owned(),
             destination: self.full_name(queue)?,
             ..Default::default()
-        };
-        self.queues().set_binding(&self.session, &self.ownership, binding, true).await
+        })
     }
 
     /// Deletes a queue with its messages, if it exists.

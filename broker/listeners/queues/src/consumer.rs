@@ -52,6 +52,8 @@ impl Consumer {
         answers: &Answers,
         sink: impl FnOnce(Arc<Ledger>) -> S,
     ) -> Result<(Self, S), Error> {
+        let subscribed = spec.subscribed.clone();
+        gateway.broker().queues.authorize_subscriber(&queue, subscribed.as_ref())?;
         let counted = gateway.broker().quotas().count_stream(&queue.session)?;
         let receiver = attach(gateway, &queue, spec, answers).await?;
         let ledger = receiver.ledger().clone();
@@ -63,7 +65,9 @@ impl Consumer {
             let (gateway, queue, answers) = (gateway.clone(), queue.clone(), answers.clone());
             let sink = sink.clone();
             tokio::spawn(async move {
-                let how = pass_on(receiver, sink, leaving).await;
+                let revoked =
+                    gateway.broker().queues.subscriber_revocation(&queue, subscribed.as_ref());
+                let how = pass_on(receiver, sink, leaving, revoked).await;
                 drop(counted);
                 if how != Leaving::Stopping && deletes_itself(&queue) {
                     let _ = Box::pin(delete_if_unused(&gateway, &queue, &answers)).await;
@@ -126,7 +130,9 @@ async fn pass_on(
     mut receiver: Receiver,
     mut sink: impl Sink,
     mut leaving: oneshot::Receiver<Leaving>,
+    revoked: impl Future<Output = Error>,
 ) -> Leaving {
+    let mut revoked = std::pin::pin!(revoked);
     let how = loop {
         let ready = sink.ready();
         let next = async {
@@ -136,6 +142,7 @@ async fn pass_on(
         let next = tokio::select! {
             biased;
             how = &mut leaving => break how.unwrap_or(Leaving::Lost),
+            error = &mut revoked => Err(error),
             next = next => next,
         };
         match next {

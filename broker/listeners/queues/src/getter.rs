@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::Answers;
-use weir_engine::model::{Lease, Mode, OffsetRange};
+use weir_engine::model::{Binding, Lease, Mode, OffsetRange};
 use weir_engine::queues::FoundQueue;
 use weir_engine::subscribe::response::Counts;
 use weir_engine::subscribe::selector::Selector;
@@ -19,13 +19,15 @@ pub struct ConsumerSpec {
     pub credit: Credit,
     /// Unless it is empty, the consumer receives only what it selects.
     pub selector: String,
+    /// The binding by which it subscribes to a topic. It ends with the grant to read that topic.
+    pub subscribed: Option<Binding>,
 }
 
 /// Attaches to a queue. Its leases last until it leaves, or as long as the queue allows.
 pub(crate) async fn attach(
     gateway: &Gateway,
     queue: &FoundQueue,
-    ConsumerSpec { standing, credit, selector }: ConsumerSpec,
+    ConsumerSpec { standing, credit, selector, .. }: ConsumerSpec,
     answers: &Answers,
 ) -> Result<Receiver, Error> {
     let subscription = &queue.subscription;

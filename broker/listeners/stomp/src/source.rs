@@ -157,7 +157,7 @@ impl Source<'_> {
             return Ok((queue, Ending::Subscription));
         };
         let ending = if is_durable(head) { Ending::Request } else { Ending::Nothing };
-        Ok((client.subscribe(&name, &exchange, &key).await?, ending))
+        Ok((client.subscribe(&name, &exchange, &key, spec).await?, ending))
     }
 
     /// Finds a queue to consume from, and creates it unless it exists. One that exists must have

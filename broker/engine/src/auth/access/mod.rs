@@ -478,6 +478,11 @@ impl Access {
         })
     }
 
+    /// Announces each later change of the grants.
+    pub(crate) fn changes(&self) -> watch::Receiver<InForce> {
+        self.in_force.subscribe()
+    }
+
     /// Waits until a request that was authorized in `generation` is no longer allowed.
     pub(crate) async fn revocation(
         &self,

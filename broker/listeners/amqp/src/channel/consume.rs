@@ -84,7 +84,7 @@ impl Channel {
         let spec = ConsumerSpec {
             standing: Standing { is_passive: false, rank, is_alone: method.exclusive },
             credit: self.consumers.credit(prefetch, method.no_ack),
-            selector: String::new(),
+            ..Default::default()
         };
         let outlet = |ledger| {
             let _ = self.answer(method.nowait, BasicConsumeOk { consumer_tag });
@@ -123,6 +123,7 @@ impl Channel {
         let name = self.queue_name(method.queue)?.to_owned();
         let explain = |error| explain(client, &name, error);
         let queue = require(client, Action::Consume, &name).await?;
+        client.queues().authorize_subscriber(&queue, None)?;
         let id = queue.subscription.id;
         let (getter, _) = match self.consumers.getters.entry(id) {
             Entry::Occupied(known) => known.into_mut(),

@@ -217,7 +217,8 @@ impl Routes {
         self.bindings_from(name, "").cloned().chain(self.bindings_to(name, true)).collect()
     }
 
-    fn bindings_to(&self, name: &str, is_exchange: bool) -> impl Iterator<Item = Arc<Binding>> {
+    /// The bindings whose destination is a topic or an exchange.
+    pub fn bindings_to(&self, name: &str, is_exchange: bool) -> impl Iterator<Item = Arc<Binding>> {
         let later = self.by_destination.range((name.to_owned(), Arc::default())..);
         let named = later.take_while(move |(destination, _)| destination == name);
         named.map(|(_, binding)| binding.clone()).filter(move |b| b.to_exchange == is_exchange)

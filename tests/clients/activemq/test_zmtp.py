@@ -4,6 +4,8 @@ import contextlib
 import socket
 import subprocess
 import threading
+import time
+from collections.abc import Callable
 
 import pytest
 import zmq
@@ -270,3 +272,31 @@ def test_a_second_reply_does_not_answer_the_next_request(context, tmp_path):
                 worker.send(request.headers["reply-to"], request.body, correlation_id=request.headers["correlation-id"])
             assert requester.recv() == body
         worker.do("DISCONNECT")
+
+
+def test_a_worker_that_stops_reading_stops_no_other(context: zmq.Context, proxy: Callable) -> None:
+    front, back = proxy(zmq.PULL, zmq.PUSH)
+    stalled = connected(context, zmq.PULL, back, rcvhwm=1)
+    healthy, sender = connected(context, zmq.PULL, back), connected(context, zmq.PUSH, front, sndhwm=0)
+    count = 15_000
+    for number in range(count):
+        sender.send(b"%5000d" % number)
+
+    received = [-1]
+    while received[-1] < count - 1:
+        received.append(int(healthy.recv()))
+    while len(received) <= count:
+        ready, *_ = zmq.select([stalled, healthy], [], [], PATIENCE)
+        received.append(int(ready[0].recv()))
+    assert sorted(received[1:]) == list(range(count))
+
+
+def test_a_single_worker_that_pauses_receives_all_in_order(context: zmq.Context, proxy: Callable) -> None:
+    front, back = proxy(zmq.PULL, zmq.PUSH)
+    worker, sender = connected(context, zmq.PULL, back, rcvhwm=1), connected(context, zmq.PUSH, front, sndhwm=0)
+    for number in range(3_000):
+        sender.send(b"%20000d" % number)
+    for number in range(3_000):
+        if number % 1_000 == 1:
+            time.sleep(2)  # long enough for its messages to be offered to others
+        assert int(worker.recv()) == number

@@ -24,6 +24,8 @@ use weir_security::Action;
 const PULL_CREDIT: u32 = 1_000;
 /// Time for which their acknowledgements are collected. One costs as much as a small message.
 const ACK_DELAY: Duration = Duration::from_millis(2);
+/// Time after which the messages that a peer does not read are offered to other workers.
+const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What the reply to a request needs.
 struct Request {
@@ -43,7 +45,9 @@ struct State {
     has_sent: Notify,
     /// Their number from which they are acknowledged at once, so that they delay no others.
     sent_max: usize,
-    is_ending: AtomicBool,
+    /// Set while messages return to the subscription instead of being sent.
+    is_returning: AtomicBool,
+    has_stalled: Notify,
 }
 
 impl State {
@@ -57,15 +61,20 @@ struct Outlet(Arc<State>, Arc<Ledger>);
 
 impl Sink for Outlet {
     async fn ready(&self) {
-        self.0.output.room_for_deliveries(|| self.0.is_ending.load(Ordering::Acquire)).await;
+        let State { output, is_returning, has_stalled, .. } = &*self.0;
+        let room = || output.room_for_deliveries(|| is_returning.load(Ordering::Acquire));
+        if tokio::time::timeout(STALL_TIMEOUT, room()).await.is_err() {
+            has_stalled.notify_one();
+            room().await;
+        }
     }
 
     fn deliver(&mut self, messages: Vec<ReceivedMessage>, held: Held) {
-        let State { output, requests, sent, has_sent, sent_max, is_ending } = &*self.0;
+        let State { output, requests, sent, has_sent, sent_max, is_returning, .. } = &*self.0;
         let mut sent = sent.lock(); // until they are noted, the worker must not end
 
         let ids = messages.iter().map(|message| message.ack_id);
-        if is_ending.load(Ordering::Acquire) || output.has_ended() {
+        if is_returning.load(Ordering::Acquire) || output.has_ended() {
             return self.1.settle(ids, &Settlement::Release);
         }
         let mut frames = Vec::new();
@@ -136,8 +145,9 @@ impl Worker {
             requests: replies.then(Mutex::default),
             sent: Mutex::default(),
             has_sent: Notify::new(),
+            has_stalled: Notify::new(),
             sent_max: held_max as usize / 8,
-            is_ending: AtomicBool::new(false),
+            is_returning: AtomicBool::new(false),
         });
         let spec =
             ConsumerSpec { credit: Credit { messages: 0, bytes: None }, ..Default::default() };
@@ -152,8 +162,6 @@ impl Worker {
         client: &mut QueueClient,
         peer: &mut Peer,
     ) -> Result<Infallible, End> {
-        let messages = if self.state.requests.is_some() { 1 } else { PULL_CREDIT };
-        self.consumer.set_credit(Credit { messages, bytes: None });
         let acknowledging = async {
             loop {
                 self.state.has_sent.notified().await;
@@ -164,6 +172,28 @@ impl Worker {
         tokio::select! {
             end = self.take_replies(client, peer) => end,
             never = acknowledging => never,
+            never = self.grant_credit() => match never {},
+        }
+    }
+
+    /// Gives the consumer credit while its peer reads. Messages that waited for a stalled peer would
+    /// fill the backlog, and so stop the senders and all other workers.
+    async fn grant_credit(&self) -> Infallible {
+        let State { output, requests, is_returning, has_stalled, .. } = &*self.state;
+        let messages = if requests.is_some() { 1 } else { PULL_CREDIT };
+        loop {
+            self.consumer.set_credit(Credit { messages, bytes: None });
+            has_stalled.notified().await;
+
+            self.consumer.set_credit(Credit { messages: 0, bytes: None });
+            is_returning.store(true, Ordering::Release);
+            output.wake();
+            // All that was on its way must have returned, or later messages would overtake it.
+            self.consumer.ledger().drain().await;
+            self.consumer.sync().await;
+
+            output.room_for_deliveries(|| false).await;
+            is_returning.store(false, Ordering::Release);
         }
     }
 
@@ -205,7 +235,7 @@ impl Worker {
 
     /// Completes the acknowledgements. A request without a reply goes to another worker.
     pub(crate) async fn close(self, how: Leaving) {
-        self.state.is_ending.store(true, Ordering::Release);
+        self.state.is_returning.store(true, Ordering::Release);
         self.state.output.wake();
         self.state.acknowledge_sent(self.consumer.ledger());
 

@@ -164,3 +164,14 @@ def test_subscribers_and_transactions_end_with_their_grant(tmp_path: Path, conne
         for number in range(len(workers)):
             unaffected.subscribe(f"/queue/own.{number}")
             assert unaffected.take() == "job"
+
+
+def test_a_stopping_broker_invites_its_clients_to_connect_again(tmp_path: Path, connect: Connect) -> None:
+    expected = {Amqp: "CONNECTION_FORCED", Amqp10: "amqp:connection:forced", Stomp: "closed without an ERROR"}
+    with weir(tmp_path, *LISTENERS) as [broker]:
+        subscribers = {protocol: connect(protocol, broker) for protocol in PROTOCOLS}
+        for subscriber in subscribers.values():
+            subscriber.subscribe("/topic/news")
+    for protocol, subscriber in subscribers.items():
+        with pytest.raises(RefusedError, match=expected[protocol]):
+            subscriber.take()

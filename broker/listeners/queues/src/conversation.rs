@@ -152,6 +152,7 @@ async fn run<C: Conversation>(
     // A publish that has failed meanwhile must not look like an orderly end.
     match (end, output.check()) {
         (End::Asked | End::Lost, Err(why)) => End::Refused(why),
+        (End::Refused(stop), Err(why)) if stop.is_stop() => End::Refused(why),
         (end, _) => end,
     }
 }

@@ -14,7 +14,8 @@ use weir_gateway::Gateway;
 use weir_net::Passed;
 use weir_queues::address::namespace_of;
 use weir_queues::{
-    Body, Conversation, LOGIN_FRAME_MAX, Leaving, QueueClient, TransactionIds, publisher_name,
+    Body, ConnectionError as _, Conversation, LOGIN_FRAME_MAX, Leaving, QueueClient,
+    TransactionIds, publisher_name,
 };
 
 /// Shortest interval of heart-beats, ms.
@@ -110,7 +111,8 @@ impl Conversation for Frames<'_> {
             self.wire.send_receipt(id);
         }
         match &end {
-            End::Refused(why) => self.wire.end(Some(why)),
+            // Clients connect again after a closed socket, but some give up after an ERROR.
+            End::Refused(why) if !why.is_stop() => self.wire.end(Some(why)),
             _ => self.wire.end(None),
         }
         tokio::join!(self.wire.output.finish(), self.input.discard());

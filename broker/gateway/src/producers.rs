@@ -184,6 +184,7 @@ impl Producers {
                 client.ids.clone(),
             );
             let sender = sender.only_for(at.0).refusing_when_full(caller.session.is_authorized);
+            let sender = sender.waiting_for_quotas(caller.session.is_authorized);
             let task = tokio::spawn(sender.run());
             let ends_with_topic = caller.session.is_authorized.then(|| task.abort_handle());
             (Arc::new(Producer { buffer, memory: client.memory.clone(), ends_with_topic }), now)

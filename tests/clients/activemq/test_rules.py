@@ -175,3 +175,21 @@ def test_a_stopping_broker_invites_its_clients_to_connect_again(tmp_path: Path, 
     for protocol, subscriber in subscribers.items():
         with pytest.raises(RefusedError, match=expected[protocol]):
             subscriber.take()
+
+
+def test_a_quota_delays_a_message_for_longer_than_a_leader_may_be_missing(tmp_path: Path, connect: Connect) -> None:
+    settings = tmp_path / "settings.yaml"
+    settings.write_text(json.dumps({"quotas": {"default": {"publishBytesPerSecond": "64Ki"}}}))
+    with weir(tmp_path, *LISTENERS, f"--settings={settings}") as [broker], ThreadPoolExecutor(5) as pool:
+        consumer, transacted = connect(Stomp, broker), connect(Stomp, broker)
+        consumer.subscribe("/queue/jobs")
+        transacted.begin()
+        transacted.send("/queue/jobs", "job")
+        consumer.send("/queue/large", "x" * (1 << 20))  # the quota of 16 seconds
+
+        calls = [pool.submit(connect(protocol, broker).send, "/queue/jobs", "job") for protocol in PROTOCOLS]
+        calls.append(pool.submit(connect(Stomp, broker).send, "/queue/jobs", "job", **{"x-delay": 1000}))
+        calls.append(pool.submit(transacted.commit))
+        for call in calls:
+            call.result()
+            assert consumer.take() == "job"

@@ -1,7 +1,7 @@
 //! Publishing to exchanges. Concurrent calls of [`Gateway::publish`] may overtake each other, so
 //! these messages always take the ordered, idempotent producers, also to a leader that is here.
 
-use crate::waiting::{is_deleted, waiting_for};
+use crate::waiting::{is_deleted, unthrottled, waiting_for};
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -263,9 +263,11 @@ impl Publisher {
                 messages: vec![Outgoing { deliver_at_ms: Some(at_ms), ..record.clone().into() }],
                 ..Default::default()
             };
-            let publishing = self.gateway.publish(&self.authorized, request);
+            let publishing = unthrottled(|| async {
+                self.gateway.publish(&self.authorized, request.clone()).await?.remove(0)
+            });
             let stored = waiting_for(self.gateway.broker(), &to.route.targets, publishing).await;
-            if let Err(error) = stored.and_then(|mut results| results.remove(0))
+            if let Err(error) = stored
                 && !is_deleted(self.gateway.broker(), target, &error, &to.has_waited).await
             {
                 return Ok(Copies { first: Some(Err(error)), ..Copies::default() });

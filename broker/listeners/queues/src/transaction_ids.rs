@@ -1,5 +1,6 @@
 //! The transactional ids under which a broker commits for the clients of queue protocols.
 
+use crate::waiting::unthrottled;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use tokio::time::{Instant, sleep};
@@ -58,12 +59,13 @@ impl TransactionIds {
             let attempt = async {
                 let (epoch, sequence) = match id.next {
                     Some(next) => next,
-                    None => {
-                        *id.next.insert((broker.transactions.init(session, &id.name).await?, 1))
-                    }
+                    None => *id.next.insert((
+                        unthrottled(|| broker.transactions.init(session, &id.name)).await?,
+                        1,
+                    )),
                 };
-                let commit = NativeCommit { epoch, sequence, ..commit.clone() };
-                broker.transactions.commit(session, &id.name, commit).await
+                let numbered = || NativeCommit { epoch, sequence, ..commit.clone() };
+                unthrottled(|| broker.transactions.commit(session, &id.name, numbered())).await
             };
             let outcome = attempt.await;
             match outcome {

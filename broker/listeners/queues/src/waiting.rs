@@ -1,4 +1,4 @@
-//! How a publisher waits for queues. Neither a lost subscriber nor a deleted queue makes it fail.
+//! How a publisher waits for queues. No lost subscriber, deleted queue or quota makes it fail.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -15,6 +15,8 @@ const DELETION_TIMEOUT: Duration = Duration::from_secs(1);
 const LOST_BROKER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval at which it looks for that deletion.
 const DELETION_INTERVAL: Duration = Duration::from_millis(10);
+/// Shortest pause after a refusal by a quota.
+const THROTTLED_PAUSE_MIN: Duration = Duration::from_millis(100);
 
 /// Runs `work`, which waits for some queues. Meanwhile the broker deletes those that are temporary
 /// and at a lost broker, so that the work can end.
@@ -68,4 +70,19 @@ pub(crate) async fn is_deleted(
         has_waited.store(is_in_vain, Ordering::Relaxed);
     }
     !broker.has_topic(id)
+}
+
+/// Repeats a call while a quota refuses it. A client of a queue protocol cannot be asked to retry.
+pub(crate) async fn unthrottled<T, F: Future<Output = Result<T, Error>>>(
+    call: impl Fn() -> F,
+) -> Result<T, Error> {
+    loop {
+        let pause = match call().await {
+            Err(Error { kind: ErrorKind::Throttled, retry_after_ms, .. }) => {
+                Duration::from_millis(retry_after_ms.into())
+            }
+            outcome => return outcome,
+        };
+        sleep(pause.max(THROTTLED_PAUSE_MIN)).await;
+    }
 }

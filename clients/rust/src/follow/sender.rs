@@ -99,7 +99,9 @@ pub struct PartitionSender<L: Links> {
     is_patient: bool,
     /// See [`Self::refusing_when_full`].
     refuses_when_full: bool,
-    /// When a patient sender last found the topic full.
+    /// See [`Self::waiting_for_quotas`].
+    waits_for_quotas: bool,
+    /// When it last met a full topic or a quota for which it waits.
     full_at: Option<Instant>,
     /// A batch was stored under the current producer id.
     has_stored: bool,
@@ -144,6 +146,7 @@ impl<L: Links> PartitionSender<L> {
             is_bound: false,
             is_patient: false,
             refuses_when_full: false,
+            waits_for_quotas: false,
             full_at: None,
             has_stored: false,
             next_sequence: 0,
@@ -165,6 +168,12 @@ impl<L: Links> PartitionSender<L> {
     /// each of them would take a new stream for every few.
     pub fn refusing_when_full(mut self, refuses: bool) -> Self {
         self.refuses_when_full = refuses;
+        self
+    }
+
+    /// Whether records outlast their deadline while their leader holds them back for a quota.
+    pub fn waiting_for_quotas(mut self, waits: bool) -> Self {
+        self.waits_for_quotas = waits;
         self
     }
 
@@ -463,7 +472,11 @@ impl<L: Links> PartitionSender<L> {
     /// Handles the notice that a batch waits for a quota. The stream ends if it is not paced yet,
     /// or if records have missed their deadline.
     fn on_throttled(&mut self) -> Option<StreamEnd> {
-        let is_late = self.in_flight.front()?.waiting.is_late(self.options.deadline);
+        if self.waits_for_quotas {
+            self.full_at = Some(Instant::now());
+        }
+        let is_late = self.in_flight.front()?.waiting.is_late(self.options.deadline)
+            && !self.waits_for_quotas;
         let was_paced = std::mem::replace(&mut self.paced, PACED_BATCHES) > 0;
         (is_late || !was_paced).then(|| StreamEnd::Reopen(QUOTA_EXHAUSTED.to_owned()))
     }

@@ -4,11 +4,11 @@
 //! producers.
 
 use crate::links::{Caller, ClientKey, Node, PATIENCE, from_link};
+use crate::publish_memory::{MemoryShare, PublishMemory};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
-use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::AbortHandle;
 use weir_client::follow::{PartitionBuffer, PartitionSender, ProducerIds};
 use weir_client::producer::{Options, Receipt};
@@ -17,8 +17,6 @@ use weir_engine::memory::Reservation;
 use weir_engine::{Broker, Messages};
 use weir_records::Record;
 
-/// Limit of the unacknowledged records of one client, in bytes.
-const CLIENT_BYTES_MAX: usize = 8 << 20;
 /// Limit of producers. Beyond it, the half that was used least recently is closed.
 const PRODUCERS_MAX: usize = 10_000;
 /// Time after which an unused producer is closed.
@@ -29,7 +27,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const IDS: u32 = 32;
 
 struct Client {
-    memory: Arc<Semaphore>,
+    memory: PublishMemory,
     ids: Arc<ProducerIds>,
     /// by topic id and partition, with the time of the last use
     producers: HashMap<(u64, u32), (Arc<Producer>, Instant)>,
@@ -39,8 +37,7 @@ struct Client {
 /// batches are answered.
 pub struct Producer {
     buffer: Arc<PartitionBuffer>,
-    /// that of its client
-    memory: Arc<Semaphore>,
+    memory: PublishMemory,
     /// set if its records count as stored once the topic is deleted
     ends_with_topic: Option<AbortHandle>,
 }
@@ -53,8 +50,8 @@ impl Drop for Producer {
 
 impl Producer {
     /// Waits until its client has memory for `bytes`.
-    pub async fn share(&self, bytes: usize) -> SemaphorePermit<'_> {
-        self.memory.acquire_many(bytes.min(CLIENT_BYTES_MAX) as u32).await.expect("never closed")
+    pub async fn share(&self, bytes: usize) -> MemoryShare<'_> {
+        self.memory.take(bytes).await
     }
 
     /// Adds records of `bytes` to one batch of at most `batch_bytes_max`, which then holds `share`
@@ -63,13 +60,15 @@ impl Producer {
         &self,
         records: &[Record],
         (bytes, batch_bytes_max): (usize, usize),
-        share: SemaphorePermit<'_>,
+        share: MemoryShare<'_>,
         budget: Option<Reservation>,
     ) -> Result<Receipt, Error> {
-        let budget = budget.map(|budget| Box::new(budget) as _);
+        let MemoryShare { shared, reserve } = share;
+        let budget =
+            (budget.is_some() || reserve.is_some()).then(|| Box::new((budget, reserve)) as _);
         let options = options(batch_bytes_max);
         self.buffer
-            .push_all(records, bytes, &options, (&self.memory, share), budget)
+            .push_all(records, bytes, &options, (&self.memory.shared, shared), budget)
             .map_err(from_link)
     }
 }
@@ -168,7 +167,7 @@ impl Producers {
         let now = Instant::now();
         table.close_least_recent();
         let client = table.clients.entry(caller.client()).or_insert_with(|| Client {
-            memory: Arc::new(Semaphore::new(CLIENT_BYTES_MAX)),
+            memory: PublishMemory::of_new_client(),
             ids: Arc::new(ProducerIds::for_partitions(IDS)),
             producers: HashMap::new(),
         });
@@ -187,7 +186,7 @@ impl Producers {
             let sender = sender.waiting_for_quotas(caller.session.is_authorized);
             let task = tokio::spawn(sender.run());
             let ends_with_topic = caller.session.is_authorized.then(|| task.abort_handle());
-            (Arc::new(Producer { buffer, memory: client.memory.clone(), ends_with_topic }), now)
+            (Arc::new(Producer { buffer, memory: client.memory.sibling(), ends_with_topic }), now)
         };
         let (producer, used) = client.producers.entry(at).or_insert_with(start);
         *used = now;

@@ -3,6 +3,7 @@
 import contextlib
 import queue
 import socket
+from collections.abc import Callable
 
 import pika
 import pytest
@@ -487,3 +488,18 @@ def test_unsubscribe_deletes_no_queue_of_a_subscription_that_is_not_durable(conn
     client.do("UNSUBSCRIBE", id=topic, durable="true")
     client.subscribe(f"/amq{jobs}")
     assert client.bodies(1) == ["kept"]
+
+
+@OF_ACTIVEMQ
+def test_the_default_priority_is_that_of_jms_only_in_its_queues(connect: Callable) -> None:
+    topic, of_jms, classic, sender = f"/topic/{unique()}", connect(), connect(), connect()
+    of_jms.subscribe(topic, durable_subscription_name=unique())
+    classic.subscribe(topic, x_max_priority="9")
+    sender.send(topic, "own", priority="7")
+    sender.send(topic, "plain")
+    sender.do("BEGIN", transaction="t")
+    sender.send(topic, "committed", transaction="t")
+    sender.do("COMMIT", transaction="t")
+    sender.send(topic, "delayed", x_delay="200")
+    assert [of_jms.next().headers["priority"] for _ in range(4)] == ["7", "4", "4", "4"]
+    assert [classic.next().headers.get("priority") for _ in range(4)] == ["7", None, None, None]

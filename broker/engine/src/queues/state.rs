@@ -12,6 +12,7 @@ use weir_core::effects::Refusal;
 use weir_core::features::LEVEL_QUEUES;
 use weir_core::machine::metadata::command::{CommandKind, DeleteQueue};
 use weir_core::machine::metadata::index::Metadata;
+use weir_core::machine::metadata::state::Queue;
 
 /// Beginning of the names that brokers give to queues, without their namespace.
 pub const GENERATED_PREFIX: &str = "amq.gen-";
@@ -72,6 +73,12 @@ impl Queues {
     pub fn exists(&self, subscription_id: u64) -> bool {
         let id = weir_core::ids::SubscriptionId(subscription_id);
         self.engine.view.metadata.borrow().subscription_by_id(id).is_some()
+    }
+
+    /// Returns true if the declaration of a queue meets a condition. It is not authorized.
+    pub fn is_declared_as(&self, name: &str, condition: impl FnOnce(&Queue) -> bool) -> bool {
+        let meta = self.engine.view.metadata();
+        meta.subscriptions.get(name).and_then(|found| found.queue.as_deref()).is_some_and(condition)
     }
 
     /// Proposes a command that can be repeated, through changes of the metadata leader.

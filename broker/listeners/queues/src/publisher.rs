@@ -1,7 +1,10 @@
 //! Publishing to exchanges. Concurrent calls of [`Gateway::publish`] may overtake each other, so
 //! these messages always take the ordered, idempotent producers, also to a leader that is here.
 
+use crate::arguments::is_of_jms;
 use crate::waiting::{is_deleted, unthrottled, waiting_for};
+use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -9,6 +12,7 @@ use weir_client::producer::Receipt;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::Routed;
 use weir_engine::queues::{Route, Target};
+use weir_gateway::message::PRIORITY;
 use weir_gateway::{Gateway, Outgoing, Producer, Publish, from_receipt};
 use weir_records::{self as records, Record};
 use weir_security::Session;
@@ -16,6 +20,9 @@ use weir_security::Session;
 /// Memory that is reserved at a time, in bytes. A reservation for each message would cost more
 /// than a small message does.
 const RESERVED_BYTES_MIN: usize = 16 << 10;
+/// The priority that JMS gives a message without one, and a bound for the size of its header.
+const JMS_PRIORITY: &str = "4";
+const JMS_PRIORITY_BYTES: usize = 32;
 
 /// Where a message goes.
 pub struct Destination {
@@ -25,6 +32,8 @@ pub struct Destination {
     route: Route,
     /// for each target, that of the messages without a key
     producers: Vec<Arc<Producer>>,
+    /// Ids of the topics whose copies get [`JMS_PRIORITY`] by default.
+    jms_topics: BTreeSet<u64>,
     /// See [`is_deleted`].
     has_waited: AtomicBool,
 }
@@ -44,6 +53,7 @@ impl Destination {
         Arc::new(Self {
             exchange: self.exchange.clone(),
             keys: self.keys.clone(),
+            jms_topics: self.jms_topics.clone(),
             route: Route { targets, delays: self.route.delays },
             producers,
             has_waited: AtomicBool::new(false),
@@ -76,7 +86,16 @@ impl Destination {
                 return Err(Error::new(ErrorKind::TooLarge, text));
             }
         }
-        Ok(bytes)
+        Ok(if self.jms_topics.is_empty() { bytes } else { bytes + JMS_PRIORITY_BYTES })
+    }
+
+    /// The record that one of the topics stores.
+    pub(crate) fn copy_for<'a>(&self, target: &Target, record: &'a Record) -> Cow<'a, Record> {
+        let mut copy = Cow::Borrowed(record);
+        if self.jms_topics.contains(&target.route.id) && record.header(PRIORITY).is_none() {
+            copy.to_mut().set_header(PRIORITY, JMS_PRIORITY);
+        }
+        copy
     }
 }
 
@@ -138,6 +157,8 @@ pub struct Publisher {
     last: Option<Last>,
     /// bytes that are reserved and not used yet
     reserved: usize,
+    /// Whether its messages have the default priority of JMS in the queues of JMS. Set it first.
+    pub has_jms_priorities: bool,
 }
 
 impl Publisher {
@@ -151,6 +172,7 @@ impl Publisher {
             seed: RandomState::new().hash_one(()) as u32,
             last: None,
             reserved: 0,
+            has_jms_priorities: false,
         }
     }
 
@@ -173,7 +195,11 @@ impl Publisher {
         }
         let route = broker.queues.route(&self.session, &self.namespace, exchange, message)?;
         let producers = route.targets.iter().map(|to| self.producer(to, self.partition(to, None)));
+        let of_jms = |to: &&Target| {
+            self.has_jms_priorities && broker.queues.is_declared_as(&to.topic, is_of_jms)
+        };
         let to = Arc::new(Destination {
+            jms_topics: route.targets.iter().filter(of_jms).map(|to| to.route.id).collect(),
             exchange: exchange.to_owned(),
             keys: message.keys.iter().map(|key| (*key).to_owned()).collect(),
             producers: producers.collect(),
@@ -234,7 +260,8 @@ impl Publisher {
             self.reserved -= bytes;
             // in a batch of its own, its refusal affects no other message
             let batch_bytes_max = if target.may_refuse { 0 } else { target.route.batch_bytes_max };
-            let record = std::slice::from_ref(record);
+            let copy = to.copy_for(target, record);
+            let record = std::slice::from_ref(&*copy);
             let receipt = producer.push(record, (bytes, batch_bytes_max), share, budget);
             match outcome.first {
                 None => outcome.first = Some(receipt),
@@ -260,7 +287,10 @@ impl Publisher {
                 topic: target.topic.clone(),
                 topic_id: target.route.id,
                 partition: Some(self.partition(target, record.key.as_deref())),
-                messages: vec![Outgoing { deliver_at_ms: Some(at_ms), ..record.clone().into() }],
+                messages: vec![Outgoing {
+                    deliver_at_ms: Some(at_ms),
+                    ..to.copy_for(target, record).into_owned().into()
+                }],
                 ..Default::default()
             };
             let publishing = unthrottled(|| async {

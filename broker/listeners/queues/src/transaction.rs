@@ -247,7 +247,7 @@ impl Transaction {
                         records: Vec::new(),
                     };
                     let staged = publishes.entry((topic_id, partition)).or_insert_with(empty);
-                    staged.records.push(record.clone());
+                    staged.records.push(to.copy_for(target, record).into_owned());
                 }
             }
         }

@@ -170,7 +170,8 @@ async fn open(frames: &mut Frames<'_>) -> Result<Session, End> {
         client_id: head.get("client-id").unwrap_or_default().to_owned(),
     };
     let namespace = head.get("host").and_then(namespace_of);
-    let client = QueueClient::open(gateway, transaction_ids, connection, login, namespace)?;
+    let mut client = QueueClient::open(gateway, transaction_ids, connection, login, namespace)?;
+    client.publisher.has_jms_priorities = true;
 
     let beats = format!("{send_ms},{receive_ms}");
     let product = concat!("Weir/", env!("CARGO_PKG_VERSION"));

@@ -209,7 +209,6 @@ def test_a_selector_leaves_other_messages_in_their_queue_and_expired_ones_are_no
         ("COMMIT", {"transaction": "none"}, "Bad transaction"),
         ("SEND", {"destination": "/exchange/none/k"}, "not_found"),
         ("SUBSCRIBE", {"destination": "/amq/queue/none", "id": "1"}, "not_found"),
-        ("SEND", {"destination": "/queue/q", "message-id": "1"}, "Invalid header"),
         ("ACK", {"id": "nothing"}, "Invalid header"),
         ("UNSUBSCRIBE", {"id": "none"}, "No subscription found"),
     ],
@@ -503,3 +502,51 @@ def test_the_default_priority_is_that_of_jms_only_in_its_queues(connect: Callabl
     sender.send(topic, "delayed", x_delay="200")
     assert [of_jms.next().headers["priority"] for _ in range(4)] == ["7", "4", "4", "4"]
     assert [classic.next().headers.get("priority") for _ in range(4)] == ["7", None, None, None]
+
+
+@OF_ACTIVEMQ
+@pytest.mark.parametrize("version", ["1.0", "1.1", "1.2"])
+def test_a_message_keeps_its_id_and_is_settled_by_it(connect: Callable, jobs: str, version: str) -> None:
+    client, ids = connect(version), []
+    connect().send(jobs, "a", "b", "c", amqp_message_id="ID:repeated")
+    for _ in range(2):
+        client.subscribe(jobs, ack="client-individual")
+        ids.append([client.next().headers["message-id"] for _ in range(3)])
+        if len(ids) == 2:
+            client.do("ACK", message_id=ids[1][1])
+        client.do("UNSUBSCRIBE", id=jobs)
+    assert ids[0] == ids[1]
+    client.subscribe(jobs)
+    assert client.bodies(2) == ["a", "c"]
+
+
+@OF_ACTIVEMQ
+def test_stomp_and_jms_see_the_same_message_id(amqp_port: int, connect: Callable) -> None:
+    client, topic = connect(), f"/topic/{unique()}"
+    client.subscribe(topic, ack="client")
+    with contextlib.closing(BlockingConnection(f"127.0.0.1:{amqp_port}", PATIENCE)) as jms:
+        receiver = jms.create_receiver(topic)
+        client.send(topic, "a", "b", message_id="copied from a received message")
+        jms.create_sender(topic).send(Message("c", id="ID:of-jms"))
+        ids = [receiver.receive().id for _ in range(3)]
+    headers = [client.next().headers for _ in range(3)]
+    assert [each["message-id"] for each in headers] == ids and len(set(ids)) == 3
+    assert [each.get("amqp-message-id") for each in headers] == [None, None, "ID:of-jms"]
+
+
+@OF_ACTIVEMQ
+def test_a_late_acknowledgement_by_message_id_settles_only_its_message(connect: Callable, jobs: str) -> None:
+    other, former, present = connect(), connect(), connect()
+    other.send(jobs, "unprocessed", "processed", "last")
+    for client in (other, former):
+        client.subscribe(jobs, ack="client", prefetch_count="1")
+        message_id = client.next().headers["message-id"]
+    for client in (former, other):
+        client.do("DISCONNECT")
+
+    present.subscribe(jobs, ack="client")
+    assert present.bodies(3) == ["unprocessed", "processed", "last"]
+    present.do("ACK", message_id=message_id)
+    present.do("UNSUBSCRIBE", id=jobs)
+    present.subscribe(jobs)
+    assert present.bodies(2) == ["unprocessed", "last"]

@@ -10,12 +10,14 @@
 //! | `session.rs` | the commands |
 //! | `source.rs` | the queue and the consumer that the headers of a SUBSCRIBE ask for |
 //! | `subscription.rs` | messages to the client, until it settles them |
+//! | `ids.rs` | the headers `message-id` and `ack` |
 //! | `message.rs` | the conversion between messages and records |
 
 #![warn(missing_docs)]
 
 pub mod codec;
 mod connection;
+mod ids;
 mod message;
 mod session;
 mod source;

@@ -2,6 +2,7 @@
 //! and all others keep their own.
 
 use crate::codec::{Encoder, Head};
+use crate::ids;
 use crate::wire::{Refusal, Result};
 use bytes::Bytes;
 
@@ -80,7 +81,6 @@ pub(crate) fn record(
     for (name, value) in &head.headers {
         let refuse = |why| Err(Refusal::new("Invalid header", format!("{name} {why}")));
         match name.as_str() {
-            "message-id" => return refuse("is not allowed in SEND; use amqp-message-id"),
             USER_ID if value != user => {
                 let text = format!("{USER_ID} must be {user}, as in the login");
                 return Err(Refusal::new("precondition_failed", text));
@@ -105,6 +105,9 @@ pub(crate) fn record(
             ),
         }
     }
+    if head.get("amqp-message-id").is_none() {
+        add(names::MESSAGE_ID, &ids::generated());
+    }
     reply_to.into_iter().for_each(|address| add(names::REPLY_TO, address));
     let ends = [
         number(head, "expiration")?.map(|ms| now_ms + delay_ms + names::lifetime_ms(ms)),
@@ -119,7 +122,7 @@ pub(crate) fn record(
     Ok((record, if delay_ms > 0 { now_ms + delay_ms } else { 0 }))
 }
 
-fn text<'a>(record: &'a Record, name: &str) -> Option<&'a str> {
+pub(crate) fn text<'a>(record: &'a Record, name: &str) -> Option<&'a str> {
     str::from_utf8(record.header(name)?).ok()
 }
 
@@ -174,6 +177,8 @@ pub(crate) fn write_headers(record: &Record, frame: &mut Encoder<'_>) {
             }
             // plain headers of other protocols, which no broker has checked or applied
             USER_ID | activemq::USER_ID | activemq::DELAY => {}
+            // a client that copies the headers would give its own message this id
+            names::MESSAGE_ID if value.starts_with(ids::GENERATED_PREFIX) => {}
             names::PRIORITY => frame.header("priority", value),
 
             names::EXPIRES_MS => frame.header("expires", value),

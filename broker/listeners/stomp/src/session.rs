@@ -2,9 +2,10 @@
 //! receipt waits for the earlier ones, so that receipts keep their order.
 
 use crate::codec::{Head, Version};
+use crate::ids::is_stable;
 use crate::message;
 use crate::source::{self, Ending, Source, arguments, is_set};
-use crate::subscription::{AckMode, Decision, Subscription, Terms, parse_id};
+use crate::subscription::{AckMode, Decision, Subscription, Terms};
 use crate::wire::{Refusal, Result, Wire};
 use futures::future::join_all;
 use std::collections::{BTreeMap, HashMap};
@@ -32,6 +33,7 @@ const ID_BYTES_MAX: usize = 1_024;
 struct Verdict {
     subscription: u64,
     message: u64,
+    by_stable_id: bool,
     decision: Decision,
 }
 
@@ -313,16 +315,13 @@ impl Session {
     }
 
     fn settle(&mut self, head: &Head, decision: Decision) -> Result {
-        let name = if self.wire.version() == Version::V12 && head.get("message-id").is_none() {
-            "id"
-        } else {
-            "message-id"
-        };
+        let prefers_id = head.get("message-id").is_none()
+            || head.get("id").is_some_and(|id| self.wire.ids.lock().find(id).is_some());
+        let name =
+            if self.wire.version() == Version::V12 && prefers_id { "id" } else { "message-id" };
         let id = required(head, name)?;
-        let (subscription, message) = match parse_id(id) {
-            // as if its subscription had ended: none has the number 0
-            Some([connection, ..]) if connection != self.wire.id => (0, 0),
-            Some([_, subscription, message]) if subscription <= self.last_subscription => {
+        let (subscription, message) = match self.wire.ids.lock().find(id) {
+            Some((subscription, message)) if subscription <= self.last_subscription => {
                 (subscription, message)
             }
             _ => {
@@ -330,7 +329,8 @@ impl Session {
                 return Err(Refusal::new("Invalid header", text));
             }
         };
-        let verdict = Verdict { subscription, message, decision };
+        let by_stable_id = is_stable(id);
+        let verdict = Verdict { subscription, message, by_stable_id, decision };
         if let Some(id) = head.get("transaction") {
             let open = self.transactions.get_mut(id).ok_or_else(|| unknown_transaction(id))?;
             open.staged.hold(&self.client, 2 * size_of::<Verdict>())?;
@@ -342,10 +342,10 @@ impl Session {
     }
 
     /// The messages of a subscription that has ended have returned to their queue.
-    fn apply(&self, Verdict { subscription, message, decision }: &Verdict) {
+    fn apply(&self, Verdict { subscription, message, by_stable_id, decision }: &Verdict) {
         if let Some(of) = self.subscriptions.get(subscription) {
             let how = of.settlement(*decision);
-            of.consumer.ledger().settle(of.take(*message), &how);
+            of.consumer.ledger().settle(of.take(*message, *by_stable_id), &how);
         }
     }
 
@@ -354,7 +354,7 @@ impl Session {
         &mut self,
         OpenTransaction { mut staged, verdicts }: OpenTransaction,
     ) -> Result {
-        for Verdict { subscription, message, decision } in verdicts {
+        for Verdict { subscription, message, by_stable_id, decision } in verdicts {
             let ended = || {
                 Refusal::new(
                     "Bad transaction",
@@ -363,7 +363,7 @@ impl Session {
             };
             let of = self.subscriptions.get(&subscription).ok_or_else(ended)?;
             let how = of.settlement(decision);
-            for id in of.take(message) {
+            for id in of.take(message, by_stable_id) {
                 staged.settle(of.consumer.ledger(), &of.queue.subscription.name, id, &how);
             }
         }

@@ -2,6 +2,7 @@
 //! them with the connection.
 
 use crate::codec::Version;
+use crate::ids::SettledBy;
 use crate::message;
 use crate::source::Ending;
 use crate::wire::{Refusal, Wire};
@@ -11,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::Held;
 use weir_engine::queues::FoundQueue;
+use weir_gateway::message::MESSAGE_ID;
 use weir_gateway::{AckId, ReceivedMessage, Settlement};
 use weir_queues::{
     Consumer, ConsumerSpec, Leaving, Ledger, QueueClient, Sink, Unsettled, arguments, is_deletion,
@@ -46,20 +48,19 @@ pub(crate) struct Terms {
     pub(crate) mode: AckMode,
 }
 
+struct Sent {
+    id: AckId,
+    message_id: Arc<str>,
+    is_redelivered: bool,
+}
+
 struct Deliveries {
     terms: Terms,
     wire: Arc<Wire>,
     ledger: Arc<Ledger>,
     /// The number of the last message, and the unsettled ones by their numbers.
-    unsettled: Mutex<(u64, Unsettled<AckId>)>,
+    unsettled: Mutex<(u64, Unsettled<Sent>)>,
     is_ending: AtomicBool,
-}
-
-/// Returns the numbers of the connection, the subscription and the message in the id of a delivery.
-pub(crate) fn parse_id(id: &str) -> Option<[u64; 3]> {
-    let mut parts = id.splitn(3, '-');
-    let mut next = || parts.next()?.parse().ok();
-    Some([next()?, next()?, next()?])
 }
 
 #[derive(Clone)]
@@ -76,20 +77,29 @@ impl Sink for Outlet {
         if is_ending.load(Ordering::Acquire) || wire.output.has_ended() {
             return; // they stay in the ledger until it is closed
         }
+        let settled_by = match (terms.mode, wire.version()) {
+            (AckMode::Auto, _) => SettledBy::Nothing,
+            (_, Version::V12) => SettledBy::AckHeader,
+            (AckMode::Individual, _) => SettledBy::MessageId,
+            (AckMode::Client, _) => SettledBy::CumulativeMessageId,
+        };
+
         let mut frames = Vec::new();
         for ReceivedMessage { ack_id, record, is_redelivered, .. } in &messages {
             *last += 1;
-            let id = format!("{}-{}-{last}", wire.id, terms.number);
+            let delivery = (terms.number, *last);
+            let published = message::text(record, MESSAGE_ID);
+            let message_id = wire.ids.lock().assign(delivery, published, ack_id, settled_by);
             let headers = |frame: &mut crate::codec::Encoder<'_>| {
                 frame.header("subscription", &terms.id);
                 frame.header(
                     "destination",
                     message::origin(record).as_deref().unwrap_or(&terms.destination),
                 );
-                frame.header("message-id", &id);
+                frame.header("message-id", &message_id);
                 frame.header("redelivered", if *is_redelivered { "true" } else { "false" });
-                if terms.mode != AckMode::Auto && wire.version() == Version::V12 {
-                    frame.header("ack", &id);
+                if let SettledBy::AckHeader = settled_by {
+                    frame.header("ack", &wire.ids.lock().ack(delivery));
                 }
                 message::write_headers(record, frame);
             };
@@ -100,7 +110,10 @@ impl Sink for Outlet {
                 Some(record.value.as_deref().unwrap_or_default()),
             );
             if terms.mode != AckMode::Auto {
-                unsettled.insert(*last, *ack_id);
+                unsettled.insert(
+                    *last,
+                    Sent { id: *ack_id, message_id, is_redelivered: *is_redelivered },
+                );
             }
         }
         wire.output.append(Some(held), frames);
@@ -168,11 +181,24 @@ impl Subscription {
     }
 
     /// Takes the deliveries that the ACK or NACK of a message settles; none if it is settled.
-    pub(crate) fn take(&self, number: u64) -> Vec<AckId> {
+    pub(crate) fn take(&self, number: u64, by_stable_id: bool) -> Vec<AckId> {
         let (_, unsettled) = &mut *self.deliveries.unsettled.lock();
-        let is_cumulative = self.deliveries.terms.mode == AckMode::Client;
-        let taken = unsettled.take(number, is_cumulative).unwrap_or_default();
-        taken.into_iter().map(|(_, id)| id).collect()
+        let Some(named) = unsettled.take(number, false) else { return Vec::new() };
+        // The client may mean an earlier delivery, which other messages had preceded.
+        let may_be_late = by_stable_id && named.iter().any(|(_, sent)| sent.is_redelivered);
+        let is_cumulative = self.deliveries.terms.mode == AckMode::Client && !may_be_late;
+
+        let mut taken = if is_cumulative { unsettled.take_range(..number) } else { Vec::new() };
+        taken.extend(named);
+        self.release_ids(&taken);
+        taken.into_iter().map(|(_, sent)| sent.id).collect()
+    }
+
+    fn release_ids(&self, taken: &[(u64, Sent)]) {
+        let mut ids = self.deliveries.wire.ids.lock();
+        for (_, sent) in taken {
+            ids.release(&sent.message_id);
+        }
     }
 
     pub(crate) fn settlement(&self, decision: Decision) -> Settlement {
@@ -187,7 +213,8 @@ impl Subscription {
     pub(crate) async fn close(self, how: Leaving) {
         let Deliveries { unsettled, is_ending, wire, .. } = &*self.deliveries;
         is_ending.store(true, Ordering::Release);
-        drop(unsettled.lock()); // no further message is being sent
+        // after this lock, no further message is sent
+        self.release_ids(&unsettled.lock().1.take_range(..));
         wire.output.wake();
         self.consumer.sync().await;
         let _ = self.consumer.close(how).await;

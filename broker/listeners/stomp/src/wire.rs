@@ -1,8 +1,9 @@
 //! The frames to a client, and the reasons for which the broker ends a connection.
 
 use crate::codec::{Encoder, Malformed, Version};
+use crate::ids::DeliveryIds;
 use crate::websocket;
-use std::hash::{BuildHasher as _, RandomState};
+use parking_lot::Mutex;
 use std::sync::OnceLock;
 use weir_engine::error::{Class, Error, ErrorKind};
 use weir_queues::{ConnectionError, Output};
@@ -81,16 +82,14 @@ impl From<Malformed> for Refusal {
 pub(crate) struct Wire {
     pub(crate) output: Output<Refusal>,
     pub(crate) version: OnceLock<Version>,
-    /// A random number in the ids of its messages. A client that has connected again may settle a
-    /// message of its former connection, whose other numbers now belong to another one.
-    pub(crate) id: u64,
+    pub(crate) ids: Mutex<DeliveryIds>,
     is_websocket: bool,
 }
 
 impl Wire {
     pub(crate) fn new(is_websocket: bool) -> Self {
-        let id = RandomState::new().hash_one(());
-        Self { output: Output::default(), version: OnceLock::new(), id, is_websocket }
+        let ids = Mutex::new(DeliveryIds::new());
+        Self { output: Output::default(), version: OnceLock::new(), ids, is_websocket }
     }
 
     pub(crate) fn version(&self) -> Version {

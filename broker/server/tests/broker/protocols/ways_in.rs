@@ -124,7 +124,7 @@ pub(super) static ALL: [WayIn; 14] = [
         name: "STOMP",
         schedules: false,
         stores: stomp::stores,
-        adds: &[],
+        adds: &["message-id"],
         publish: |to, sent| Box::pin(stomp::publish(to, sent)),
     },
     WayIn {

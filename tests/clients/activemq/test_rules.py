@@ -5,6 +5,7 @@ import json
 import os
 import signal
 import subprocess
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -193,3 +194,27 @@ def test_a_quota_delays_a_message_for_longer_than_a_leader_may_be_missing(tmp_pa
         for call in calls:
             call.result()
             assert consumer.take() == "job"
+
+
+@pytest.mark.parametrize("protocol", [Amqp10, Stomp])
+def test_an_address_of_another_broker_creates_no_queue_but_finds_one(broker: dict, connect: Connect, protocol: type) -> None:
+    qualified = f"{unique()}::billing"
+    for name in (qualified, "activemq.management", "/management"):
+        with pytest.raises(RefusedError, match="not offered"):
+            connect(protocol, broker).subscribe(f"/queue/{name}")
+        with pytest.raises(RefusedError, match="not offered"):
+            connect(protocol, broker).send(f"/queue/{name}", "refused")
+
+    peer = connect(protocol, broker)
+    peer.send(f"/queues/{qualified}", "creates it")
+    peer.send(f"/queue/{qualified}", "finds it")
+    peer.subscribe(f"/queue/{qualified}")
+    assert [peer.take(), peer.take()] == ["creates it", "finds it"]
+
+
+def test_the_delivery_time_of_artemis_delays_a_message(broker: dict, connect: Connect) -> None:
+    peer, queue, now_ms = connect(Stomp, broker), f"/queue/{unique()}", int(time.time() * 1000)
+    peer.send(queue, "in an hour", _AMQ_SCHED_DELIVERY=now_ms + 3_600_000)
+    peer.send(queue, "soon", _AMQ_SCHED_DELIVERY=now_ms + 500)
+    peer.subscribe(queue)
+    assert peer.take() == "soon"

@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::codec::{Binary, Described, Encode, Fields, Frame, Item, List, Symbols, codes};
 use crate::errors::{Fault, INVALID_FIELD, NOT_FOUND, NOT_IMPLEMENTED, Result, mandatory};
 use crate::message::{Message, read_message};
-use crate::nodes::Tied;
+use crate::nodes::{Tied, create_queue};
 use crate::outbox::Outbox;
 use crate::terminus::{Terminus, address};
 use std::borrow::Cow;
@@ -13,7 +13,7 @@ use std::time::Instant;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::queues::{GENERATED_PREFIX, generated_name};
 use weir_gateway::message::{SENDER, inbox_of};
-use weir_queues::{Address, Body, Confirmations, Copies, Report, activemq, jms};
+use weir_queues::{Address, Body, Confirmations, Copies, Report, activemq};
 use weir_records::Record;
 
 /// The credit of a link. It is renewed when half of it is used.
@@ -60,7 +60,8 @@ impl Report<Option<u32>> for Outcomes {
 }
 
 enum Target {
-    Node(Address),
+    /// With its address as the client has written it.
+    Node(Address, String),
     /// Each message has its own address.
     Relay,
     Coordinator,
@@ -124,10 +125,10 @@ impl Incoming {
             };
             answer = asked.answer(Some(&name));
             tied = (!asked.is_topic()).then(|| Tied::Temporary(name.clone()));
-            Target::Node(address(&name, asked.is_topic())?)
+            Target::Node(address(&name, asked.is_topic())?, name)
         } else if let Some(text) = asked.name().filter(|text| !text.is_empty()) {
             let to = address(text, asked.is_topic())?;
-            prepare(client, &to).await?;
+            prepare(client, text, &to).await?;
             match &to {
                 Address::Queue { name, .. } if inbox_of(name).is_some() => {}
                 Address::Queue { name, .. }
@@ -144,7 +145,7 @@ impl Incoming {
                 _ => drop(client.common.destination(&to, &Record::default()).await?),
             }
             answer = asked.answer(None);
-            Target::Node(to)
+            Target::Node(to, text.to_owned())
         } else {
             answer = asked.answer(None);
             Target::Relay
@@ -276,11 +277,12 @@ impl Incoming {
         }
         activemq::check_properties(&record).map_err(|why| Fault::new(NOT_IMPLEMENTED, why))?;
 
-        let to = match &self.target {
-            Target::Node(to) => Cow::Borrowed(to),
-            _ => Cow::Owned(address(to.unwrap_or_default(), is_to_topic)?),
+        let own = to.unwrap_or_default();
+        let (to, text) = match &self.target {
+            Target::Node(to, text) => (Cow::Borrowed(to), text.as_str()),
+            _ => (Cow::Owned(address(own, is_to_topic)?), own),
         };
-        prepare(client, &to).await?;
+        prepare(client, text, &to).await?;
         if let Address::Exchange { .. } = *to {
             record.set_header(SENDER, client.container.clone());
         }
@@ -331,9 +333,9 @@ impl Incoming {
 }
 
 /// Creates a queue at its first use.
-async fn prepare(client: &mut Client, to: &Address) -> Result {
+async fn prepare(client: &mut Client, text: &str, to: &Address) -> Result {
     match client.common.missing_queue(to).await? {
-        Some(name) => Ok(Box::pin(jms::declare(&client.common, name)).await?),
+        Some(name) => Box::pin(create_queue(&client.common, text, name)).await,
         None => Ok(()),
     }
 }

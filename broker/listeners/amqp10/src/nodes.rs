@@ -2,13 +2,13 @@
 //! topic has a queue that is bound to it.
 
 use crate::client::Client;
-use crate::errors::{Fault, INVALID_FIELD, NOT_FOUND, Result};
+use crate::errors::{Fault, INVALID_FIELD, NOT_FOUND, NOT_IMPLEMENTED, Result};
 use crate::terminus::{Terminus, address};
 use weir_engine::error::Error;
 use weir_engine::queues::FoundQueue;
 use weir_gateway::message::SENDER;
 use weir_queues::jms::{self, Wanted};
-use weir_queues::{Address, ConsumerSpec, QueueArguments, QueueClient};
+use weir_queues::{Address, ConsumerSpec, QueueArguments, QueueClient, activemq};
 use weir_security::Action;
 
 /// A queue that ends with its link.
@@ -51,6 +51,12 @@ pub(crate) async fn resume(client: &Client, link: &str, is_global: bool) -> Resu
     Ok((Tied::Durable(name), topic))
 }
 
+/// Creates the queue that the address `text` names.
+pub(crate) async fn create_queue(client: &QueueClient, text: &str, name: &str) -> Result {
+    activemq::check_new_queue(text, name).map_err(|why| Fault::new(NOT_IMPLEMENTED, why))?;
+    Ok(jms::declare(client, name).await?)
+}
+
 /// What a source stands for.
 pub(crate) struct Node {
     pub(crate) queue: FoundQueue,
@@ -79,7 +85,7 @@ pub(crate) async fn of_source(client: &Client, link: &str, source: &Terminus<'_>
         Address::Exchange { name, key } => (name, key),
         Address::Queue { name: queue, creates } => {
             if creates && common.find(Action::Consume, &queue).await?.is_none() {
-                jms::declare(common, &queue).await?;
+                create_queue(common, source.name().unwrap_or_default(), &queue).await?;
             }
             let queue = common.require(Action::Consume, &queue).await?;
             return Ok(Node { queue, spec, tied, name, is_browsed: source.copies() });

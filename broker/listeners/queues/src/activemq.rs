@@ -8,6 +8,8 @@ use weir_records::Record;
 pub const DELAY: &str = "AMQ_SCHEDULED_DELAY";
 /// Property that only a broker may set. It is not passed on.
 pub const USER_ID: &str = "JMSXUserID";
+/// Property by which Artemis drops duplicates. It is an ordinary property here.
+pub(crate) const DUPLICATE_ID: &str = "_AMQ_DUPL_ID";
 /// Property with the [cause](failure_cause) of a dead letter.
 pub const FAILURE_CAUSE: &str = "dlqDeliveryFailureCause";
 
@@ -68,6 +70,30 @@ pub fn check_address(text: &str, address: &Address) -> Result<(), String> {
     Err(format!(
         "{feature} are not offered; {remedy}. If this is an ordinary name, write it after {literal}"
     ))
+}
+
+/// Explains why the address `text` does not create the queue `name`. An existing queue with such a
+/// name is an ordinary one.
+pub fn check_new_queue(text: &str, name: &str) -> Result<(), String> {
+    let (feature, remedy) = match name {
+        _ if LITERAL.iter().any(|start| text.starts_with(start)) => return Ok(()),
+        "/management" | "activemq.management" | "activemq.notifications" => {
+            ("management addresses", "use the command weir, or the metrics")
+        }
+        _ if name.contains("::") => {
+            ("fully qualified queue names", "name only the queue, or use a shared subscription")
+        }
+        _ => return Ok(()),
+    };
+    Err(format!(
+        "{feature} are not offered; {remedy}. If this is an ordinary name, write it after /queues/"
+    ))
+}
+
+/// Returns the time of delivery that the properties of Artemis ask for, in ms since the epoch, or 0.
+pub(crate) fn scheduled_ms(record: &Record) -> u64 {
+    let text = record.header("_AMQ_SCHED_DELIVERY").and_then(|value| str::from_utf8(value).ok());
+    text.and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
 /// Describes why a record is a dead letter, if it is one.

@@ -1,6 +1,7 @@
 //! The way of a message from a client: to an inbox, into a transaction, or to its queues at once or
 //! after a delay.
 
+use crate::activemq::{DUPLICATE_ID, scheduled_ms};
 use crate::address::Address;
 use crate::client::QueueClient;
 use crate::output::Output;
@@ -63,6 +64,13 @@ impl QueueClient {
             }
         }
 
+        if record.header(DUPLICATE_ID).is_some() {
+            self.warn(
+                DUPLICATE_ID,
+                format_args!("{DUPLICATE_ID} has no effect; let consumers detect duplicates"),
+            );
+        }
+        let at_ms = at_ms.max(scheduled_ms(&record));
         let due_ms = (at_ms > 0 && at_ms > weir_records::now_ms()).then_some(at_ms);
         self.send_routed(destination, &record, due_ms, transaction, peer).await
     }

@@ -197,7 +197,8 @@ impl Session {
     }
 
     async fn send(&mut self, head: &Head, body: Vec<u8>) -> Result {
-        let to = self.address(required(head, "destination")?).await?;
+        let destination = required(head, "destination")?;
+        let to = self.address(destination).await?;
         let reply_to = match head.get("reply-to") {
             Some(destination) => Some(Box::pin(self.reply_to(destination)).await?),
             None => None,
@@ -210,6 +211,7 @@ impl Session {
             None => None,
         };
         if let Some(name) = self.client.missing_queue(&to).await? {
+            source::check_creation(destination, name)?;
             Box::pin(self.client.declare(name, &arguments(head, true)?, "")).await?;
         }
         let copies = self.client.send(&to, record, at_ms, transaction, &self.wire.output).await?;

@@ -6,7 +6,7 @@ use crate::message::{check_transformation, number};
 use crate::wire::{Refusal, Result};
 use weir_engine::queues::FoundQueue;
 use weir_gateway::Credit;
-use weir_queues::activemq::{FOR_EXCLUSIVE, FOR_HISTORY};
+use weir_queues::activemq::{FOR_EXCLUSIVE, FOR_HISTORY, check_new_queue};
 use weir_queues::arguments::KNOWN;
 use weir_queues::jms::{self, Wanted};
 use weir_queues::{Address, ConsumerSpec, QueueArguments, QueueClient};
@@ -49,6 +49,12 @@ pub(crate) fn named_queue(head: &Head, client_id: &str) -> Option<String> {
         .iter()
         .find_map(|header| head.get(header))
         .map(|name| jms::subscription_queue(client_id, name))
+}
+
+/// Refuses to create a queue whose name means something else to other brokers.
+pub(crate) fn check_creation(destination: &str, name: &str) -> Result {
+    check_new_queue(destination, name)
+        .map_err(|why| Refusal::new("Unknown destination", format!("'{destination}': {why}")))
 }
 
 fn check_offered(head: &Head) -> Result {
@@ -129,6 +135,11 @@ impl Source<'_> {
                 ));
             }
             Address::Queue { name, creates: true } => {
+                if let Err(why) = check_creation(destination, &name)
+                    && client.find(Action::Consume, &name).await?.is_none()
+                {
+                    return Err(why);
+                }
                 return Ok((self.queue(client, &name, "", true).await?, Ending::Nothing));
             }
             Address::Queue { name, creates: false } => {

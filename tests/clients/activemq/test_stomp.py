@@ -243,9 +243,10 @@ def test_heart_beats_are_sent_and_expected(stomp_port):
         b"CONNECT\naccept-version:9\n\n\0",
         CONNECT + b"\n\0SEND\nno colon\n\n\0",
         CONNECT + b"\n\0SEND\na:" + b"x" * 70_000,
-        CONNECT + b"\n\0SEND\ndestination:/queue/q\ncontent-length:99999999999\n\n" + b"x" * 17_000_000,
+        CONNECT + b"\n\0SEND\ndestination:/queue/q\n\n" + b"x" * 17_000_000,
+        CONNECT + b"\n\0SEND\ndestination:/queue/q\ncontent-length:99999999999\n\n",
     ],
-    ids=["no login", "version", "header", "long head", "long body"],
+    ids=["no login", "version", "header", "long head", "long body", "long announced body"],
 )
 def test_a_bad_frame_gets_an_error_and_ends_its_connection(stomp_port, sent):
     assert b"ERROR\nmessage:" in exchange(stomp_port, sent, b"the end")

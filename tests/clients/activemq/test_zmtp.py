@@ -300,3 +300,12 @@ def test_a_single_worker_that_pauses_receives_all_in_order(context: zmq.Context,
         if number % 1_000 == 1:
             time.sleep(2)  # long enough for its messages to be offered to others
         assert int(worker.recv()) == number
+
+
+@pytest.mark.differs("libzmq has no limit by default")
+def test_an_oversized_frame_ends_its_connection_before_its_body_is_sent(zmtp_topic: tuple[str, str]) -> None:
+    greeting = b"\xff" + bytes(8) + b"\x7f\3\1" + b"NULL".ljust(52, b"\0")
+    ready = b"\5READY\x0bSocket-Type\0\0\0\4PUSH"
+    with socket.create_connection(("127.0.0.1", port_of(zmtp_topic[1])), PATIENCE) as peer, peer.makefile("rb") as answers:
+        peer.sendall(greeting + bytes([4, len(ready)]) + ready + b"\2" + (17 << 20).to_bytes(8, "big"))
+        assert answers.read().endswith(b"PULL")

@@ -48,6 +48,15 @@ impl Body {
         std::mem::take(&mut self.bytes)
     }
 
+    /// Fails if further bytes, which the client may only have announced, exceed the limit of a message.
+    pub fn check_room(&self, further: u64) -> Result<(), Error> {
+        if further > (MESSAGE_BYTES_MAX - self.bytes.len()) as u64 {
+            let text = format!("a message may have {MESSAGE_BYTES_MAX} bytes");
+            return Err(Error::new(ErrorKind::TooLarge, text));
+        }
+        Ok(())
+    }
+
     /// Adds a part. Fails beyond the limit of a message, or if no memory becomes free in time.
     pub async fn extend(
         &mut self,
@@ -56,10 +65,7 @@ impl Body {
         of: &Session,
     ) -> Result<(), Error> {
         let size = self.bytes.len() + part.len();
-        if size > MESSAGE_BYTES_MAX {
-            let text = format!("a message may have {MESSAGE_BYTES_MAX} bytes");
-            return Err(Error::new(ErrorKind::TooLarge, text));
-        }
+        self.check_room(part.len() as u64)?;
         if size > self.bytes.capacity() {
             let capacity = size.max(2 * self.bytes.len()).min(MESSAGE_BYTES_MAX);
             if capacity > self.unreserved {

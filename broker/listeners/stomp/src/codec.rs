@@ -83,6 +83,14 @@ impl Decoder {
         Self { version: Version::V10, head_bytes_max, stage: Stage::Head { scanned: 0 } }
     }
 
+    /// The announced bytes of the current body that have not arrived.
+    pub fn missing_bytes(&self) -> u64 {
+        match self.stage {
+            Stage::Body { left: Some(left) } => left as u64,
+            _ => 0,
+        }
+    }
+
     /// Returns the next piece with its size. After `None`, call it again with further bytes.
     pub fn decode<'a>(&mut self, bytes: &'a [u8]) -> Result<Option<(Piece<'a>, usize)>, Malformed> {
         let left = match self.stage {

@@ -199,6 +199,7 @@ async fn open(frames: &mut Frames<'_>) -> Result<Session, End> {
 }
 
 async fn read(session: &mut Session, frames: &mut Frames<'_>) -> Result<Infallible, End> {
+    let receipt = |head: &Head| head.get("receipt").map(str::to_owned);
     let (mut head, mut body) = (Head::default(), Body::only());
     loop {
         while let Some(piece) = frames.input.take(|bytes| frames.decoder.decode(bytes))? {
@@ -206,11 +207,12 @@ async fn read(session: &mut Session, frames: &mut Frames<'_>) -> Result<Infallib
                 Piece::Heartbeat => continue,
                 Piece::Head(next) => {
                     head = next;
+                    let announced = body.check_room(frames.decoder.missing_bytes());
+                    announced.map_err(|why| Refusal { receipt: receipt(&head), ..why.into() })?;
                     continue;
                 }
                 Piece::Body(part, is_last) => (part, is_last),
             };
-            let receipt = |head: &Head| head.get("receipt").map(str::to_owned);
             let mut handled = body
                 .extend(part, session.client.broker(), &session.client.session)
                 .await

@@ -49,6 +49,11 @@ pub fn short(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 impl Decoder {
+    /// The announced bytes of the current frame that have not arrived.
+    pub fn missing_bytes(&self) -> u64 {
+        self.open.map_or(0, |(left, _)| left)
+    }
+
     /// Returns the next piece with its size. After `None`, call it again with further bytes.
     pub fn decode<'a>(&mut self, bytes: &'a [u8]) -> Result<Option<(Piece<'a>, usize)>, Malformed> {
         let (start, left, has_more) = match (self.open, bytes) {

@@ -125,6 +125,7 @@ impl Peer {
                 Piece::Command(..) => {}
                 Piece::Part { bytes, ends_frame, ends_message } => {
                     self.body.extend(bytes, by.broker(), &by.session).await?;
+                    self.body.check_room(self.decoder.missing_bytes())?;
                     if ends_frame && self.ends.len() == FRAMES_MAX {
                         let text = format!("a message may have {FRAMES_MAX} frames");
                         return Err(Error::new(ErrorKind::TooLarge, text).into());

@@ -5,12 +5,13 @@ import json
 import socket
 import ssl
 import subprocess
+from collections.abc import Callable
 
 import pika
 import pytest
 import zmq
-from proton import ConnectionException, Delivery, Message, SSLDomain, Terminus
-from proton.reactor import Copy, LinkOption
+from proton import ConnectionException, Delivery, Message, SSLDomain, Terminus, symbol
+from proton.reactor import Container, Copy, LinkOption
 from proton.utils import BlockingConnection, LinkDetached
 from servers import PATIENCE, WEIR, port_of, unique, until, weir
 from test_frames import DECLARE, DISCHARGE, TRANSACTIONAL, of
@@ -410,3 +411,18 @@ def test_the_flag_for_zmtp_is_refused_because_it_has_no_tls(tmp_path):
     ended = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE, check=False)
     assert ended.returncode != 0
     assert "allowPlaintextCredentials" in ended.stderr
+
+
+@pytest.mark.parametrize("user", ["owner", "worker"])
+def test_a_client_id_is_in_use_also_without_manage(server: Server, amqp: Callable, user: str) -> None:
+    def connect(client_id: str) -> None:
+        container = Container()
+        container.container_id = client_id
+        sole = [symbol("sole-connection-for-container")]
+        amqp(server.login(user), container=container, desired_capabilities=sole).create_sender(None)
+
+    taken = unique()
+    connect(taken)
+    connect(unique())
+    with pytest.raises(ConnectionException, match="another connection has the client id"):
+        connect(taken)

@@ -14,15 +14,12 @@ use tokio::sync::Semaphore;
 use weir_engine::Broker;
 use weir_engine::auth::authenticate::{Credential, read_plain};
 use weir_engine::auth::login::Login;
-use weir_engine::error::{Class, Error, ErrorKind};
+use weir_engine::error::{Class, ErrorKind};
 use weir_engine::memory::budget::Connection;
 use weir_net::Stream;
 use weir_queues::address::namespace_of;
-use weir_queues::jms::escaped;
-use weir_queues::{
-    FRAME_MAX, LOGIN_FRAME_MAX, Output, QueueArguments, QueueClient, publisher_name,
-};
-use weir_security::Action;
+use weir_queues::jms::claim_client_id;
+use weir_queues::{FRAME_MAX, LOGIN_FRAME_MAX, Output, QueueClient, publisher_name};
 
 /// The highest channel of a session.
 pub(crate) const CHANNEL_MAX: u16 = 2_047;
@@ -160,22 +157,14 @@ pub(crate) async fn open(
     admitted
 }
 
-/// Takes a client id as the name of a temporary queue. Without the grant for that, it is not unique.
+/// Takes a client id.
 async fn claim(client: &mut QueueClient, id: &str) -> Result {
-    let name = format!("jms.{}", escaped(id));
     client.catch_up().await?;
-    let claimed = async {
-        if client.find(Action::Describe, &name).await?.is_none() {
-            client.declare(&name, &QueueArguments::temporary(), "").await?;
-        }
-        Ok::<_, Error>(())
-    };
-    match claimed.await {
+    match claim_client_id(client, id).await {
         Err(error) if error.kind == ErrorKind::Locked => {
             let text = format!("another connection has the client id {id}");
             Err(Fault { field: Some("container-id"), ..Fault::new(INVALID_FIELD, text) })
         }
-        Err(error) if error.kind != ErrorKind::Denied => Err(error.into()),
-        _ => Ok(()),
+        claimed => Ok(claimed?),
     }
 }

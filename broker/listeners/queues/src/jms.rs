@@ -8,6 +8,7 @@ use crate::arguments::{
 use crate::client::QueueClient;
 use crate::getter::Getter;
 use weir_engine::error::{Error, ErrorKind};
+use weir_engine::queues::GENERATED_PREFIX;
 use weir_security::Action;
 
 /// Redeliveries before a message is moved to [`DEAD_LETTERS`], as in ActiveMQ.
@@ -67,7 +68,44 @@ async fn declare_as(
             declared => return declared,
         }
     }
-    client.declare(name, &plain, selector).await
+    client.declare(name, &plain, selector).await?;
+    if name != DEAD_LETTERS {
+        let text = format!(
+            "queue {name} has no delivery limit, because its creator may not use {DEAD_LETTERS}"
+        );
+        client.warn(DEAD_LETTERS, text);
+    }
+    Ok(())
+}
+
+/// Holds a client id as the name of a temporary queue. Fails with [`ErrorKind::Locked`] if it is in
+/// use. A client that may not manage that queue holds the id only against the other connections of
+/// its principal, so that it can lock nobody else out.
+pub async fn claim_client_id(client: &QueueClient, id: &str) -> Result<(), Error> {
+    match hold_name(client, &format!("jms.{}", escaped(id))).await {
+        Err(error) if error.kind == ErrorKind::Denied => {}
+        held => return held,
+    }
+
+    let principal = escaped(&client.session.principal.to_string());
+    match hold_name(client, &format!("{GENERATED_PREFIX}jms.{principal}.{}", escaped(id))).await {
+        Err(error) if error.kind != ErrorKind::Locked => {
+            client.warn(
+                "client id",
+                format_args!("the client id {id} may not be unique: {}", error.message),
+            );
+            Ok(())
+        }
+        held => held,
+    }
+}
+
+async fn hold_name(client: &QueueClient, name: &str) -> Result<(), Error> {
+    if client.find(Action::Describe, name).await?.is_some() {
+        return Ok(());
+    }
+    // It keeps no message, because a full queue would end the connection.
+    client.declare(name, &QueueArguments::temporary(), "1 = 0").await
 }
 
 /// Deletes the queue of a subscription if it exists, and fails if it has consumers.

@@ -88,9 +88,14 @@ pub struct Client {
 impl Client {
     /// Connects as clients do by default.
     pub async fn connect(to: impl ToSocketAddrs) -> Result<Self, Closed> {
+        Self::with_frame_max(to, FRAME_MAX).await
+    }
+
+    /// Connects, and asks for frames of at most `frame_max` bytes.
+    pub async fn with_frame_max(to: impl ToSocketAddrs, frame_max: u32) -> Result<Self, Closed> {
         let stream = TcpStream::connect(to).await.map_err(|e| Closed(LOST, e.to_string()))?;
         let _ = stream.set_nodelay(true);
-        Self::open(stream, "PLAIN", "\0guest\0guest", "/").await
+        Self::handshake(stream, "PLAIN", "\0guest\0guest", "/", frame_max).await
     }
 
     /// Logs in, and opens the channel.
@@ -99,6 +104,16 @@ impl Client {
         mechanism: &str,
         response: &str,
         virtual_host: &str,
+    ) -> Result<Self, Closed> {
+        Self::handshake(stream, mechanism, response, virtual_host, FRAME_MAX).await
+    }
+
+    async fn handshake(
+        stream: impl Stream + 'static,
+        mechanism: &str,
+        response: &str,
+        virtual_host: &str,
+        frame_max: u32,
     ) -> Result<Self, Closed> {
         let mut client =
             Self { stream: Box::new(stream), unread: Vec::new(), next: Received::default() };
@@ -117,9 +132,7 @@ impl Client {
             locale: short("en_US"),
         };
         client.call(login).await?;
-        client
-            .send(ConnectionTuneOk { channel_max: CHANNEL, frame_max: FRAME_MAX, heartbeat: 0 })
-            .await;
+        client.send(ConnectionTuneOk { channel_max: CHANNEL, frame_max, heartbeat: 0 }).await;
         client
             .call(ConnectionOpen { virtual_host: short(virtual_host), ..Default::default() })
             .await?;

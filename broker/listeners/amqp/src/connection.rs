@@ -26,6 +26,8 @@ struct Connection {
     client: Client,
     login: Arc<Login>,
     transport: Arc<budget::Connection>,
+    /// Whether the client has closed it because of a frame, so that its deliveries have failed.
+    has_refused_frame: bool,
     /// `None` for one that waits for `channel.close-ok`
     channels: BTreeMap<u16, Option<Box<Channel>>>,
 }
@@ -66,7 +68,13 @@ impl Conversation for Frames<'_> {
     async fn open(&mut self) -> Result<Connection, End> {
         let Self { server, transport, header, ref mut input, output } = *self;
         let (client, login) = handshake::open(server, transport, header, input, output).await?;
-        Ok(Connection { client, login, transport: transport.clone(), channels: BTreeMap::new() })
+        Ok(Connection {
+            client,
+            login,
+            transport: transport.clone(),
+            has_refused_frame: false,
+            channels: BTreeMap::new(),
+        })
     }
 
     fn timed_out() -> End {
@@ -82,6 +90,7 @@ impl Conversation for Frames<'_> {
     }
 
     async fn close(connection: Connection, how: Leaving) -> QueueClient {
+        let how = if connection.has_refused_frame { Leaving::Lost } else { how };
         join_all(connection.channels.into_values().flatten().map(|channel| channel.close(how)))
             .await;
         connection.client.common
@@ -194,7 +203,10 @@ impl Connection {
     /// Handles a method on channel 0.
     async fn handle_own(&mut self, method: &Method<'_>) -> Result<(), End> {
         let handled = match method {
-            Method::ConnectionClose(_) => return Err(End::Asked),
+            Method::ConnectionClose(close) => {
+                self.has_refused_frame = close.reply_code == Code::FrameError as u16;
+                return Err(End::Asked);
+            }
             Method::ConnectionUpdateSecret(update) => {
                 let Self { client, transport, login, .. } = &*self;
                 let updated =

@@ -4,7 +4,7 @@
 use crate::codec::methods::{BasicCancel, BasicDeliver, BasicGetOk};
 use crate::codec::{Method, Short};
 use crate::errors::{Exception, Result, refuse};
-use crate::message::{Address, write_message};
+use crate::message::{Address, Oversized, write_message};
 use crate::output::Output;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -19,6 +19,9 @@ use weir_records::Record;
 
 /// Bytes of the frames of a delivery beside its body, for most messages.
 const FRAMES_BYTES: usize = 160;
+/// Failed deliveries after which headers must fit `frame_max`. A strict library closes its
+/// connection at each delivery of a larger frame.
+const OVERSIZED_ATTEMPTS_MAX: u32 = 3;
 
 /// What a client decides about a delivery.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -156,7 +159,9 @@ impl Deliveries {
         };
         let failures =
             if source.shows_failures { message.delivery_attempt.saturating_sub(1) } else { 0 };
-        write_message(self.to, method, &message.record, failures, out);
+        let is_shortened = message.delivery_attempt > OVERSIZED_ATTEMPTS_MAX;
+        let oversized = if is_shortened { Oversized::Shorten } else { Oversized::Send };
+        write_message(self.to, method, &message.record, failures, oversized, out);
     }
 
     /// Sends messages. After the end of the channel, they stay in their ledger until it is closed.
@@ -217,8 +222,9 @@ impl Deliveries {
                 routing_key,
                 ..Default::default()
             };
-            self.output
-                .push(Some(held), |out| write_message(self.to, method.into(), reply, 0, out));
+            self.output.push(Some(held), |out| {
+                write_message(self.to, method.into(), reply, 0, Oversized::Send, out)
+            });
         }
     }
 

@@ -8,7 +8,7 @@ use crate::client::Client;
 use crate::codec::methods::{BasicPublish, BasicReturn, ConnectionBlocked, ConnectionUnblocked};
 use crate::codec::{Payload, Short};
 use crate::errors::{Code, Exception, Result, refuse};
-use crate::message::{Incoming, inbox_of, write_message};
+use crate::message::{Incoming, Oversized, inbox_of, write_message};
 use bytes::Bytes;
 use std::sync::Arc;
 use weir_engine::error::ErrorKind;
@@ -127,6 +127,8 @@ impl Channel {
             routing_key: Short::truncated(&message.key),
         };
         let to = (self.number, self.output.frame_max());
-        self.output.push(held, |out| write_message(to, method.into(), &message.record, 0, out));
+        self.output.push(held, |out| {
+            write_message(to, method.into(), &message.record, 0, Oversized::Send, out)
+        });
     }
 }

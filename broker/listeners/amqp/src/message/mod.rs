@@ -1,10 +1,12 @@
 //! Messages as records. Each property and each entry of the table `headers` is one header of the
 //! record, and the header [`TYPES`](weir_gateway::message::TYPES) restores the types of the entries.
 
+mod fit;
 mod incoming;
 mod outgoing;
 mod values;
 
+pub(crate) use fit::Oversized;
 pub(crate) use incoming::Incoming;
 pub(crate) use outgoing::{Address, write_message};
 pub(crate) use values::{integer, text_of, type_name};

@@ -1,6 +1,7 @@
 //! From a record of any protocol to the frames of a message. No record makes this fail: a header
 //! that does not fit its type has its usual one, and one that AMQP cannot express is left out.
 
+use super::fit::{Oversized, shortened};
 use super::values::value_of;
 use super::{KEY, PROPERTY, REPLY_QUEUE, is_inbox, usual_type};
 use crate::codec::{Array, Frame, Method, Payload, Properties, Short, Table, Value, write_content};
@@ -43,6 +44,7 @@ pub(crate) fn write_message(
     method: Method<'_>,
     record: &Record,
     failures: u32,
+    oversized: Oversized,
     out: &mut Vec<u8>,
 ) {
     let mut table = Vec::new();
@@ -95,6 +97,10 @@ pub(crate) fn write_message(
     let end_ms = end.and_then(|end| names::instant_ms(end));
     let left_ms = end_ms.map(|ms| ms.saturating_sub(weir_records::now_ms()).to_string());
     properties.expiration = properties.expiration.or(left_ms.as_deref().map(Short::truncated));
+
+    let fitting =
+        (oversized == Oversized::Shorten).then(|| shortened(properties, frame_max)).flatten();
+    properties.headers = fitting.as_deref().map(Table::encoded).or(properties.headers);
 
     Frame { channel, payload: Payload::Method(method) }.encode(out);
     write_content(channel, properties, record.value.as_deref().unwrap_or_default(), frame_max, out);

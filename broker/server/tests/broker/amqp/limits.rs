@@ -142,3 +142,33 @@ async fn a_client_that_says_goodbye_closes_its_socket_first() {
     assert_eq!(code(client.next().await), weir_amqp_client::LOST, "not without a limit");
     broker.running.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn headers_beyond_frame_max_are_shortened_once_deliveries_keep_failing() {
+    let broker = single().await;
+    let mut publisher = connect(&broker.running).await;
+    publisher.declare("q", &[]).await.unwrap();
+    let headers = table(&[("large", Value::Text(&[b'x'; 10_000])), ("small", Value::I32(1))]);
+    let headers = Some(Table::decode(&headers).unwrap());
+    assert!(
+        publisher
+            .store(("", "q"), Properties { headers, ..Default::default() }, b"m")
+            .await
+            .unwrap()
+    );
+
+    for is_whole in [true, true, true, false] {
+        let mut strict =
+            weir_amqp_client::Client::with_frame_max(super::address(&broker.running), 4_096)
+                .await
+                .unwrap();
+        strict.consume("q", 1).await.unwrap();
+        let message = strict.next().await.unwrap();
+        let headers = message.properties().headers.unwrap();
+        assert_eq!(headers.get("small"), Some(Value::I32(1)));
+        assert_eq!(headers.get("large").is_some(), is_whole);
+        assert_eq!(headers.get("x-weir-omitted-headers"), (!is_whole).then_some(Value::I64(1)));
+        strict.call(ConnectionClose { reply_code: 501, ..Default::default() }).await.unwrap();
+    }
+    broker.running.stop().await;
+}

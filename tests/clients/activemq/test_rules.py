@@ -218,3 +218,14 @@ def test_the_delivery_time_of_artemis_delays_a_message(broker: dict, connect: Co
     peer.send(queue, "soon", _AMQ_SCHED_DELIVERY=now_ms + 500)
     peer.subscribe(queue)
     assert peer.take() == "soon"
+
+
+def test_only_a_commit_returns_an_unroutable_message(broker: dict, connect: Connect) -> None:
+    peer, returned = connect(Amqp, broker), []
+    peer.begin()
+    peer.channel.add_on_return_callback(lambda *message: returned.append(message[-1]))
+    for body, end in [("rolled back", peer.channel.tx_rollback), ("committed", peer.commit)]:
+        peer.channel.basic_publish("", unique(), body, mandatory=True)
+        end()
+    peer.connection.process_data_events()
+    assert returned == [b"committed"]

@@ -31,11 +31,12 @@ impl Channel {
     }
 
     pub(super) async fn commit(&mut self, client: &mut Client) -> Result {
-        let Open { staged, settled } = self.end_transaction()?;
+        let Open { staged, settled, returns } = self.end_transaction()?;
         staged.commit(client, None).await.map_err(|error| match error.kind {
             ErrorKind::BacklogFull => Exception { code: Code::PreconditionFailed, ..error.into() },
             _ => error.into(),
         })?;
+        self.output.append(None, returns);
         self.end_deliveries(&settled, None);
         self.consumers.sync().await;
         self.answer(false, TxCommitOk {})

@@ -78,7 +78,7 @@ impl Channel {
     async fn end_publish(&mut self, client: &mut Client, mut publish: Publish) -> Result {
         let copies = self.send(client, &mut publish).await?;
         if copies.is_none() && publish.is_mandatory {
-            self.send_back(client, &publish.message);
+            self.send_back(client, &publish.message)?;
         }
         if self.transaction.is_none() {
             self.confirms.add(client, copies.unwrap_or_default()).await;
@@ -117,9 +117,7 @@ impl Channel {
     }
 
     /// Returns a message that no queue receives.
-    fn send_back(&self, client: &Client, message: &Incoming) {
-        // without memory, no further requests are read until the client has taken it
-        let held = client.answers.try_take(weir_records::encoded_bytes_max(&message.record));
+    fn send_back(&mut self, client: &Client, message: &Incoming) -> Result {
         let method = BasicReturn {
             reply_code: Code::NoRoute as u16,
             reply_text: Short::truncated(Code::NoRoute.name()),
@@ -127,8 +125,17 @@ impl Channel {
             routing_key: Short::truncated(&message.key),
         };
         let to = (self.number, self.output.frame_max());
-        self.output.push(held, |out| {
-            write_message(to, method.into(), &message.record, 0, Oversized::Send, out)
-        });
+        let mut frames = Vec::new();
+        write_message(to, method.into(), &message.record, 0, Oversized::Send, &mut frames);
+
+        match &mut self.transaction {
+            Some(open) => {
+                open.staged.hold(client, frames.len())?;
+                open.returns.extend(frames);
+            }
+            // without memory, no further requests are read until the client has taken it
+            None => self.output.append(client.answers.try_take(frames.len()), frames),
+        }
+        Ok(())
     }
 }

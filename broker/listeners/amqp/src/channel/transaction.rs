@@ -8,6 +8,8 @@ use weir_queues::Transaction;
 pub(super) struct Open {
     pub(super) staged: Transaction,
     pub(super) settled: Vec<(u64, Delivery)>,
+    /// The frames of `basic.return`, which are sent only with the commit.
+    pub(super) returns: Vec<u8>,
 }
 
 impl Open {

@@ -229,3 +229,9 @@ def test_only_a_commit_returns_an_unroutable_message(broker: dict, connect: Conn
         end()
     peer.connection.process_data_events()
     assert returned == [b"committed"]
+
+
+@pytest.mark.parametrize("kind", ["queue", "topic"])
+def test_a_selector_on_a_field_of_the_delivery_is_refused(broker: dict, connect: Connect, kind: str) -> None:
+    with pytest.raises(RefusedError, match="cannot read JMSXDeliveryCount"):
+        connect(Stomp, broker).subscribe(f"/{kind}/{unique()}", selector="JMSXDeliveryCount = 1")

@@ -49,6 +49,7 @@ impl Browser {
             let text = "a subscription with a filter cannot be browsed; use weir subscription peek";
             return Err(Error::new(ErrorKind::InvalidMode, text));
         }
+        Selector::check(selector)?;
         let selectors = [Selector::parse(&spec.selector)?, Selector::parse(selector)?];
         let getter = Getter::open(gateway, &queue, answers).await?;
         Ok(Self {

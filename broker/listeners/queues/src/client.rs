@@ -137,7 +137,7 @@ impl QueueClient {
         arguments: &QueueArguments,
         selector: &str,
     ) -> Result<(), Error> {
-        weir_engine::subscribe::selector::Selector::parse(selector)?;
+        weir_engine::subscribe::selector::Selector::check(selector)?;
         self.broker().quotas().admit_request(&self.session).await?;
         let mut spec = arguments.spec(&self.full_name(name)?)?;
         spec.subscription.selector = selector.to_owned();

@@ -31,6 +31,7 @@ pub(crate) async fn attach(
     answers: &Answers,
 ) -> Result<Receiver, Error> {
     let subscription = &queue.subscription;
+    Selector::check(&selector)?;
     if Selector::parse(&selector)?.is_some() && subscription.spec.mode() != Mode::Shared {
         let text = format!("a selector needs the mode shared, which {} lacks", subscription.name);
         return Err(Error::new(ErrorKind::InvalidMode, text));

@@ -3,16 +3,17 @@
 import contextlib
 import json
 import os
+import shutil
 import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
 import pytest
 from peers import PROTOCOLS, Amqp, Amqp10, Login, Peer, RefusedError, Stomp
-from servers import PATIENCE, WEIR, unique, until, weir
+from servers import unique, until, weir
 from test_security import Server
 
 pytestmark = [
@@ -235,3 +236,32 @@ def test_only_a_commit_returns_an_unroutable_message(broker: dict, connect: Conn
 def test_a_selector_on_a_field_of_the_delivery_is_refused(broker: dict, connect: Connect, kind: str) -> None:
     with pytest.raises(RefusedError, match="cannot read JMSXDeliveryCount"):
         connect(Stomp, broker).subscribe(f"/{kind}/{unique()}", selector="JMSXDeliveryCount = 1")
+
+
+@pytest.fixture
+def small_disk(tmp_path: Path) -> Iterator[Path]:
+    """A file system in memory. Mounting it needs root."""
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=800m", "tmpfs", tmp_path], check=True)
+    yield tmp_path
+    subprocess.run(["umount", "--lazy", tmp_path], check=True)
+
+
+@pytest.mark.skipif(os.environ.get("NEXTEST_PROFILE") == "unprivileged", reason="it needs root")
+def test_publishers_wait_while_the_disk_is_full(small_disk: Path, connect: Connect) -> None:
+    with ThreadPoolExecutor(3) as pool, weir(small_disk, *LISTENERS) as [broker]:
+        consumer, probe, blocked = connect(Stomp, broker), connect(Amqp, broker), []
+        consumer.subscribe("/queue/jobs")
+        probe.connection.add_on_connection_blocked_callback(lambda *notice: blocked.append(notice))
+        probe.channel.queue_declare("probe")
+        probe.begin()  # so that a message before the block cannot fail
+
+        with (small_disk / "ballast").open("w") as ballast:
+            os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(small_disk).free - (16 << 20))
+        until(lambda: probe.channel.basic_publish("", "probe", "") or probe.connection.process_data_events() or blocked)
+        sends = [pool.submit(connect(protocol, broker).send, "/queue/jobs", "job") for protocol in PROTOCOLS]
+        assert not wait(sends, timeout=1).done
+
+        (small_disk / "ballast").unlink()
+        for send in sends:
+            send.result()
+            assert consumer.take() == "job"

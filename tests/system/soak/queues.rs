@@ -50,14 +50,17 @@ impl Ledgers {
         assert!(!self.committed.is_empty(), "no transaction was committed");
         eventually("the queues are known", async || client.refresh().await).await;
         let read = async |queue: &str| {
-            let values = read_all(client, queue, 1).await.into_iter().map(|m| m.record.value.unwrap());
-            let mut numbers = Vec::from_iter(values.map(|v| u64::from_be_bytes(v[..].try_into().unwrap())));
+            let values =
+                read_all(client, queue, 1).await.into_iter().map(|m| m.record.value.unwrap());
+            let mut numbers =
+                Vec::from_iter(values.map(|v| u64::from_be_bytes(v[..].try_into().unwrap())));
             numbers.sort_unstable();
             numbers
         };
 
         let [debits, credits] = &self.queues;
-        eventually_is("all are whole", true, async || read(debits).await == read(credits).await).await;
+        eventually_is("all are whole", true, async || read(debits).await == read(credits).await)
+            .await;
         let stored = read(debits).await;
         assert!(stored.is_sorted_by(|a, b| a < b), "a transaction is stored twice");
         assert!(self.committed.is_subset(&BTreeSet::from_iter(stored)), "a transaction is lost");

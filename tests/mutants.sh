@@ -30,6 +30,7 @@ declare -A suites=(
   [compaction]="-p weir-sim --lib"
   [engine]="-p weir-engine --lib"
   [gateway]="--workspace --test broker" # the features of the ordinary tests
+  [queues]="-p weir-queues --lib"
   [client]="-p weir-client --lib"
   [store]="--workspace --test store"
 )
@@ -38,6 +39,7 @@ all_tests() {
   case $1 in
     broker/engine/*) echo 'engine/subscribe::|access::tests|latest::tests' ;;
     broker/gateway/*) echo gateway/gateway:: ;;
+    broker/listeners/*) echo queues/. gateway/amqp:: ;;
     broker/store/*) echo store/. ;;
     clients/rust/*) echo client/follow:: ;;
     *) echo core/. scenarios/. compaction/. seeds/. ;;
@@ -308,6 +310,12 @@ mutate "memory: acknowledged records keep a topic full" scenarios/memory:: $size
 mutate "memory: a temporary queue drops records" scenarios/memory:: $sizes '} else if topic.is_temporary {' '} else if false {'
 mutate "memory: the smallest topic yields" scenarios/memory:: $sizes 'sizes.into_iter().max()' 'sizes.into_iter().min()'
 mutate "memory: a single large message never yields" scenarios/memory:: $sizes 'self.free_memory(id, 0);' ''
+
+queues=broker/listeners/queues/src
+mutate "confirm: a refused message is confirmed" gateway/a_burst_to_a_full_queue $queues/publisher.rs 'outcome = Err(error);' 'outcome = Ok(());'
+mutate "confirm: a connection that has lost a message closes in good order" gateway/has_lost_a_message $queues/conversation.rs '(End::Asked | End::Lost, Err(why))' '(End::Lost, Err(why))'
+mutate "settlement: a cumulative one takes later deliveries" queues/unsettled:: $queues/unsettled.rs 'self.take_range(..tag)' 'self.take_range(..)'
+mutate "commit: it lacks its acknowledgements" gateway/gets_rejections_and_transactions $queues/transaction.rs 'acks.push(ack);' 'drop(ack);'
 
 store=broker/store/src
 mutate "store: a payload file is deleted before its rows are synced" store/files_are_deleted $store/rocks/collect.rs 'store.sync()?;' ''

@@ -9,6 +9,7 @@ use weir_tidy::{files, production, read, root};
 /// Every crate of the workspace, with the others that it imports outside of tests. Names lack the
 /// prefix `weir-`.
 const IMPORTS: &[(&str, &str)] = &[
+    ("accounting", ""),
     ("checker", ""),
     ("harness", "proto"),
     ("amqp-client", "amqp harness"),

@@ -1,0 +1,108 @@
+//! The broker processes of a run. Unlike those of `weir serve`, they stay down until told to start.
+
+use crate::scenario::steps::Fault;
+use serde_json::json;
+use std::io::{BufRead as _, BufReader};
+use std::net::SocketAddr;
+use std::process::{Command, Stdio};
+use tempfile::TempDir;
+use weir_harness::{Addresses, Broker, Signal, eventually, free_address, is_ready, programs};
+
+#[derive(Clone, Copy)]
+pub(super) struct Ports {
+    pub native: Addresses,
+    pub amqp: SocketAddr,
+}
+
+pub(super) struct Brokers {
+    pub ports: Vec<Ports>,
+    processes: Vec<Option<Broker>>,
+    folder: TempDir,
+}
+
+impl Brokers {
+    pub(super) async fn start(count: usize) -> Self {
+        let ports = (0..count).map(|_| Ports { native: Addresses::free(), amqp: free_address() });
+        let mut brokers = Self {
+            ports: ports.collect(),
+            processes: (0..count).map(|_| None).collect(),
+            folder: tempfile::tempdir().unwrap(),
+        };
+        brokers.recover().await;
+        brokers
+    }
+
+    fn spawn(&self, index: usize) -> Broker {
+        let name = format!("weir-{index}");
+        let ports = self.ports[index];
+        let listener = |protocol: &str, address: SocketAddr| {
+            json!({
+                "name": protocol, "protocol": protocol, "port": address.port(),
+                "tls": "Off", "authentication": ["anonymous"],
+            })
+        };
+        let settings = json!({
+            "listeners": [listener("grpc", ports.native.client), listener("amqp", ports.amqp)],
+            "authorization": {"mode": "Off"},
+            "declare": "all",
+        });
+        let file = self.folder.path().join(format!("{name}.yaml"));
+        std::fs::write(&file, settings.to_string()).unwrap();
+
+        let peers = self.ports.iter().enumerate();
+        let peers = peers.map(|(index, ports)| format!("weir-{index}={}", ports.native.peer));
+        let mut command = Command::new(programs().join("weir-broker"));
+        command.args(["--name", &name, "--peers", &Vec::from_iter(peers).join(",")]);
+        command.arg("--settings").arg(file).stderr(Stdio::piped());
+        let mut broker = Broker::spawn(&mut command, &self.folder.path().join(&name), ports.native);
+
+        // The audit log has a line for each declaration, which would bury the errors.
+        let log = BufReader::new(broker.child.stderr.take().unwrap()).lines().map_while(Result::ok);
+        let errors = log.filter(|line| !line.contains(r#""target":"audit""#));
+        std::thread::spawn(move || errors.for_each(|line| eprintln!("{name}: {line}")));
+        broker
+    }
+
+    /// Returns once the brokers no longer run.
+    pub(super) async fn fail(&mut self, brokers: &[usize], fault: Fault) {
+        self.assert_running();
+        let signal = match fault {
+            Fault::Stop => Signal::TERM,
+            Fault::Kill => Signal::KILL,
+            Fault::Freeze => Signal::STOP,
+        };
+        for index in brokers {
+            self.processes[*index].as_ref().unwrap().child.process().signal(signal);
+        }
+
+        for index in brokers.iter().filter(|_| fault != Fault::Freeze) {
+            let mut child = self.processes[*index].take().unwrap().child;
+            let status = eventually("the broker ends", async || child.try_wait().unwrap()).await;
+            assert!(status.success() || fault == Fault::Kill, "broker {index} stops: {status}");
+        }
+    }
+
+    /// Starts or continues all brokers, and waits until they are ready.
+    pub(super) async fn recover(&mut self) {
+        for index in 0..self.ports.len() {
+            match &self.processes[index] {
+                Some(broker) => broker.child.process().signal(Signal::CONT),
+                None => self.processes[index] = Some(self.spawn(index)),
+            }
+        }
+
+        for ports in self.ports.clone() {
+            eventually("the broker is ready", async || {
+                self.assert_running();
+                is_ready(ports.native.metrics).await
+            })
+            .await;
+        }
+    }
+
+    pub(super) fn assert_running(&mut self) {
+        for broker in self.processes.iter_mut().flatten() {
+            assert_eq!(broker.child.try_wait().unwrap(), None, "a broker has ended by itself");
+        }
+    }
+}

@@ -11,6 +11,8 @@ from typing import Any, NamedTuple
 HERE = Path(__file__).resolve().parent
 BEGIN = "<!-- `make generate` writes: tests/differential/intended.toml -->"
 END = "<!-- end of generated text -->"
+# The rows on priorities: this delivery is the oldest message, whatever its priority is.
+OLDEST_DELIVERY = 8
 # For each original, its guide, and the heading of each key's column.
 GUIDES = {
     "rabbitmq": ("rabbitmq.md", {"subject": "subject", "weir": "in Weir", "reason": "reason"}),

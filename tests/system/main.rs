@@ -14,6 +14,7 @@ mod console;
 mod contexts;
 mod delivery;
 mod diagnosis;
+mod differential;
 mod faults;
 mod full_disk;
 mod http;

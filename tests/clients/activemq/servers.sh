@@ -18,6 +18,6 @@ start_activemq() {
   path=$(classpath "$clients/activemq/oracle")
   exec 3< <(exec java -cp "$path" "$clients/activemq/oracle/Broker.java" "${work:?}/activemq" 2>"$work/activemq.log")
   server_processes=("$!" "${server_processes[@]}")
-  read -r -t 120 -u 3 AMQP_PORT || { cat "$work/activemq.log" >&2 && echo "ActiveMQ has not started" >&2 && return 1; }
-  export AMQP_PORT
+  read -r -t 120 -u 3 AMQP_PORT ACTIVEMQ_STOMP_PORT || { cat "$work/activemq.log" >&2 && echo "ActiveMQ has not started" >&2 && return 1; }
+  export AMQP_PORT ACTIVEMQ_STOMP_PORT
 }

@@ -53,8 +53,8 @@ def describe(received: Any) -> str:
 
 
 class Wire:
-    def __init__(self, broker: Broker) -> None:
-        self._socket = socket.create_connection(("127.0.0.1", PORT), PATIENCE)
+    def __init__(self, broker: Broker, port: int = PORT) -> None:
+        self._socket = socket.create_connection(("127.0.0.1", port), PATIENCE)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.input = self._socket.makefile("rb")
         self.heartbeats = 0
@@ -115,9 +115,9 @@ class Wire:
         return self.call(method(tuned, 0), method(spec.Connection.Open(host), 0))
 
 
-def opened(broker: Broker, capabilities: Any = None, **tuning: Any) -> Wire:
+def opened(broker: Broker, capabilities: Any = None, port: int = PORT, **tuning: Any) -> Wire:
     """Returns a connection whose channel 1 is open."""
-    wire = Wire(broker)
+    wire = Wire(broker, port)
     assert isinstance(wire.log_in(capabilities=capabilities), spec.Connection.Tune)
     assert isinstance(wire.tune(**tuning), spec.Connection.OpenOk)
     assert isinstance(wire.call(spec.Channel.Open()), spec.Channel.OpenOk)

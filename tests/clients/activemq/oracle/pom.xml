@@ -19,5 +19,10 @@
       <artifactId>activemq-kahadb-store</artifactId>
       <version>6.3.3</version>
     </dependency>
+    <dependency>
+      <groupId>org.apache.activemq</groupId>
+      <artifactId>activemq-stomp</artifactId>
+      <version>6.3.3</version>
+    </dependency>
   </dependencies>
 </project>

@@ -1,0 +1,312 @@
+"""Programs of AMQP 0-9-1, and their driver."""
+
+import itertools
+import os
+from collections import defaultdict
+from typing import Any
+
+from amqp091_client import Channel, Refusal
+from grammar import REPEAT, Grammar, Operation
+from harness import Broker
+from intended import OLDEST_DELIVERY
+from lockstep import Driver, Server, columns
+from pika import BasicProperties
+from pika.spec import Basic, Exchange, Queue, Tx
+from program import parse
+
+QUEUES = ["q", "r", "s"]
+# Most steps meet at one queue.
+QUEUE = ["q", "q", "q", "q", "r", "s"]
+# The channel `tx` is transactional, and the others await confirmations.
+CLIENT = ["a", "a", "b", "tx"]
+EXCHANGE = ["x", "x", "y"]
+KINDS = ["direct", "fanout", "topic", "headers"]
+HEADERS = [{"h": "1"}, {"h": "2"}, {"h": "1", "i": "1"}, {"i": 7}]
+YES = [True]
+QUEUE_OPTIONS = {
+    "quorum": YES,
+    "max_length": [1, 2, 5],
+    "max_bytes": [2_000_000],
+    "overflow": ["reject-publish"],
+    "dead_letters": [("", "r"), ("", "s"), ("", "q"), ("x", None), ("y", None), ("x", "r")],
+    "ttl": [100],
+    "max_priority": [3, 9],
+    "single_active": YES,
+    "delivery_limit": [0, 2],
+    "auto_delete": YES,
+}
+BIND = Operation(
+    "bind", 2, EXCHANGE, [*QUEUES, *QUEUES, "x", "y"], [*QUEUES, "#", "*.k", "q.#"], headers=HEADERS, match=["any"]
+)
+
+GRAMMAR = Grammar(
+    opening=[
+        Operation("exchange", 1, ["x"], KINDS, alternate=["y"]),
+        Operation("exchange", 1, ["y"], KINDS, alternate=["x"]),
+        *(Operation("declare", 1, [queue], **QUEUE_OPTIONS) for queue in QUEUES),
+        *[BIND] * 3,
+    ],
+    body=[
+        Operation(
+            "publish",
+            10,
+            CLIENT,
+            [*QUEUE, "q.k"],
+            exchange=EXCHANGE,
+            count=[2, 3, 12],
+            size=[900_000],
+            mandatory=YES,
+            priority=[0, 2, 7],
+            expiration=["3600000"],
+            headers=HEADERS,
+            cc=QUEUES,
+            bcc=QUEUES,
+        ),
+        Operation("consume", 4, CLIENT, QUEUE, [1, 2, 0], no_ack=YES, exclusive=YES),
+        Operation("get", 3, CLIENT, QUEUE, no_ack=YES),
+        Operation("settle", 7, ["ack", "requeue", "reject"], index=[1, 2, -1], multiple=YES),
+        Operation("commit", 3),
+        Operation("rollback", 1),
+        Operation("cancel", 2, CLIENT, QUEUE),
+        Operation("recover", 1, CLIENT),
+        Operation("disconnect", 2, CLIENT, abruptly=YES),
+        Operation("disconnect_all", 1, restart=YES),
+        Operation("purge", 1, QUEUE),
+        Operation("delete", 1, QUEUE, if_unused=YES, if_empty=YES),
+        Operation("declare", 1, QUEUE, **QUEUE_OPTIONS),
+        Operation("delete_exchange", 1, EXCHANGE, if_unused=YES),
+        Operation("unbind", 1, range(3)),
+        BIND,
+        REPEAT,
+    ],
+    closing=parse("disconnect_all(); drain()"),
+    undefined=[
+        # A dead letter races with the other copies of the publish that has caused it.
+        [r"declare(?=.*dead_letters).*(max_length|max_bytes|ttl)", r"publish.*(exchange|cc)="],
+        # Whether a short-lived message is still there depends on the machine's speed.
+        [r"declare(?=.*ttl).*(max_length|max_bytes|max_priority)"],
+        # RabbitMQ applies the bounds of a quorum queue only approximately.
+        [r"declare(?=.*quorum).*(max_length|max_bytes)"],
+        # A quorum queue of RabbitMQ repeats messages in the order of their return, which is arbitrary among holders.
+        [r"declare.*quorum", r"get(?!.*no_ack)|cancel"],
+        # Both brokers refuse these, which would leave the program without its queue.
+        [r"declare(?!.*quorum).*delivery_limit"],
+        [r"declare(?=.*quorum).*auto_delete"],
+        # This only costs time.
+        [r"publish.*count=12, size"],
+    ],
+)
+
+
+def original_ports() -> dict[str, int]:
+    return {"amqp": int(os.environ["AMQP_PORT"])}
+
+
+def present(fields: dict[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in fields.items() if value is not None}
+
+
+class Run(Driver):
+    def __init__(self, server: Server, prefix: str) -> None:
+        self._server = server
+        self._prefix = prefix
+        self._sockets = Broker()
+        self._channels: dict[str, Channel] = {}
+        self._events: dict[str, list[dict[str, Any]]] = defaultdict(list)
+        self._arguments: dict[str, dict[str, Any]] = {}
+        self._bindings: list[tuple[Any, dict[str, Any]]] = []
+        self._numbers = itertools.count(1)
+        self._has_priorities = False
+        self._gets = 0
+        self._is_busy = False
+
+    def _name(self, name: str | None) -> str | None:
+        return self._prefix + name if name and name[0].isalpha() else name
+
+    def _channel(self, client: str) -> Channel:
+        if client not in self._channels or not self._channels[client].is_open:
+            port = self._server.ports["amqp"]
+            self._channels[client] = Channel(self._sockets, port, client, self._prefix, self._events)
+        return self._channels[client]
+
+    def _call(self, client: str, method: Any) -> Any:
+        answer = self._channel(client).call(method)
+        return answer if isinstance(answer, Refusal) else getattr(answer, "message_count", "ok")
+
+    def _open_channels(self) -> list[Channel]:
+        return [channel for _, channel in sorted(self._channels.items()) if channel.is_open]
+
+    def _is_short_lived(self, queue: str) -> bool:
+        return "x-message-ttl" in self._arguments.get(queue, {})
+
+    def observe(self) -> dict[str, Any]:
+        self._is_busy = False
+        counts = {}
+        for queue in list(self._arguments):
+            answer = self._channel("admin").call(Queue.Declare(queue=self._name(queue), passive=True))
+            if answer == Refusal("channel", 404):
+                del self._arguments[queue]
+            elif isinstance(answer, Refusal):
+                counts[f"queue {queue}"] = answer
+            else:
+                counts[f"queue {queue}"] = {"ready": answer.message_count}
+                self._is_busy |= answer.message_count > 0 and self._is_short_lived(queue)
+
+                # In a quorum queue, RabbitMQ counts the holder of a `basic.get`, and omits waiting consumers.
+                if "x-queue-type" not in self._arguments[queue]:
+                    counts[f"queue {queue}"]["consumers"] = answer.consumer_count
+                    consumers = sum(queue in channel.consumers for channel in self._open_channels())
+                    self._is_busy |= answer.consumer_count > consumers
+
+        for channel in self._open_channels():
+            if channel.consumers:
+                channel.synchronize()
+        return {name: columns(events) for name, events in sorted(self._events.items())} | counts
+
+    def is_busy(self) -> bool:
+        return self._is_busy
+
+    def is_comparable(self) -> bool:
+        is_ranked = self._has_priorities and any("x-max-priority" in each for each in self._arguments.values())
+        return not is_ranked or self._gets + sum(map(len, self._events.values())) < OLDEST_DELIVERY
+
+    def close(self) -> None:
+        for queue in self._arguments:
+            self.delete(queue)
+        for exchange in set(EXCHANGE):
+            self.delete_exchange(exchange)
+        self.disconnect_all()
+        self._sockets.close()
+
+    def exchange(self, name: str, kind: str, alternate: str | None = None) -> Any:
+        arguments = present({"alternate-exchange": self._name(alternate)})
+        method = Exchange.Declare(exchange=self._name(name), type=kind, durable=True, arguments=arguments)
+        return self._call("admin", method)
+
+    def delete_exchange(self, name: str, **conditions: bool) -> Any:
+        return self._call("admin", Exchange.Delete(exchange=self._name(name), **conditions))
+
+    def declare(self, queue: str, auto_delete: bool = False, **options: Any) -> Any:
+        dead_exchange, dead_key = options.get("dead_letters", (None, None))
+        arguments = present(
+            {
+                "x-queue-type": "quorum" if options.get("quorum") else None,
+                "x-max-length": options.get("max_length"),
+                "x-max-length-bytes": options.get("max_bytes"),
+                "x-overflow": options.get("overflow"),
+                "x-dead-letter-exchange": self._name(dead_exchange),
+                "x-dead-letter-routing-key": self._name(dead_key),
+                "x-message-ttl": options.get("ttl"),
+                "x-max-priority": options.get("max_priority"),
+                "x-single-active-consumer": options.get("single_active"),
+                "x-delivery-limit": options.get("delivery_limit"),
+            }
+        )
+
+        method = Queue.Declare(queue=self._name(queue), durable=True, auto_delete=auto_delete, arguments=arguments)
+        answer = self._call("admin", method)
+        if not isinstance(answer, Refusal):
+            self._arguments[queue] = arguments
+        return answer
+
+    def delete(self, queue: str, **conditions: bool) -> Any:
+        return self._call("admin", Queue.Delete(queue=self._name(queue), **conditions))
+
+    def purge(self, queue: str) -> Any:
+        return self._call("admin", Queue.Purge(queue=self._name(queue)))
+
+    def bind(self, source: str, target: str, key: str, headers: Any = None, match: str | None = None) -> Any:
+        fields = {"routing_key": self._name(key), "arguments": present({"x-match": match}) | (headers or {})}
+        if target in QUEUES:
+            methods = Queue
+            fields |= {"exchange": self._name(source), "queue": self._name(target)}
+        else:
+            methods = Exchange
+            fields |= {"source": self._name(source), "destination": self._name(target)}
+
+        self._bindings.append((methods, fields))
+        return self._call("admin", methods.Bind(**fields))
+
+    def unbind(self, index: int) -> Any:
+        if not self._bindings:
+            return None
+        methods, fields = self._bindings[index % len(self._bindings)]
+        return self._call("admin", methods.Unbind(**fields))
+
+    def publish(self, client: str, key: str, exchange: str = "", count: int = 1, size: int = 0, **options: Any) -> Any:
+        self._has_priorities |= "priority" in options
+        copies = {name.upper(): [self._name(options[name])] for name in ("cc", "bcc") if name in options}
+        properties = BasicProperties(
+            delivery_mode=2,
+            priority=options.get("priority"),
+            expiration=options.get("expiration"),
+            headers=options.get("headers", {}) | copies or None,
+        )
+
+        bodies = [f"m{next(self._numbers)}".encode().ljust(size) for _ in range(count)]
+        return self._channel(client).publish(
+            self._name(key), bodies, properties, exchange=self._name(exchange), mandatory="mandatory" in options
+        )
+
+    def consume(self, client: str, queue: str, prefetch: int, **flags: bool) -> Any:
+        channel = self._channel(client)
+        if queue in channel.consumers or self._is_short_lived(queue):
+            return None
+
+        # Among consumers of the same priority, a broker may choose freely.
+        takes_turns = "x-single-active-consumer" in self._arguments.get(queue, {})
+        arguments = {} if takes_turns else {"x-priority": CLIENT.index(client)}
+        return channel.consume(queue, prefetch, arguments=arguments, **flags)
+
+    def cancel(self, client: str, queue: str) -> Any:
+        return self._channel(client).cancel(queue)
+
+    def get(self, client: str, queue: str, no_ack: bool = False) -> Any:
+        self._gets += 1
+        return self._channel(client).get(queue, no_ack)
+
+    def settle(self, outcome: str, index: int = 0, multiple: bool = False) -> Any:
+        # Deliveries from different queues arrive in any order, so their tags differ between the brokers.
+        held = [
+            (channel, tag) for channel in self._open_channels() for tag in sorted(channel.held, key=channel.held.get)
+        ]
+        if not held:
+            return None
+        channel, tag = held[index % len(held)]
+        return channel.settle(tag, outcome, multiple and len(set(channel.held.values())) == 1)
+
+    def recover(self, client: str) -> Any:
+        self._channel(client).held.clear()
+        return self._call(client, Basic.Recover(requeue=True))
+
+    def commit(self) -> Any:
+        return self._channel("tx").end_transaction(Tx.Commit())
+
+    def rollback(self) -> Any:
+        return self._channel("tx").end_transaction(Tx.Rollback())
+
+    def disconnect(self, client: str, abruptly: bool = False) -> None:
+        if client in self._channels:
+            self._channels.pop(client).disconnect(abruptly)
+
+    def disconnect_all(self, restart: bool = False) -> None:
+        # Without consumers, the messages that one client returns cannot reach another that is about to leave.
+        # The newest go first, so that no waiting consumer becomes the active one.
+        consumers = [
+            (consumer, channel) for channel in self._open_channels() for consumer in channel.consumers.values()
+        ]
+        for consumer, channel in sorted(consumers, reverse=True):
+            channel.cancel(consumer.queue)
+
+        # Only RabbitMQ would count the closing of a channel as a failed delivery.
+        if any("x-queue-type" in arguments for arguments in self._arguments.values()):
+            for channel in self._open_channels():
+                channel.requeue_all()
+
+        for client in sorted(self._channels):
+            self.disconnect(client)
+        if restart:
+            self._server.restart()
+
+    def drain(self) -> list[Any]:
+        return [self.consume("a", queue, 0, no_ack=True) for queue in sorted(self._arguments)]

@@ -8,6 +8,7 @@ pub(crate) mod consumer_counts;
 pub mod dead_history;
 pub mod dead_letter;
 pub mod dispatcher;
+mod expiry;
 pub mod filter;
 pub mod outlet;
 pub(crate) mod positions;

@@ -1,0 +1,146 @@
+//! The expiry of subscriptions that are not used.
+
+use super::positions::partitions;
+use crate::engine::Engine;
+use crate::runtime::clock;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::Instant;
+use weir_core::ids::{RaftGroupId, SubscriptionId};
+use weir_core::machine::metadata::command::{CommandKind, ExpireSubscription, RecordUse};
+use weir_core::machine::metadata::index::Metadata;
+use weir_core::machine::metadata::state::Subscription;
+use weir_core::machine::partition::cursor::OffsetRange;
+use weir_core::node::Node;
+use weir_core::pattern;
+use weir_security::Session;
+
+/// Interval of all checks.
+const INTERVAL: Duration = Duration::from_millis(200);
+/// Bounds of the time for which a due subscription must be available before it is deleted. After an
+/// outage, its consumers need time to return.
+const GRACE_MIN: Duration = Duration::from_secs(1);
+const GRACE_MAX: Duration = Duration::from_secs(600);
+/// Limit of the subscriptions in one record of uses.
+const USES_MAX: usize = 1_000;
+
+/// Records uses, and deletes the subscriptions that are due. Never returns.
+pub(super) async fn run(engine: Engine) {
+    Expiry { engine, due: BTreeMap::new() }.run().await;
+}
+
+/// A subscription that may be deleted.
+struct Due {
+    name: String,
+    /// since when all its partitions have leaders
+    available_since: Instant,
+    /// its unacknowledged messages in the partitions led here
+    backlog: u64,
+}
+
+struct Expiry {
+    engine: Engine,
+    /// by the id of the subscription
+    due: BTreeMap<u64, Due>,
+}
+
+impl Expiry {
+    async fn run(mut self) {
+        loop {
+            clock::pause(INTERVAL).await;
+            let Ok(meta) = self.engine.view.recent_metadata() else { continue };
+            self.count_losses(&meta);
+            self.record_uses(&meta, self.engine.view.stamp_ms()).await;
+            if meta.supervised().any(|s| s.spec.expire_after_ms > 0)
+                && let Ok(Some(now_ms)) = self.engine.driver.inspect(Node::confirmed_ms).await
+            {
+                self.delete_due(&meta, now_ms).await;
+            } else {
+                self.due.clear();
+            }
+        }
+    }
+
+    fn is_controller(&self) -> bool {
+        self.engine.view.controller() == Some(self.engine.view.broker)
+    }
+
+    /// Records the uses at this broker. The metadata leader starts the time of new subscriptions.
+    async fn record_uses(&self, meta: &Metadata, at_ms: u64) {
+        let used = self.engine.consumer_counts.take_uses();
+        let is_controller = self.is_controller();
+        let needs_record = |s: &&Subscription| {
+            let waits = s.queue.as_ref().is_some_and(|queue| queue.waits_for_consumer);
+            let begins = s.used_ms == 0 && is_controller && !waits;
+            let is_used = used.contains(&SubscriptionId(s.id)) || begins;
+            is_used && at_ms.saturating_sub(s.used_ms) >= s.use_interval_ms()
+        };
+        let expiring = meta.supervised().filter(|s| s.spec.expire_after_ms > 0);
+        let all: Vec<&Subscription> = expiring.filter(needs_record).collect();
+        for part in all.chunks(USES_MAX) {
+            let names = part.iter().map(|s| s.name.clone()).collect();
+            let record = CommandKind::RecordUse(RecordUse { names, at_ms });
+            if self.engine.propose(record).await.is_err() {
+                part.iter().for_each(|s| self.engine.consumer_counts.add_use(SubscriptionId(s.id)));
+            }
+        }
+    }
+
+    async fn delete_due(&mut self, meta: &Metadata, at_ms: u64) {
+        let before = std::mem::take(&mut self.due);
+        let view = self.engine.view.clone();
+        let is_due = |s: &&Subscription| s.due_ms().is_some_and(|due_ms| due_ms <= at_ms);
+        for found in meta.supervised().filter(is_due) {
+            let groups = partitions(meta, found);
+            // nobody reports the consumers that wait for the first topic of a pattern
+            let awaits_topics = groups.is_empty() && pattern::is_pattern(&found.spec.topic);
+            let is_available = !awaits_topics
+                && view.controller().is_some()
+                && groups.iter().all(|g| view.leader(*g).is_some());
+            let known = before.get(&found.id);
+            let available_since =
+                known.filter(|_| is_available).map_or_else(Instant::now, |due| due.available_since);
+            // the cursors are gone if the subscription was deleted a moment ago
+            let backlog = self.backlog(found.id, groups).await.or(known.map(|due| due.backlog));
+            let name = found.name.clone();
+            let backlog = backlog.unwrap_or(0);
+            self.due.insert(found.id, Due { name: name.clone(), available_since, backlog });
+            let grace = Duration::from_millis(found.use_interval_ms()).clamp(GRACE_MIN, GRACE_MAX);
+            if available_since.elapsed() >= grace && self.is_controller() {
+                let audit = &self.engine.metrics.audit;
+                let act = audit.act(&Session::broker(), "ExpireSubscription", &name);
+                let expire = CommandKind::ExpireSubscription(ExpireSubscription { name, at_ms });
+                // refused if a use was recorded meanwhile
+                let _ = act.end(self.engine.driver.propose(expire.into()).await);
+            }
+        }
+    }
+
+    /// Unacknowledged messages in those of `groups` that are led here; `None` without a cursor.
+    async fn backlog(&self, subscription: u64, groups: Vec<RaftGroupId>) -> Option<u64> {
+        let count = move |node: &Node| {
+            let led = groups.iter().filter_map(|g| node.group(*g)).filter(|g| g.serves());
+            led.filter_map(|group| group.machine().partition())
+                .map(|state| {
+                    let log = OffsetRange { start: state.cut.offset, end: state.next_offset };
+                    Some(state.cursors.get(subscription)?.unacked_in(log))
+                })
+                .sum::<Option<u64>>()
+        };
+        self.engine.driver.inspect(count).await.ok().flatten()
+    }
+
+    /// Counts the backlogs of the subscriptions that have expired.
+    fn count_losses(&mut self, meta: &Metadata) {
+        let dropped = &self.engine.metrics.backlogs.dropped;
+        self.due.retain(|id, Due { name, backlog, .. }| {
+            let has_expired = meta.expired.get(name).is_some_and(|expired| expired.id == *id);
+            if has_expired {
+                dropped.with_label_values(&[name.as_str(), "unused"]).inc_by(*backlog);
+                let text = "deleted a subscription that was not used";
+                tracing::warn!(subscription = name, backlog_here = backlog, "{text}");
+            }
+            !has_expired
+        });
+    }
+}

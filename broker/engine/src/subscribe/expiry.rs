@@ -3,6 +3,7 @@
 use super::positions::partitions;
 use crate::engine::Engine;
 use crate::runtime::clock;
+use crate::runtime::view::BrokerView;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -21,12 +22,21 @@ const INTERVAL: Duration = Duration::from_millis(200);
 /// outage, its consumers need time to return.
 const GRACE_MIN: Duration = Duration::from_secs(1);
 const GRACE_MAX: Duration = Duration::from_secs(600);
+/// Longest disuse that a broker must have observed itself. Without a limit, a subscription that
+/// expires after a month would outlive weekly restarts.
+const OBSERVED_MAX: Duration = Duration::from_secs(86_400);
+/// Longest time between two checks that counts as disuse. A frozen process serves no consumer.
+const STEP_MAX: Duration = Duration::from_secs(1);
+/// Longest interval at which the leaders of a subscription are looked up.
+const SAMPLE_INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// Limit of the subscriptions in one record of uses.
 const USES_MAX: usize = 1_000;
 
 /// Records uses, and deletes the subscriptions that are due. Never returns.
 pub(super) async fn run(engine: Engine) {
-    Expiry { engine, due: BTreeMap::new() }.run().await;
+    Expiry { engine, due: BTreeMap::new(), disuse: BTreeMap::new(), uptime: Duration::ZERO }
+        .run()
+        .await;
 }
 
 /// A subscription that may be deleted.
@@ -38,17 +48,44 @@ struct Due {
     backlog: u64,
 }
 
+/// The time since its last use in which a subscription was available to consumers.
+struct Disuse {
+    /// the recorded use from which it counts, ms since the epoch
+    used_ms: u64,
+    observed: Duration,
+    /// [`Expiry::uptime`] at the last sample
+    sampled_at: Duration,
+}
+
+/// Returns true if a consumer could attach to a subscription, and be recorded as a use.
+fn is_available(view: &BrokerView, meta: &Metadata, subscription: &Subscription) -> bool {
+    let groups = partitions(meta, subscription);
+    // nobody reports the consumers that wait for the first topic of a pattern
+    let awaits_topics = groups.is_empty() && pattern::is_pattern(&subscription.spec.topic);
+    !awaits_topics
+        && view.controller().is_some()
+        && groups.iter().all(|g| view.leader(*g).is_some())
+}
+
 struct Expiry {
     engine: Engine,
     /// by the id of the subscription
     due: BTreeMap<u64, Due>,
+    /// by the id of the subscription
+    disuse: BTreeMap<u64, Disuse>,
+    /// time for which this broker has run with current metadata
+    uptime: Duration,
 }
 
 impl Expiry {
     async fn run(mut self) {
+        let mut checked_at = Instant::now();
         loop {
             clock::pause(INTERVAL).await;
+            let step = std::mem::replace(&mut checked_at, Instant::now()).elapsed();
             let Ok(meta) = self.engine.view.recent_metadata() else { continue };
+            self.uptime += step.min(STEP_MAX);
+            self.observe_disuse(&meta);
             self.count_losses(&meta);
             self.record_uses(&meta, self.engine.view.stamp_ms()).await;
             if meta.supervised().any(|s| s.spec.expire_after_ms > 0)
@@ -59,6 +96,42 @@ impl Expiry {
                 self.due.clear();
             }
         }
+    }
+
+    /// Every broker measures disuse, because any may become the metadata leader.
+    fn observe_disuse(&mut self, meta: &Metadata) {
+        let mut count = 0;
+        for found in meta.supervised().filter(|s| s.spec.expire_after_ms > 0) {
+            count += 1;
+            let fresh = || Disuse {
+                used_ms: found.used_ms,
+                observed: Duration::ZERO,
+                sampled_at: self.uptime,
+            };
+            let disuse = self.disuse.entry(found.id).or_insert_with(fresh);
+            if disuse.used_ms != found.used_ms {
+                *disuse = fresh();
+            }
+
+            let elapsed = self.uptime - disuse.sampled_at;
+            if elapsed >= Duration::from_millis(found.use_interval_ms()).min(SAMPLE_INTERVAL_MAX) {
+                disuse.sampled_at = self.uptime;
+                if is_available(&self.engine.view, meta, found) {
+                    disuse.observed += elapsed;
+                }
+            }
+        }
+
+        if self.disuse.len() > count {
+            let find = |id| meta.subscription_by_id(SubscriptionId(id));
+            self.disuse.retain(|id, _| find(*id).is_some_and(|s| s.spec.expire_after_ms > 0));
+        }
+    }
+
+    /// Returns true if a subscription was unused for its time, without counting outages.
+    fn is_disused(&self, subscription: &Subscription) -> bool {
+        let needed = Duration::from_millis(subscription.spec.expire_after_ms).min(OBSERVED_MAX);
+        self.disuse.get(&subscription.id).is_some_and(|disuse| disuse.observed >= needed)
     }
 
     fn is_controller(&self) -> bool {
@@ -92,11 +165,7 @@ impl Expiry {
         let is_due = |s: &&Subscription| s.due_ms().is_some_and(|due_ms| due_ms <= at_ms);
         for found in meta.supervised().filter(is_due) {
             let groups = partitions(meta, found);
-            // nobody reports the consumers that wait for the first topic of a pattern
-            let awaits_topics = groups.is_empty() && pattern::is_pattern(&found.spec.topic);
-            let is_available = !awaits_topics
-                && view.controller().is_some()
-                && groups.iter().all(|g| view.leader(*g).is_some());
+            let is_available = is_available(&view, meta, found);
             let known = before.get(&found.id);
             let available_since =
                 known.filter(|_| is_available).map_or_else(Instant::now, |due| due.available_since);
@@ -106,7 +175,8 @@ impl Expiry {
             let backlog = backlog.unwrap_or(0);
             self.due.insert(found.id, Due { name: name.clone(), available_since, backlog });
             let grace = Duration::from_millis(found.use_interval_ms()).clamp(GRACE_MIN, GRACE_MAX);
-            if available_since.elapsed() >= grace && self.is_controller() {
+            if available_since.elapsed() >= grace && self.is_disused(found) && self.is_controller()
+            {
                 let audit = &self.engine.metrics.audit;
                 let act = audit.act(&Session::broker(), "ExpireSubscription", &name);
                 let expire = CommandKind::ExpireSubscription(ExpireSubscription { name, at_ms });

@@ -542,11 +542,12 @@ impl Consumers {
 
     /// Reports the number of consumers, and a bound of memory that keeps messages from being read.
     pub(super) fn report(&mut self, scope: &Scope, count: usize, stall: Option<Stall>) {
+        // a resting queue has not reported its last consumer for a while
+        if count > 0 || self.reported_count > 0 {
+            scope.report_use();
+        }
         if std::mem::replace(&mut self.reported_count, count) != count {
             scope.engine.consumer_counts.set_consumers(scope.key(), count);
-        }
-        if count > 0 {
-            scope.report_use();
         }
         if std::mem::replace(&mut self.reported_stall, stall) != stall {
             scope.engine.consumer_counts.set_stall(scope.key(), stall);

@@ -331,7 +331,7 @@ fn a_subscription_is_deleted_only_after_its_time_without_consumers_and_seeks() {
         rig.engine.view.now().log_ms
     });
     run(&store, killed_ms, async |rig| {
-        sleep(5_000).await;
+        sleep(9_500).await; // a broker cannot know how long it was stopped
         assert_eq!(rig.publish(1, empty).await, Err(ErrorKind::BacklogFull));
         sleep(2_500).await;
         assert_eq!((rig.exists(), rig.dropped("unused")), (false, 3));
@@ -360,7 +360,7 @@ fn after_an_outage_consumers_have_time_to_return() {
         sleep(1_000).await;
     });
     run(&store, 9_000_000, async |rig| {
-        sleep(3_000).await;
+        sleep(95_000).await;
         rig.pull().await;
         sleep(20_000).await;
         assert!(rig.exists());

@@ -194,10 +194,10 @@ pub enum Refusal {
          for a transaction; seek or delete it first"
     )]
     Unacknowledged { offset: u64 },
-    /// A restore is about to replace the partition.
+    /// A restore is about to replace the partition, or the deletion of its queue is being decided.
     #[error(
-        "a backup is being restored into the topic; retry when that has ended, \
-         or end a restore that was interrupted with `weir restore --abort`"
+        "a backup is being restored into the topic, or its queue is being deleted; retry when \
+         that has ended, or end a restore that was interrupted with `weir restore --abort`"
     )]
     Sealed,
     /// A restore would replace records.

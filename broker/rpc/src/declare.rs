@@ -276,6 +276,8 @@ pub async fn check_forwarded(command: &Command, filters: &Filters) -> Result<(),
             check_forwarded_subscription(&subscription, filters).await
         }
         Some(CommandKind::ApplyExchange(change)) => owner_uid(change.owner_uid.clone()).map(drop),
+        Some(CommandKind::BeginClosing(change)) => full_name(&change.name).map(drop),
+        Some(CommandKind::VoteOnClosing(change)) => full_name(&change.name).map(drop),
         Some(CommandKind::DeleteQueue(change)) => full_name(&change.name).map(drop),
         Some(CommandKind::RetractExchange(change)) => full_name(&change.name).map(drop),
         Some(CommandKind::DeclareExchange(change)) => full_name(&change.name).map(drop),

@@ -42,6 +42,7 @@ mod replicas;
 mod requests;
 mod restore;
 mod rounds;
+mod seals;
 pub mod status;
 mod sync_times;
 mod transactions;

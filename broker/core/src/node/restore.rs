@@ -2,7 +2,6 @@
 
 use crate::effects::Refusal;
 use crate::entry::ENTRY_BYTES_MORE;
-use crate::features::LEVEL_RESTORE;
 use crate::ids::{RaftGroupId, Ticket};
 use crate::node::Node;
 use crate::replica::Replica;
@@ -40,30 +39,6 @@ impl Node {
             self.dirty.insert(id); // also if a later batch was refused
             self.disk.appended_batch(bytes);
             self.catch_up.published(bytes);
-        }
-    }
-
-    /// Makes an empty partition refuse publishes until a restore has ended.
-    pub fn seal(&mut self, ticket: Ticket, id: RaftGroupId, restore: u64) {
-        let log_ms = self.clocks.stamp_ms(self.now.log_ms);
-        let level = self.meta.feature_level();
-        self.with_group(ticket, id, |group| {
-            if level < LEVEL_RESTORE {
-                return Err(Refusal::FeatureNotEnabled { level: level.number() });
-            }
-            group.seal(ticket, restore.max(1), log_ms)
-        });
-    }
-
-    /// Lets a partition led here accept publishes again once its restore has ended. Metadata that
-    /// has the commit of that restore has no replaced partition.
-    pub(super) fn lift_seal(&mut self, id: RaftGroupId) {
-        let log_ms = self.clocks.stamp_ms(self.now.log_ms);
-        let Some(group) = self.groups.get_mut(&id) else { return };
-        let restore = group.sealed_by();
-        let has_ended = restore <= self.meta.last_id && restore != self.meta.restores.open;
-        if restore != 0 && has_ended && group.seal(Ticket::NO_REPLY, 0, log_ms).is_ok() {
-            self.dirty.insert(id);
         }
     }
 }

@@ -96,8 +96,19 @@ impl Replica {
             // A new leader may not have applied the start of its log.
             return Err(if self.serves() { Refusal::HasRecords } else { Refusal::NotLeader });
         }
-        // A delayed request of an earlier restore must not let the seal end with that one.
-        let seal = if restore == 0 { 0 } else { restore.max(self.sealed_by()) };
+        self.set_seal(ticket, restore, now_ms)
+    }
+
+    /// As [`Self::seal`], whatever the partition holds. `holder` is the id of a restore, or of an
+    /// attempt to delete a queue.
+    pub(crate) fn set_seal(
+        &mut self,
+        ticket: Ticket,
+        holder: u64,
+        now_ms: u64,
+    ) -> Result<(), Refusal> {
+        // A delayed request of an earlier holder must not let the seal end with that one.
+        let seal = if holder == 0 { 0 } else { holder.max(self.sealed_by()) };
         self.control(ticket, &Control { seal: Some(seal), ..Default::default() }, now_ms)?;
         self.partition_lead_mut().ok_or(Refusal::UnknownGroup)?.sealed_by = seal;
         Ok(())

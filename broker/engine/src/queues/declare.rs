@@ -1,4 +1,4 @@
-//! Finding, creating and deleting queues. Every subscription can be found as a queue.
+//! Finding and creating queues. Every subscription can be found as a queue.
 
 use super::owners::Ownership;
 use super::state::{Queues, is_generated};
@@ -6,7 +6,6 @@ use super::visibility::{self, PATIENCE};
 use crate::declarations::Object;
 use crate::engine::placements;
 use crate::error::{Error, ErrorKind};
-use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -25,8 +24,6 @@ use weir_security::{Action, Resource, Session};
 pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// What a batch may have beside that body, in bytes.
 const HEADERS_BYTES_MAX: usize = 1 << 20;
-/// Number of queues that are deleted at a time.
-pub(super) const DELETIONS_MAX: usize = 64;
 /// Interval at which a new queue is checked for its leader.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -203,56 +200,5 @@ impl Queues {
         while view.leader(group).is_none() && Instant::now() < deadline {
             sleep(LEADER_CHECK_INTERVAL).await;
         }
-    }
-
-    /// Deletes a queue that has lost its last consumer, if it was declared to be deleted then.
-    pub async fn delete_unused(&self, found: &FoundQueue) -> Result<(), Error> {
-        match found.declared() {
-            Some(queue) if queue.auto_delete => self.delete(&Session::broker(), found).await,
-            _ => Ok(()),
-        }
-    }
-
-    /// Deletes a queue that was found for `Manage`, with its messages and bindings.
-    pub fn delete<'a>(
-        &'a self,
-        session: &'a Session,
-        found: &'a FoundQueue,
-    ) -> BoxFuture<'a, Result<(), Error>> {
-        Box::pin(async move {
-            let Subscription { name, id, .. } = &found.subscription;
-            if let Some(owner) = found.subscription.owner() {
-                self.owners.remove(owner, *id);
-                self.remove(name, *id).await?;
-            } else if found.declared().is_none() {
-                let text =
-                    format!("a resource or an administrator declares {name}; delete it there");
-                return Err(Error::new(ErrorKind::Denied, text));
-            } else {
-                let act = self.engine.metrics.audit.act(session, "DeleteQueue", name);
-                let deleted = async {
-                    self.engine.raise_first_term(name).await?;
-                    self.remove(name, *id).await
-                };
-                act.end(deleted.await)?;
-            }
-            visibility::spread(&self.engine).await;
-            Ok(())
-        })
-    }
-
-    /// Deletes the queues of a connection that ends. Those that remain are deleted later.
-    pub async fn release(&self, by: Ownership) {
-        let owner = by.owner;
-        let owned = self.owners.queues_of(owner);
-        if owned.is_empty() {
-            return;
-        }
-        let delete = |(id, name): (u64, String)| async move {
-            self.owners.remove(owner, id);
-            let _ = self.remove(&name, id).await;
-        };
-        futures::stream::iter(owned).for_each_concurrent(DELETIONS_MAX, delete).await;
-        visibility::spread(&self.engine).await;
     }
 }

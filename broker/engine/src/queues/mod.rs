@@ -4,13 +4,15 @@
 //! | file | owns |
 //! |---|---|
 //! | `state.rs` | what the parts share, and the commands that change the metadata |
-//! | `declare.rs` | finding, creating and deleting queues |
+//! | `declare.rs` | finding and creating queues |
+//! | `delete.rs` | deleting queues, also on conditions |
 //! | `exchanges.rs` | exchanges and bindings |
 //! | `route.rs` | the topics for a message, and the grant to publish it |
 //! | `owners.rs`, `supervisor.rs` | the connections that own temporary queues, and their end |
 //! | `visibility.rs` | the rule that every broker routes by the declarations that were answered |
 
 mod declare;
+mod delete;
 mod exchanges;
 mod owners;
 mod route;
@@ -22,3 +24,7 @@ pub use declare::{FoundQueue, MESSAGE_BYTES_MAX, QueueSpec};
 pub use owners::Ownership;
 pub use route::{Route, Target};
 pub use state::{GENERATED_PREFIX, Queues, generated_name};
+pub use weir_core::machine::metadata::state::Conditions;
+
+#[cfg(test)]
+mod tests;

@@ -10,7 +10,7 @@ use std::sync::atomic::AtomicBool;
 use tokio::time::{Instant, sleep};
 use weir_core::effects::Refusal;
 use weir_core::features::LEVEL_QUEUES;
-use weir_core::machine::metadata::command::{CommandKind, DeleteQueue};
+use weir_core::machine::metadata::command::CommandKind;
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::state::Queue;
 
@@ -98,10 +98,5 @@ impl Queues {
                 outcome => return outcome.map(drop),
             }
         }
-    }
-
-    /// Deletes the queue whose subscription has an id.
-    pub(super) async fn remove(&self, name: &str, id: u64) -> Result<(), Error> {
-        self.change(|_| Ok(CommandKind::DeleteQueue(DeleteQueue { name: name.into(), id }))).await
     }
 }

@@ -2,7 +2,7 @@
 //! those that keep publishers waiting for a lost broker. It also tells connections about queues
 //! that they have lost.
 
-use super::declare::DELETIONS_MAX;
+use super::delete::DELETIONS_MAX;
 use super::state::Queues;
 use super::visibility::is_unreachable;
 use crate::engine::broker_of_temporary;

@@ -689,7 +689,10 @@ impl CoreLoop {
                 Reply::Metadata(Ok(answer)) => {
                     let number = match answer {
                         Answer::Done => 0,
-                        Answer::Broker(id) | Answer::Producers(id) | Answer::Restore(id) => id,
+                        Answer::Broker(id)
+                        | Answer::Producers(id)
+                        | Answer::Restore(id)
+                        | Answer::Closing(id) => id,
                     };
                     Ok(Applied { number, version: self.view.metadata().version })
                 }

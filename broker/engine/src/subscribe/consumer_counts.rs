@@ -3,6 +3,8 @@
 
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+use tokio::time::Instant;
 use weir_core::delivery::Stall;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 
@@ -16,6 +18,7 @@ pub(crate) struct ConsumerCounts {
     members: Mutex<HashMap<Key, usize>>,
     stalls: Mutex<HashMap<Key, Stall>>,
     used: Mutex<BTreeSet<SubscriptionId>>,
+    last_uses: Mutex<HashMap<SubscriptionId, Instant>>,
 }
 
 impl ConsumerCounts {
@@ -57,6 +60,17 @@ impl ConsumerCounts {
     /// Reports a consumer or a seek of a subscription that expires.
     pub(crate) fn add_use(&self, subscription: SubscriptionId) {
         self.used.lock().insert(subscription);
+        self.last_uses.lock().insert(subscription, Instant::now());
+    }
+
+    /// Returns true if a subscription was used here lately, even if that is not recorded yet.
+    pub(crate) fn is_used_within(&self, subscription: SubscriptionId, time: Duration) -> bool {
+        self.last_uses.lock().get(&subscription).is_some_and(|at| at.elapsed() < time)
+    }
+
+    /// Forgets the uses of the subscriptions that no longer exist.
+    pub(crate) fn retain_uses(&self, exists: impl Fn(SubscriptionId) -> bool) {
+        self.last_uses.lock().retain(|id, _| exists(*id));
     }
 
     /// Returns the subscriptions that were used since the last call.

@@ -10,6 +10,7 @@ mod acks;
 mod command;
 mod consumers;
 mod dead_letters;
+mod inspection;
 mod limits;
 mod outgoing;
 mod questions;
@@ -446,6 +447,10 @@ impl Dispatcher {
                 let _ = reply.send(consumers.attach(scope, delivery, name, *caller, standing, out));
             }
             ConsumerCommand::Wake => {}
+            ConsumerCommand::Inspect(conditions, reply) => {
+                let is_settled = self.questions.is_idle() && self.unreadable.is_empty();
+                let _ = reply.send(inspection::obstacle(scope, delivery, conditions, is_settled));
+            }
             ConsumerCommand::Update(id, update) => self.update(id, update),
             ConsumerCommand::Settle { items, reply } => self.settle(items, reply),
             ConsumerCommand::SettleRanges { ranges, reply } => {

@@ -1,16 +1,19 @@
 //! The expiry of subscriptions that are not used.
 
+use super::closing;
 use super::positions::partitions;
 use crate::engine::Engine;
 use crate::runtime::clock;
 use crate::runtime::view::BrokerView;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
+use weir_core::features::LEVEL_SAFEGUARDS;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::metadata::command::{CommandKind, ExpireSubscription, RecordUse};
 use weir_core::machine::metadata::index::Metadata;
-use weir_core::machine::metadata::state::Subscription;
+use weir_core::machine::metadata::state::{Conditions, Subscription};
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_core::node::Node;
 use weir_core::pattern;
@@ -29,14 +32,26 @@ const OBSERVED_MAX: Duration = Duration::from_secs(86_400);
 const STEP_MAX: Duration = Duration::from_secs(1);
 /// Longest interval at which the leaders of a subscription are looked up.
 const SAMPLE_INTERVAL_MAX: Duration = Duration::from_secs(10);
+/// Limit of the deletions that are under way.
+const DELETIONS_MAX: usize = 256;
+/// Bounds of the pause between two attempts to delete a subscription. It grows with the time for
+/// which dead letters have been in the way.
+const RETRY_MIN: Duration = Duration::from_secs(1);
+const RETRY_MAX: Duration = Duration::from_secs(60);
 /// Limit of the subscriptions in one record of uses.
 const USES_MAX: usize = 1_000;
 
 /// Records uses, and deletes the subscriptions that are due. Never returns.
 pub(super) async fn run(engine: Engine) {
-    Expiry { engine, due: BTreeMap::new(), disuse: BTreeMap::new(), uptime: Duration::ZERO }
-        .run()
-        .await;
+    Expiry {
+        engine,
+        due: BTreeMap::new(),
+        disuse: BTreeMap::new(),
+        uptime: Duration::ZERO,
+        deletions: JoinSet::new(),
+    }
+    .run()
+    .await;
 }
 
 /// A subscription that may be deleted.
@@ -46,6 +61,8 @@ struct Due {
     available_since: Instant,
     /// its unacknowledged messages in the partitions led here
     backlog: u64,
+    /// when the next attempt to delete it may begin
+    retry_at: Instant,
 }
 
 /// The time since its last use in which a subscription was available to consumers.
@@ -67,6 +84,30 @@ fn is_available(view: &BrokerView, meta: &Metadata, subscription: &Subscription)
         && groups.iter().all(|g| view.leader(*g).is_some())
 }
 
+/// Deletes a subscription that is due, unless it was used meanwhile or owes dead letters.
+async fn expire(engine: Engine, id: SubscriptionId, at_ms: u64) {
+    let meta = engine.view.metadata();
+    let Some(found) = meta.subscription_by_id(id) else { return };
+    let name = &found.name;
+
+    let outcome = if meta.feature_level() < LEVEL_SAFEGUARDS || partitions(&meta, found).is_empty()
+    {
+        let change = ExpireSubscription { name: name.clone(), at_ms };
+        engine.driver.propose(CommandKind::ExpireSubscription(change).into()).await.map(|_| None)
+    } else {
+        let conditions =
+            Conditions { if_unused: true, if_empty: false, if_expired_at_ms: Some(at_ms) };
+        closing::attempt(&engine, id, conditions).await
+    };
+
+    if let Ok(Some(obstacle)) = outcome {
+        tracing::debug!(subscription = name, ?obstacle, "an unused subscription is kept for now");
+    } else {
+        let act = engine.metrics.audit.act(&Session::broker(), "ExpireSubscription", name);
+        let _ = act.end(outcome); // the audit log has the error
+    }
+}
+
 struct Expiry {
     engine: Engine,
     /// by the id of the subscription
@@ -75,6 +116,7 @@ struct Expiry {
     disuse: BTreeMap<u64, Disuse>,
     /// time for which this broker has run with current metadata
     uptime: Duration,
+    deletions: JoinSet<()>,
 }
 
 impl Expiry {
@@ -160,6 +202,8 @@ impl Expiry {
     }
 
     async fn delete_due(&mut self, meta: &Metadata, at_ms: u64) {
+        while self.deletions.try_join_next().is_some() {}
+
         let before = std::mem::take(&mut self.due);
         let view = self.engine.view.clone();
         let is_due = |s: &&Subscription| s.due_ms().is_some_and(|due_ms| due_ms <= at_ms);
@@ -173,16 +217,20 @@ impl Expiry {
             let backlog = self.backlog(found.id, groups).await.or(known.map(|due| due.backlog));
             let name = found.name.clone();
             let backlog = backlog.unwrap_or(0);
-            self.due.insert(found.id, Due { name: name.clone(), available_since, backlog });
+
+            let mut retry_at = known.map_or(available_since, |due| due.retry_at);
             let grace = Duration::from_millis(found.use_interval_ms()).clamp(GRACE_MIN, GRACE_MAX);
-            if available_since.elapsed() >= grace && self.is_disused(found) && self.is_controller()
+            let may_begin = retry_at <= Instant::now() && self.deletions.len() < DELETIONS_MAX;
+            if available_since.elapsed() >= grace
+                && self.is_disused(found)
+                && self.is_controller()
+                && may_begin
             {
-                let audit = &self.engine.metrics.audit;
-                let act = audit.act(&Session::broker(), "ExpireSubscription", &name);
-                let expire = CommandKind::ExpireSubscription(ExpireSubscription { name, at_ms });
-                // refused if a use was recorded meanwhile
-                let _ = act.end(self.engine.driver.propose(expire.into()).await);
+                let pause = (available_since.elapsed() / 4).clamp(RETRY_MIN, RETRY_MAX);
+                retry_at = Instant::now() + pause;
+                self.deletions.spawn(expire(self.engine.clone(), SubscriptionId(found.id), at_ms));
             }
+            self.due.insert(found.id, Due { name, available_since, backlog, retry_at });
         }
     }
 

@@ -3,6 +3,7 @@
 
 pub mod activity;
 pub(crate) mod adoption;
+pub(crate) mod closing;
 mod consumer;
 pub(crate) mod consumer_counts;
 pub mod dead_history;
@@ -17,6 +18,7 @@ pub mod response;
 pub mod seek;
 pub mod selection;
 mod supervisor;
+mod votes;
 
 pub use weir_filter::selector;
 
@@ -142,7 +144,14 @@ impl Subscriptions {
     fn start(&self, of: Resolved) -> BoxFuture<'_, Result<mpsc::Sender<ConsumerCommand>, Error>> {
         let Self { engine, running, filters, ready_max, .. } = self;
         let throttle = self.throttles.of(of.subscription);
-        Box::pin(Dispatcher::start(engine, running, filters, throttle, of, *ready_max))
+        let meta = engine.view.metadata();
+        let is_queue = meta.subscription_by_id(of.subscription).is_some_and(|s| s.queue.is_some());
+        Box::pin(async move {
+            if is_queue {
+                closing::check_seal_is_known(engine, of.group).await?;
+            }
+            Dispatcher::start(engine, running, filters, throttle, of, *ready_max).await
+        })
     }
 
     /// Records the outcome of a push request for the status: why it has failed, or `None`.

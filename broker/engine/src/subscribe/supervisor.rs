@@ -22,13 +22,15 @@ impl Subscriptions {
     pub async fn supervise(self) {
         let expiry = super::expiry::run(self.engine.clone());
         let (dispatchers, filters) = (self.keep_dispatchers(), self.review_filters());
-        futures::future::join4(dispatchers, expiry, filters, self.forget_deleted()).await;
+        let votes = self.vote_on_closings();
+        futures::future::join5(dispatchers, expiry, votes, filters, self.forget_deleted()).await;
     }
 
     async fn forget_deleted(&self) {
         loop {
             clock::pause(REVIEW_INTERVAL).await;
             let meta = self.engine.view.metadata();
+            self.engine.consumer_counts.retain_uses(|id| meta.subscription_by_id(id).is_some());
             self.engine.activities.retain(|(group, subscription)| {
                 meta.assignment(group).is_some() && meta.subscription_by_id(subscription).is_some()
             });

@@ -8,7 +8,7 @@ use crate::arguments::{
 use crate::client::QueueClient;
 use crate::getter::Getter;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::queues::GENERATED_PREFIX;
+use weir_engine::queues::{Conditions, GENERATED_PREFIX};
 use weir_security::Action;
 
 /// Redeliveries before a message is moved to [`DEAD_LETTERS`], as in ActiveMQ.
@@ -116,7 +116,10 @@ pub async fn delete_unused(client: &QueueClient, name: &str) -> Result<(), Error
         let text = format!("the subscription {name} has consumers");
         return Err(Error::new(ErrorKind::Locked, text));
     }
-    client.delete(name).await
+
+    let Some(queue) = client.find(Action::Manage, name).await? else { return Ok(()) };
+    let conditions = Conditions { if_unused: true, ..Default::default() };
+    client.queues().delete_if(&client.session, &queue, conditions).await
 }
 
 /// Returns the topic of a subscription's queue, as its client has written it.

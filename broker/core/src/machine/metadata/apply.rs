@@ -94,6 +94,8 @@ impl MetadataState {
             CommandKind::DeleteExchange(c) => self.delete_exchange(c),
             CommandKind::Bind(binding) => self.bind(binding),
             CommandKind::Unbind(binding) => self.unbind(binding),
+            CommandKind::BeginClosing(c) => self.begin_closing(c),
+            CommandKind::VoteOnClosing(c) => Ok(self.vote_on_closing(c)),
             CommandKind::LoseMemory(c) => self.lose_memory(c),
         }
     }

@@ -1,8 +1,10 @@
 //! Commands to the metadata group. The leader chooses brokers for new replicas before it proposes a
 //! command (see [`super::placement`]), so that all versions of the program apply it alike.
 
+mod closing;
 mod queues;
 
+pub use closing::{BeginClosing, VoteOnClosing};
 pub use queues::{
     ApplyExchange, DeclareExchange, DeclareQueue, DeleteQueue, LoseMemory, RetractExchange,
 };
@@ -259,7 +261,7 @@ pub struct Command {
     #[prost(
         oneof = "CommandKind",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, \
-                25, 26, 27, 28, 35, 50, 60, 70, 71, 72, 73, 74, 75, 76, 77, 78"
+                25, 26, 27, 28, 35, 50, 60, 70, 71, 72, 73, 74, 75, 76, 77, 78, 85, 86"
     )]
     pub kind: Option<CommandKind>,
     /// Feature level of the command; omitted for the first level. An older broker would otherwise
@@ -399,6 +401,12 @@ pub enum CommandKind {
     /// See [`LoseMemory`].
     #[prost(message, tag = "78")]
     LoseMemory(LoseMemory),
+    /// See [`BeginClosing`].
+    #[prost(message, tag = "85")]
+    BeginClosing(BeginClosing),
+    /// See [`VoteOnClosing`].
+    #[prost(message, tag = "86")]
+    VoteOnClosing(VoteOnClosing),
 }
 
 impl Command {
@@ -443,6 +451,8 @@ pub enum Answer {
     Producers(u64),
     /// Id of the restore.
     Restore(u64),
+    /// Id of the attempt to delete a subscription.
+    Closing(u64),
 }
 
 /// Reason for which a command changed nothing.

@@ -7,8 +7,8 @@ use super::placement::{Candidate, Loads};
 use super::state::{BacklogQuota, MetadataState, Subscription, SubscriptionSpec, Topic};
 use crate::ids::{RaftGroupId, SubscriptionId, TopicId};
 use crate::pattern;
-use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
+use imbl::{OrdMap, OrdSet};
 use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -65,6 +65,8 @@ struct Index {
     refusing: OrdMap<u64, BacklogQuota>,
     /// See [`Metadata::supervised`]; by id.
     supervised: OrdMap<u64, Arc<Subscription>>,
+    /// Ids of the subscriptions whose deletion is being decided.
+    closing: OrdSet<u64>,
     /// Of the stored replicas.
     loads: Loads,
 }
@@ -81,6 +83,10 @@ impl Index {
         let (left, joined) =
             subscriptions.replaced(|s| (s.id, s.topic_id, &s.spec.topic, s.spec.backlog_quota));
         let (former, present) = subscriptions.all();
+        for subscription in &former {
+            self.closing.remove(&subscription.id);
+        }
+        self.closing.extend(present.iter().filter(|s| s.open_closing().is_some()).map(|s| s.id));
         former.into_iter().for_each(|s| drop(self.supervised.remove(&s.id)));
         let present = present.into_iter().filter(|s| is_supervised(s));
         self.supervised.extend(present.map(|s| (s.id, Arc::new(s.clone()))));
@@ -275,6 +281,11 @@ impl Metadata {
     /// or a dead-letter exchange.
     pub fn supervised(&self) -> impl Iterator<Item = &Subscription> {
         self.index.supervised.values().map(|s| &**s)
+    }
+
+    /// The subscriptions whose deletion is being decided.
+    pub fn closing(&self) -> impl Iterator<Item = &Subscription> {
+        self.index.closing.iter().filter_map(|id| self.subscription_by_id(SubscriptionId(*id)))
     }
 
     /// The subscriptions that were deleted or have got another spec since `before`, as they were.

@@ -4,9 +4,12 @@
 use super::command::*;
 use super::security::*;
 use super::state::specs::{of_name, of_subscription, of_topic, of_topic_name};
-use super::state::{Argument, Binding, Broker, DeadLetterExchange, ExchangeSpec, Owner, Queue};
+use super::state::{
+    Argument, Binding, Broker, Conditions, DeadLetterExchange, ExchangeSpec, Owner, Queue,
+};
 use crate::features::{
-    FeatureLevel, LEVEL_BASE, LEVEL_KAFKA, LEVEL_QUEUES, LEVEL_REACH, LEVEL_RESTORE, LEVEL_SECURITY,
+    FeatureLevel, LEVEL_BASE, LEVEL_KAFKA, LEVEL_QUEUES, LEVEL_REACH, LEVEL_RESTORE,
+    LEVEL_SAFEGUARDS, LEVEL_SECURITY,
 };
 
 impl CommandKind {
@@ -54,6 +57,15 @@ impl CommandKind {
             | Self::LoseMemory(LoseMemory { broker: _, successors: _ })
             | Self::RetractExchange(RetractExchange { name: _, if_unused: _ })
             | Self::DeleteExchange(Delete { name: _, owner_uid: _, release: _ }) => LEVEL_QUEUES,
+            Self::BeginClosing(BeginClosing {
+                name: _,
+                id: _,
+                conditions: Conditions { if_unused: _, if_empty: _, if_expired_at_ms: _ },
+                groups: _,
+            })
+            | Self::VoteOnClosing(VoteOnClosing { name: _, attempt: _, agreed: _, obstacle: _ }) => {
+                LEVEL_SAFEGUARDS
+            }
             Self::ApplyPolicy(policy) => of_policy(policy),
             Self::ApplyUser(User { name: _, verifiers, owner_uid: _, generation: _ }) => {
                 verifiers.iter().map(of_verifier).fold(LEVEL_SECURITY, Ord::max)

@@ -10,6 +10,7 @@
 //! | `levels.rs` | the feature level of each command |
 //! | `brokers.rs`, `topics.rs`, `subscriptions.rs`, `access.rs` | the effects of commands |
 //! | `queues.rs`, `exchanges.rs` | the effects of the commands of queue protocols |
+//! | `closing.rs` | deletions whose conditions only the leaders of partitions can check |
 //! | `memory.rs` | what happens to memory topics when their broker is gone |
 //! | `routing.rs` | the topics to which an exchange passes a message |
 //! | `coordinators.rs` | the Raft groups that coordinate consumer groups |
@@ -23,6 +24,7 @@ mod access;
 mod apply;
 mod brokers;
 mod check;
+mod closing;
 pub mod command;
 pub mod coordinators;
 mod encoding;

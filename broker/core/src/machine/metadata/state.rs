@@ -5,6 +5,7 @@ mod adoption;
 mod assignment;
 mod backlog;
 mod cleanup;
+mod closing;
 mod queue;
 mod routes;
 pub(super) mod specs;
@@ -14,6 +15,7 @@ pub use adoption::AdoptedGroup;
 pub use assignment::{Assignment, ReplicaRecord};
 pub use backlog::{BacklogQuota, Expired};
 pub use cleanup::{Cleanup, CleanupPolicy, DELETE_RETENTION_MS_DEFAULT, DIRTY_PERCENT_DEFAULT};
+pub use closing::{Closing, Conditions, Obstacle};
 pub use queue::{DeadLetterExchange, Owner, Queue};
 pub(crate) use routes::StoredRoutes;
 pub use routes::{
@@ -203,9 +205,23 @@ pub struct Subscription {
     /// Set if a client of a queue protocol has created it with its topic; feature level 10.
     #[prost(message, optional, boxed, tag = "70")]
     pub queue: Option<Box<Queue>>,
+    /// The last attempt to delete it on conditions; feature level 11.
+    #[prost(message, optional, boxed, tag = "80")]
+    pub closing: Option<Box<Closing>>,
 }
 
 impl Subscription {
+    /// The attempt to delete it that is under way. No consumer may attach meanwhile.
+    pub fn open_closing(&self) -> Option<&Closing> {
+        self.closing.as_deref().filter(|closing| !closing.pending.is_empty())
+    }
+
+    /// Returns false if messages that are not delivered again are dropped.
+    pub fn has_dead_letters(&self) -> bool {
+        !self.spec.dead_letter_topic.is_empty()
+            || self.queue.as_ref().is_some_and(|queue| queue.dead_letters.is_some())
+    }
+
     /// For a temporary queue, its owner.
     pub fn owner(&self) -> Option<Owner> {
         self.queue.as_ref()?.owner

@@ -102,6 +102,7 @@ impl MetadataState {
             generation: 0,
             used_ms: 0,
             queue: None,
+            closing: None,
             // Limits, a pause and the adopted group apply to the subscription only.
             spec: SubscriptionSpec {
                 message_ttl_ms: 0,

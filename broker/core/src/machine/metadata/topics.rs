@@ -176,7 +176,7 @@ impl MetadataState {
             if reader.spec.outlives_topic && reader.snapshot_of == 0 {
                 // The new id ends its streams, and no later topic has its `topic_id`.
                 let spec = SubscriptionSpec { topic: String::new(), push: None, ..reader.spec };
-                let left = Subscription { id: self.take_id(), spec, ..reader };
+                let left = Subscription { id: self.take_id(), spec, closing: None, ..reader };
                 self.subscriptions.insert(left.name.clone(), left);
             }
         }

@@ -16,6 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use weir_core::delivery::{ConsumerId, Lease, Outstanding};
 use weir_core::ids::{RaftGroupId, SubscriptionId};
+use weir_core::machine::metadata::state::{Conditions, Obstacle};
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_records::{self as records, Record};
 use weir_security::Session;
@@ -131,6 +132,8 @@ pub(crate) enum ConsumerCommand {
     },
     /// Ends the rest of a queue's dispatcher, which then checks its spec and its grants.
     Wake,
+    /// Asks what stands against the deletion of the subscription.
+    Inspect(Conditions, oneshot::Sender<Option<Obstacle>>),
     /// Request of an open stream: credit, acknowledgements, lease extensions and reports.
     Update(ConsumerId, Update),
     /// Ends a stream; `clean` if its consumer closed it, false if the connection was lost.
@@ -194,6 +197,7 @@ impl ConsumerCommand {
             Self::AcknowledgeWithPublish { reply, .. } => drop(reply.send(Err(failure))),
             Self::Reserve(_, reply) => drop(reply.send(Err(failure))),
             Self::Probe { probe, .. } => drop(probe.reply.send(Err(failure))),
+            Self::Inspect(_, reply) => drop(reply),
             Self::Large(command, _) => command.fail(failure),
             Self::Wake | Self::Update(..) | Self::Detach { .. } | Self::Release(..) => {}
         }
@@ -216,6 +220,7 @@ impl ConsumerCommand {
             Self::Reserve(what, _) => RANGE_BYTES * (what.offsets.len() + what.leases.len()),
             Self::Attach { .. }
             | Self::Wake
+            | Self::Inspect(..)
             | Self::Detach { .. }
             | Self::Pull { .. }
             | Self::Probe { .. }

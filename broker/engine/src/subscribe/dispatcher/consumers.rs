@@ -193,6 +193,7 @@ impl Consumers {
     ) -> Result<ConsumerId, Error> {
         // it may have lost its grant since its request began
         scope.engine.access.confirm(&mut caller, &scope.name)?;
+        super::inspection::check_open(scope)?;
         if self.attached.len() >= CONSUMERS_MAX {
             let text = format!(
                 "the partition has {CONSUMERS_MAX} consumers; \

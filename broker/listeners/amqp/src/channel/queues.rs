@@ -10,7 +10,7 @@ use crate::codec::methods::{
 use crate::errors::{Code, Exception, Result, refuse};
 use crate::message::{REPLY_QUEUE, inbox_of};
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::queues::{FoundQueue, generated_name};
+use weir_engine::queues::{Conditions, FoundQueue, generated_name};
 use weir_engine::subscribe::response::Counts;
 use weir_queues::{Getter, is_deletion};
 use weir_security::Action;
@@ -152,13 +152,21 @@ impl Channel {
                 Err(_) if !method.if_unused && !method.if_empty => counts,
                 counted => counted?.unwrap_or(counts),
             };
-            if method.if_unused && counts.consumers > 0 {
-                return refuse(format!("{} in use", client.describe("queue", name)));
+            let refuse_as = |why| refuse(format!("{} {why}", client.describe("queue", name)));
+            let QueueDelete { if_unused, if_empty, .. } = method;
+            if if_unused && counts.consumers > 0 {
+                return refuse_as("in use");
             }
-            if method.if_empty && counts.available > 0 {
-                return refuse(format!("{} not empty", client.describe("queue", name)));
+            if if_empty && counts.available > 0 {
+                return refuse_as("not empty");
             }
-            client.queues().delete(&client.session, &queue).await?;
+
+            let conditions = Conditions { if_unused, if_empty, ..Default::default() };
+            match client.queues().delete_if(&client.session, &queue, conditions).await {
+                Err(Error { kind: ErrorKind::Locked, .. }) => return refuse_as("in use"),
+                Err(Error { kind: ErrorKind::Conflict, .. }) => return refuse_as("not empty"),
+                outcome => outcome?,
+            }
         }
         self.answer(method.nowait, QueueDeleteOk { message_count: saturated(counts.available) })
     }

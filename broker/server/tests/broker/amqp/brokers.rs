@@ -140,3 +140,34 @@ async fn a_connection_that_has_lost_a_message_does_not_close_cleanly() {
     assert_eq!(code(client.call(ConnectionClose::default()).await), 541);
     trio.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_queue_that_any_broker_deletes_on_conditions_passes_its_rejections_on_first() {
+    let trio = trio().await;
+    let mut reader = connect(&trio.brokers[0]).await;
+    reader.declare("dead", &[]).await.unwrap();
+    reader.bind("dead", "amq.fanout", "").await.unwrap();
+    reader.consume("dead", 0).await.unwrap();
+
+    for broker in &trio.brokers {
+        let mut client = connect(broker).await;
+        client
+            .declare("q", &[("x-dead-letter-exchange", Value::Text(b"amq.fanout"))])
+            .await
+            .unwrap();
+        let queue = short("q");
+        for _ in 0..20 {
+            store(&mut client, "q", "rejected").await;
+            client.call(BasicGet { queue, ..Default::default() }).await.unwrap();
+        }
+        client.send(BasicNack { delivery_tag: 20, multiple: true, requeue: false }).await;
+        let delete = QueueDelete { queue, if_unused: true, if_empty: true, ..Default::default() };
+        client.call(delete).await.unwrap();
+
+        assert!(!broker.view.metadata().topics.contains_key("default/q"));
+        for _ in 0..20 {
+            assert_eq!(reader.next().await.unwrap().body, b"rejected");
+        }
+    }
+    trio.stop().await;
+}

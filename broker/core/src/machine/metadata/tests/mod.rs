@@ -3,6 +3,7 @@
 mod access;
 mod adoption;
 mod brokers;
+mod closing;
 mod conditions;
 mod coordinators;
 mod deletions;

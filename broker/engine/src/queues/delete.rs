@@ -1,0 +1,151 @@
+//! Deleting queues. Conditions and dead letters are a matter of the queue's leader, so those
+//! deletions are [put to its vote](crate::subscribe::closing).
+
+use super::declare::FoundQueue;
+use super::owners::Ownership;
+use super::state::Queues;
+use super::visibility::{self, PAUSE};
+use crate::error::{Class, Error, ErrorKind};
+use crate::subscribe::closing;
+use futures::StreamExt as _;
+use futures::future::BoxFuture;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use weir_core::features::LEVEL_SAFEGUARDS;
+use weir_core::ids::SubscriptionId;
+use weir_core::machine::metadata::command::{CommandKind, DeleteQueue};
+use weir_core::machine::metadata::state::{Conditions, Obstacle, Subscription};
+use weir_security::Session;
+
+/// Number of queues that are deleted at a time.
+pub(super) const DELETIONS_MAX: usize = 64;
+/// Time for which a deletion waits for the queue's leader and its dead letters.
+const VOTE_TIMEOUT: Duration = Duration::from_secs(5);
+
+fn refusal(name: &str, obstacle: Obstacle) -> Error {
+    let (kind, why) = match obstacle {
+        Obstacle::InUse => (ErrorKind::Locked, "has consumers"),
+        Obstacle::NotEmpty => (ErrorKind::Conflict, "is not empty"),
+        Obstacle::DeadLetters => (ErrorKind::Conflict, "has dead letters that are not moved yet"),
+        Obstacle::Undecided => (ErrorKind::NoAnswer, "has no leader that answers; retry"),
+    };
+    Error::new(kind, format!("queue {name} {why}"))
+}
+
+impl Queues {
+    /// Deletes a queue that has lost its last consumer, if it was declared to be deleted then and
+    /// has no new one.
+    pub async fn delete_unused(&self, found: &FoundQueue) -> Result<(), Error> {
+        if !found.declared().is_some_and(|queue| queue.auto_delete) {
+            return Ok(());
+        }
+
+        let conditions = Conditions { if_unused: true, ..Default::default() };
+        match self.delete_if(&Session::broker(), found, conditions).await {
+            Err(error) if error.kind == ErrorKind::Locked => Ok(()),
+            outcome => outcome,
+        }
+    }
+
+    /// Deletes a queue that was found for `Manage`, with its messages and bindings.
+    pub fn delete<'a>(
+        &'a self,
+        session: &'a Session,
+        found: &'a FoundQueue,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        self.delete_if(session, found, Conditions::default())
+    }
+
+    /// As [`Self::delete`], on conditions. Fails with [`ErrorKind::Locked`] for a consumer, and with
+    /// [`ErrorKind::Conflict`] for a message. The caller must have found that the conditions hold,
+    /// because nothing else checks them below feature level 11.
+    pub fn delete_if<'a>(
+        &'a self,
+        session: &'a Session,
+        found: &'a FoundQueue,
+        conditions: Conditions,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let Subscription { name, id, .. } = &found.subscription;
+            if let Some(owner) = found.subscription.owner() {
+                // only the caller's connection can consume it, so that condition needs no vote
+                let conditions = Conditions { if_unused: false, ..conditions };
+                self.owners.remove(owner, *id);
+                let deleted = self.remove_if(name, *id, conditions).await;
+                deleted.inspect_err(|_| self.owners.add(owner, *id, name))?;
+            } else if found.declared().is_none() {
+                let text =
+                    format!("a resource or an administrator declares {name}; delete it there");
+                return Err(Error::new(ErrorKind::Denied, text));
+            } else {
+                let act = self.engine.metrics.audit.act(session, "DeleteQueue", name);
+                let deleted = async {
+                    self.engine.raise_first_term(name).await?;
+                    self.remove_if(name, *id, conditions).await
+                };
+                act.end(deleted.await)?;
+            }
+
+            visibility::spread(&self.engine).await;
+            Ok(())
+        })
+    }
+
+    /// Deletes the queues of a connection that ends. Those that remain are deleted later.
+    pub async fn release(&self, by: Ownership) {
+        let owner = by.owner;
+        let owned = self.owners.queues_of(owner);
+        if owned.is_empty() {
+            return;
+        }
+        let delete = |(id, name): (u64, String)| async move {
+            self.owners.remove(owner, id);
+            let _ = self.remove(&name, id).await;
+        };
+        futures::stream::iter(owned).for_each_concurrent(DELETIONS_MAX, delete).await;
+        visibility::spread(&self.engine).await;
+    }
+
+    /// Deletes the queue whose subscription has an id. Its dead letters are moved first, but cannot
+    /// prevent that: a queue without a leader, or with a full target, must be able to end.
+    pub(super) async fn remove(&self, name: &str, id: u64) -> Result<(), Error> {
+        let meta = self.engine.view.metadata();
+        let queue = meta.subscription_by_id(SubscriptionId(id));
+        if meta.feature_level() >= LEVEL_SAFEGUARDS
+            && queue.is_some_and(Subscription::has_dead_letters)
+        {
+            let Some(obstacle) = Box::pin(self.close(id, Conditions::default())).await? else {
+                return Ok(());
+            };
+            tracing::warn!(queue = name, ?obstacle, "deleting a queue that may owe dead letters");
+        }
+
+        self.change(|_| Ok(CommandKind::DeleteQueue(DeleteQueue { name: name.into(), id }))).await
+    }
+
+    async fn remove_if(&self, name: &str, id: u64, conditions: Conditions) -> Result<(), Error> {
+        let has_votes = self.engine.view.metadata().feature_level() >= LEVEL_SAFEGUARDS;
+        if !has_votes || conditions == Conditions::default() {
+            return self.remove(name, id).await;
+        }
+        self.close(id, conditions).await?.map_or(Ok(()), |obstacle| Err(refusal(name, obstacle)))
+    }
+
+    /// Repeats attempts while their obstacle may pass. Returns `None` once the queue is gone.
+    async fn close(&self, id: u64, conditions: Conditions) -> Result<Option<Obstacle>, Error> {
+        let deadline = Instant::now() + VOTE_TIMEOUT;
+        loop {
+            let obstacle = match closing::attempt(&self.engine, SubscriptionId(id), conditions)
+                .await
+            {
+                Err(error) if error.kind.class() == Class::Unavailable => Some(Obstacle::Undecided),
+                outcome => outcome?,
+            };
+            let may_pass = matches!(obstacle, Some(Obstacle::Undecided | Obstacle::DeadLetters));
+            if !may_pass || Instant::now() >= deadline {
+                return Ok(obstacle);
+            }
+            sleep(PAUSE).await;
+        }
+    }
+}

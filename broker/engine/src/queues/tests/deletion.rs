@@ -1,0 +1,122 @@
+//! Deletions on conditions, and the dead letters that a queue owes when it ends.
+
+use super::*;
+use crate::subscribe::{Receives, SubscriptionPartition};
+use std::collections::BTreeSet;
+use weir_core::machine::metadata::command::{BeginClosing, CommandKind};
+use weir_core::machine::metadata::state::BacklogQuota;
+
+impl Rig {
+    async fn delete(&self, queue: &FoundQueue, conditions: Conditions) -> Result<(), ErrorKind> {
+        let deleted = self.broker.queues.delete_if(&Session::default(), queue, conditions).await;
+        deleted.map_err(|error| error.kind)
+    }
+
+    async fn consume(&self, queue: &str) -> Option<impl Sized + use<>> {
+        let subscriptions = &self.broker.subscriptions;
+        let place = SubscriptionPartition { subscription: full(queue), ..Default::default() };
+        let place = subscriptions.permit(&Session::default(), place).unwrap();
+        let answers = self.broker.budget().answers(Default::default());
+        subscriptions.attach(&place, "c", Receives::Messages, &answers).await.ok()
+    }
+}
+
+#[test]
+fn of_a_publish_and_a_deletion_if_empty_exactly_one_succeeds() {
+    let race = |delay_ms| {
+        run(delay_ms, async |rig| {
+            let queue = rig.declare("q", |_| ()).await;
+            let publish = async {
+                sleep(delay_ms).await;
+                rig.publish("q", &[Record::default()]).await
+            };
+            let delete = rig.delete(&queue, Conditions { if_empty: true, ..Default::default() });
+            let (published, deleted) = tokio::join!(publish, delete);
+
+            assert_eq!(deleted.err(), published.ok().map(|_| ErrorKind::Conflict), "{delay_ms} ms");
+            sleep(50).await;
+            assert_eq!(rig.publish("q", &[Record::default()]).await.is_ok(), deleted.is_err());
+            deleted.is_ok()
+        })
+    };
+    assert_eq!(BTreeSet::from_iter((0..60).map(race)).len(), 2, "each wins at times");
+}
+
+#[test]
+fn an_auto_delete_queue_is_not_deleted_under_a_consumer_that_has_just_attached() {
+    let race = |delay_ms| {
+        run(delay_ms, async |rig| {
+            let queue = rig.declare("q", |spec| spec.queue.auto_delete = true).await;
+            drop(rig.consume("q").await.unwrap());
+            let consume = async {
+                sleep(delay_ms).await;
+                rig.consume("q").await
+            };
+            let (consumer, outcome) =
+                tokio::join!(consume, rig.broker.queues.delete_unused(&queue));
+
+            outcome.unwrap();
+            assert_eq!(consumer.is_some(), rig.taken("q").is_some(), "{delay_ms} ms");
+            consumer.is_some()
+        })
+    };
+    assert_eq!(BTreeSet::from_iter((0..60).map(race)).len(), 2, "each wins at times");
+}
+
+#[test]
+fn a_queue_expires_only_after_its_dead_letters_are_stored() {
+    run(1, async |rig| {
+        let quota = BacklogQuota { messages: 1, bytes: 0, refuse_publish: true };
+        let slow = |spec: &mut QueueSpec| {
+            spec.subscription.backlog_quota = Some(quota);
+            spec.subscription.message_ttl_ms = 2_000;
+        };
+        rig.declare("target", slow).await;
+        let delay = |spec: &mut QueueSpec| {
+            expire_to(spec, "", Some("target"));
+            spec.subscription.expire_after_ms = 1_000;
+        };
+        rig.declare("delay", delay).await;
+
+        rig.publish("delay", &vec![Record::default(); 10]).await.unwrap();
+        sleep(60_000).await;
+        assert_eq!((rig.taken("delay"), rig.taken("target")), (None, Some(10)));
+    });
+}
+
+#[test]
+fn a_deletion_moves_the_dead_letters_first() {
+    for is_temporary in [false, true] {
+        run(1, async |rig| {
+            rig.declare("target", |_| ()).await;
+            let adjust = |spec: &mut QueueSpec| {
+                expire_to(spec, "", Some("target"));
+                spec.is_temporary = is_temporary;
+            };
+            let queue = rig.declare("q", adjust).await;
+
+            rig.publish("q", &vec![Record::default(); 50]).await.unwrap();
+            assert_eq!(rig.delete(&queue, Conditions::default()).await, Ok(()));
+            assert_eq!((rig.taken("q"), rig.taken("target")), (None, Some(50)));
+        });
+    }
+}
+
+#[test]
+fn an_attempt_that_a_leader_never_answers_ends_and_frees_its_queue() {
+    run(1, async |rig| {
+        let id = rig.declare("q", |_| ()).await.subscription.id;
+        let engine = &rig.broker.engine;
+        let groups = vec![engine.view.metadata().topics["default/q"].groups[0], u64::MAX];
+        let begin = BeginClosing { name: full("q"), id, groups, ..Default::default() };
+        engine.propose(CommandKind::BeginClosing(begin)).await.unwrap();
+
+        sleep(2_000).await;
+        assert!(rig.consume("q").await.is_none());
+        assert_eq!(rig.publish("q", &[Record::default()]).await, Err(ErrorKind::Restoring));
+
+        sleep(2_000).await;
+        assert!(rig.consume("q").await.is_some());
+        assert_eq!(rig.publish("q", &[Record::default()]).await, Ok(0));
+    });
+}

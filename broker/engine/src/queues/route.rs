@@ -20,6 +20,8 @@ pub struct Target {
     pub route: TopicRoute,
     /// Whether a full backlog makes it refuse messages.
     pub may_refuse: bool,
+    /// Whether it is behind an exchange that lets a header delay the message.
+    pub delays: bool,
 }
 
 /// The result of routing a message.
@@ -27,13 +29,19 @@ pub struct Target {
 pub struct Route {
     /// Each topic once.
     pub targets: Vec<Target>,
-    /// Whether a header may delay the message.
+    /// Whether a header may delay the message for any of them.
     pub delays: bool,
 }
 
-fn target(meta: &Metadata, topic: &Topic) -> Target {
-    let may_refuse = meta.may_refuse(TopicId(topic.id));
-    Target { topic: topic.name.clone(), route: TopicRoute::of(topic), may_refuse }
+fn find_route(meta: &Metadata, namespace: &str, exchange: &str, message: Routed<'_>) -> Route {
+    let target = |(topic, delays): (&Topic, bool)| Target {
+        topic: topic.name.clone(),
+        route: TopicRoute::of(topic),
+        may_refuse: meta.may_refuse(TopicId(topic.id)),
+        delays,
+    };
+    let targets = Vec::from_iter(meta.route(namespace, exchange, message).into_iter().map(target));
+    Route { delays: targets.iter().any(|target| target.delays), targets }
 }
 
 /// Returns true if the keys of an exchange stand for it in grants.
@@ -66,17 +74,12 @@ impl Queues {
             |name: &str| self.engine.authorize(session, Action::Publish, Resource::Topic(name));
         let named = message.keys.iter().map(|key| format!("{namespace}/{}", encode(key)));
         if exchange.is_empty() {
-            let mut targets: Vec<Target> = Vec::new();
             for name in named {
-                let topic = meta.topics.get(&name).filter(|topic| !topic.is_internal());
-                if !is_generated(&name) || topic.is_some_and(|topic| !topic.is_temporary) {
+                if !is_generated(&name) || meta.topics.get(&name).is_some_and(|t| !t.is_temporary) {
                     authorize(&name)?;
                 }
-                targets.extend(topic.map(|topic| target(&meta, topic)));
             }
-            targets.sort_by_key(|target| target.route.id);
-            targets.dedup_by_key(|target| target.route.id);
-            return Ok(Route { targets, delays: false });
+            return Ok(find_route(&meta, namespace, exchange, message));
         }
         if has_named_keys(exchange) {
             named.into_iter().try_for_each(|name| authorize(&name))?;
@@ -93,9 +96,10 @@ impl Queues {
                 format!("exchange {exchange} is internal; publish to one that is bound to it");
             return Err(Error::new(ErrorKind::InternalName, text));
         }
-        let topics = meta.routes.route(exchange, message).into_iter();
-        let targets = topics.filter_map(|name| Some(target(&meta, meta.topics.get(name)?)));
-        Ok(Route { targets: targets.collect(), delays: spec.is_some_and(|spec| spec.delays) })
+        let mut route = find_route(&meta, namespace, exchange, message);
+        // the delay of an unroutable message is checked, too
+        route.delays |= spec.is_some_and(|spec| spec.delays);
+        Ok(route)
     }
 
     /// Authorizes an object to publish to an exchange of its namespace, with one key or with any.

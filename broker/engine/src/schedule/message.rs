@@ -63,6 +63,12 @@ pub fn due_of(record: &Record) -> u64 {
     number(record, DELIVER_AT).unwrap_or(0)
 }
 
+/// Gives a message without an owner the form that it has in its log.
+pub(crate) fn set_due(record: &mut Record, due_ms: u64) {
+    remove_private_headers(record);
+    record.set_header(DELIVER_AT, due_ms.to_string());
+}
+
 /// First offset of a message that was rewritten.
 pub(super) fn first_offset(record: &Record) -> Option<u64> {
     number(record, FIRST_OFFSET)

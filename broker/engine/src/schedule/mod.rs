@@ -5,11 +5,13 @@
 //! task holds a few MiB of them at a time, and none while it waits for their topic. Messages are
 //! due by the log time, so a wall clock that is set while the broker runs publishes none early.
 
-mod message;
+pub(crate) mod log;
+pub(crate) mod message;
 mod portion;
 mod publish;
 mod requests;
 
+pub use log::OVERHEAD_BYTES;
 pub use message::due_of;
 pub use requests::Schedules;
 
@@ -57,8 +59,6 @@ const CHECK_EVERY: Duration = Duration::from_millis(500);
 /// available.
 const RETRY: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(5);
-/// Additional size of a scheduled message for headers and batch, in bytes.
-pub const OVERHEAD_BYTES: u32 = 1_024;
 
 /// Request to cancel a scheduled message; the response is an error if it is no longer scheduled.
 pub struct Cancel {

@@ -1,10 +1,8 @@
 //! The schedules of a broker: it starts their tasks, and takes requests to schedule messages and to
 //! cancel them.
 
-use super::{CHECK_EVERY, Cancel, OVERHEAD_BYTES, RETRY, Target, message, never_scheduled, run};
-use crate::engine::{
-    Appended, BATCH_BYTES_DEFAULT, Engine, Found, check_bytes, no_key, placements,
-};
+use super::{CHECK_EVERY, Cancel, RETRY, Target, log, message, never_scheduled, run};
+use crate::engine::{Appended, Engine, Found, check_bytes, no_key};
 use crate::error::{Error, ErrorKind};
 use crate::publish::forward::{self, Limit};
 use crate::quota::{Charge, Usage};
@@ -15,9 +13,7 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::time::sleep;
 use weir_core::features::LEVEL_REACH;
 use weir_core::ids::{RaftGroupId, SubscriptionId, TopicId};
-use weir_core::machine::metadata::command::{ApplyTopic, CommandKind};
 use weir_core::machine::metadata::names;
-use weir_core::machine::metadata::state::{Topic, TopicSpec};
 use weir_records::{self as records, Record, Stamp};
 use weir_security::{Action, Resource, Session};
 
@@ -25,32 +21,6 @@ use weir_security::{Action, Resource, Session};
 pub(super) const READERS_MAX: usize = 2;
 /// Capacity of the queue of cancellations.
 const CANCELS_MAX: usize = 64;
-
-/// Spec of the internal topic that stores the scheduled messages of a topic.
-fn schedule_spec(topic: &Topic, schedule: Option<&Topic>) -> TopicSpec {
-    let had = schedule.map_or(0, |t| t.groups.len() as u32);
-    let TopicSpec { partitions, replicas, quorum_memory, message_bytes_max, .. } = topic.spec;
-    let largest = if message_bytes_max == 0 { BATCH_BYTES_DEFAULT } else { message_bytes_max };
-    TopicSpec {
-        partitions: partitions.max(had),
-        replicas,
-        quorum_memory,
-        message_bytes_max: largest.saturating_add(OVERHEAD_BYTES),
-        schedule_for: topic.name.clone(),
-        ..Default::default() // without retention: messages must stay until they are published
-    }
-}
-
-/// Returns true if a topic with a legacy name, which no command can change, still has the
-/// partitions, the replicas and the durability of its topic.
-fn fits(legacy: &Topic, topic: &Topic) -> bool {
-    let layout = |spec: &TopicSpec| (spec.partitions, spec.replicas, spec.quorum_memory);
-    layout(&legacy.spec) == layout(&topic.spec)
-}
-
-fn missing_topic(topic: &str) -> Error {
-    Error::new(ErrorKind::UnknownTopic, format!("topic {topic} does not exist"))
-}
 
 /// Scheduled messages in the partitions that this broker leads.
 #[derive(Clone)]
@@ -112,43 +82,6 @@ impl Schedules {
         schedule.map_or_else(|| names::scheduled(topic_id), |schedule| schedule.name.clone())
     }
 
-    /// Creates or updates the internal topic for the scheduled messages of `topic`; returns its
-    /// name.
-    async fn prepare_schedule(&self, topic: &str, topic_id: u64) -> Result<String, Error> {
-        let name = names::scheduled(topic_id);
-        let meta = self.engine.view.metadata();
-        let target = meta.topics.get(topic).ok_or_else(|| missing_topic(topic))?;
-        let there = meta.topics.get(&name);
-        if there.is_some_and(|t| t.spec == schedule_spec(target, there)) {
-            return Ok(name);
-        }
-        // with a second log, an offset would no longer identify a message
-        let legacy = meta.legacy_schedule_of(target).filter(|legacy| fits(legacy, target));
-        if let (None, Some(legacy)) = (there, legacy) {
-            return Ok(legacy.name.clone());
-        }
-        self.engine
-            .propose_with_retry(|meta| {
-                let target = meta
-                    .topics
-                    .get(topic)
-                    .filter(|t| t.id == topic_id)
-                    .ok_or_else(|| missing_topic(topic))?;
-                let there = meta.topics.get(&name);
-                let spec = schedule_spec(target, there);
-                let placements = placements(meta, &name, &spec)?;
-                Ok(CommandKind::ApplyTopic(ApplyTopic {
-                    name: name.clone(),
-                    spec,
-                    placements,
-                    ..Default::default()
-                })
-                .into())
-            })
-            .await?;
-        Ok(name)
-    }
-
     /// Stores messages with their delivery times. With a stamp, a repetition does not store them
     /// again. `topic_id` is the expected id, or 0 for any. The returned offset identifies the first
     /// message among the scheduled ones. The caller has authorized the topic and the stamp.
@@ -173,7 +106,7 @@ impl Schedules {
         check_bytes(topic, bytes, batch_bytes_max as usize)?;
         let usage = Usage::Publish(bytes, Some(topic));
         self.engine.quotas.admit(Charge::call(session, usage)).await?;
-        let name = self.prepare_schedule(topic, topic_id).await?;
+        let name = log::prepare(&self.engine, topic, topic_id).await?;
         // an older broker would pass the owner on to consumers
         let owner = self
             .engine

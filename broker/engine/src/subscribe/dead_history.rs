@@ -13,6 +13,12 @@ pub const EXCHANGE: &str = "weir-exchange";
 pub const EXPIRATION: &str = "weir-expiration";
 /// Header with the routing key.
 pub const ROUTING_KEY: &str = "weir-routing-key";
+/// Header with the [list](join_keys) of the routing keys in AMQP's `CC`.
+pub const CC: &str = "weir-cc";
+/// The same for `BCC`, whose keys do not appear in the history.
+pub const BCC: &str = "weir-bcc";
+/// Limit of the keys in one list. Publishers of other protocols can write any number.
+const KEYS_MAX: usize = 256;
 /// Limit of the lines.
 const DEATHS_MAX: usize = 32;
 
@@ -35,6 +41,8 @@ pub struct Death {
     pub key: String,
     /// Its lifetime there; empty for none.
     pub expiration: String,
+    /// Its further routing keys there.
+    pub copies: Vec<String>,
 }
 
 impl Death {
@@ -49,17 +57,33 @@ impl Death {
             exchange: fields.next()?,
             key: fields.next()?,
             expiration: fields.next()?,
+            copies: fields.take(KEYS_MAX).collect(),
         })
     }
 
     fn line(&self) -> String {
-        let Self { queue, reason, count, seconds, is_first, exchange, key, expiration } = self;
+        let Self { queue, reason, count, seconds, is_first, exchange, key, expiration, copies } =
+            self;
+        let copies = join_keys(copies);
         let [queue, reason, exchange, key, expiration] =
             [queue, reason, exchange, key, expiration].map(|text| encode(text));
         format!(
-            "{queue}\t{reason}\t{count}\t{seconds}\t{is_first}\t{exchange}\t{key}\t{expiration}\n"
+            "{queue}\t{reason}\t{count}\t{seconds}\t{is_first}\t{exchange}\t{key}\t{expiration}\
+             {copies}\n"
         )
     }
+}
+
+/// Writes a list of routing keys. Each follows a tab, and is escaped as names are.
+pub fn join_keys(keys: &[String]) -> String {
+    keys.iter().flat_map(|key| ["\t".into(), encode(key)]).collect()
+}
+
+/// Reads the list of routing keys in a header.
+pub(super) fn keys_in(record: &Record, header: &str) -> Vec<String> {
+    let text = record.header(header).and_then(|bytes| str::from_utf8(bytes).ok());
+    let keys = text.unwrap_or_default().split('\t').skip(1).take(KEYS_MAX);
+    keys.map(|key| decode(key).into_owned()).collect()
 }
 
 /// Reads the history of a message. Any publisher can forge it, so malformed lines are left out.

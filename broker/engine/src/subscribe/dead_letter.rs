@@ -2,10 +2,12 @@
 //! subscription. A message keeps its value, key, time, compression and all headers in order.
 //! Headers that start with `weir-dead-` describe its origin.
 
-use super::dead_history::{self, Death, EXCHANGE, EXPIRATION, HISTORY, ROUTING_KEY};
+use super::dead_history::{self, BCC, CC, Death, EXCHANGE, EXPIRATION, HISTORY, ROUTING_KEY};
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
 use crate::publish::forward::{self, Limit, Pending, Published};
+use crate::schedule::log::prepare;
+use crate::schedule::message::set_due;
 use bytes::Bytes;
 use weir_core::delivery::Cause;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
@@ -15,7 +17,7 @@ use weir_core::machine::metadata::routing::Routed;
 use weir_core::machine::metadata::state::{DeadLetterExchange, Subscription};
 use weir_core::machine::partition::cursor::Failed;
 use weir_core::machine::partition::origins::Origin;
-use weir_core::pattern::name::{encode, short_text};
+use weir_core::pattern::name::{namespace, short_text};
 use weir_core::replica::tail::LogBatch;
 use weir_records::{self as records, Compression, Record};
 use weir_security::{Action, Resource, Session};
@@ -33,6 +35,17 @@ pub const EXPIRES: &str = "weir-expires-ms";
 /// Header with the ids of the subscriptions whose limits have moved a message since a consumer last
 /// decided about it, each followed by a comma.
 const PATH: &str = "weir-dead-path";
+/// Header with the delay that a delaying exchange applies, in decimal ms.
+const DELAY: &str = "x-delay";
+/// Longest delay, ms: ten years, as for a publish.
+const DELAY_MS_MAX: u64 = 315_360_000_000;
+
+/// A topic that receives a dead letter.
+pub(super) struct Target {
+    topic: String,
+    /// 0 for none
+    delay_ms: u64,
+}
 
 /// Origin of dead letters: a subscription in one partition.
 #[derive(Clone, Debug)]
@@ -153,6 +166,7 @@ pub(super) fn for_exchange(
         exchange: text(EXCHANGE).unwrap_or_default(),
         key: text(ROUTING_KEY).unwrap_or_else(|| short_text(&source.topic).into_owned()),
         expiration: text(EXPIRATION).unwrap_or_default(),
+        copies: dead_history::keys_in(&record, CC),
     };
     let key = to.key.clone().unwrap_or_else(|| death.key.clone());
     let exchange = short_text(&to.exchange).into_owned();
@@ -160,6 +174,9 @@ pub(super) fn for_exchange(
     let mut letter = of_message(source, record, failed, cause, Compression::None);
     let record = &mut letter.record;
     record.headers.retain(|(name, _)| name != EXPIRATION && name != EXCHANGE);
+    if to.key.is_some() {
+        record.headers.retain(|(name, _)| name != CC && name != BCC); // it replaces all keys
+    }
     record.set_header(HISTORY, history);
     record.set_header(ROUTING_KEY, key);
     if !exchange.is_empty() {
@@ -168,25 +185,35 @@ pub(super) fn for_exchange(
     letter
 }
 
-/// Returns the topics to which a dead-letter exchange routes a dead letter.
+/// Returns the targets of a dead letter: those of its exchange, or else the dead-letter topic.
 pub(super) fn route(
     engine: &Engine,
-    to: &DeadLetterExchange,
+    exchange: Option<&DeadLetterExchange>,
     source: &Source,
     letter: &DeadLetter,
-) -> Vec<String> {
-    let meta = engine.view.metadata();
-    let key = letter.record.header(ROUTING_KEY).map(|key| String::from_utf8_lossy(key));
-    let key = key.unwrap_or_default();
-    if to.exchange.is_empty() {
-        let (namespace, _) = source.subscription_name.split_once('/').unwrap_or_default();
-        let topic = meta.topics.get(&format!("{namespace}/{}", encode(&key)));
-        return Vec::from_iter(topic.filter(|t| !t.is_internal()).map(|t| t.name.clone()));
-    }
-    let headers = letter.record.headers.iter();
+) -> Vec<Target> {
+    let Some(DeadLetterExchange { exchange, .. }) = exchange else {
+        return vec![Target { topic: source.dead_letter_topic.clone(), delay_ms: 0 }];
+    };
+
+    let record = &letter.record;
+    let text =
+        |name| String::from_utf8_lossy(record.header(name).map_or(&[][..], |text| &text[..]));
+    let key = text(ROUTING_KEY);
+    let copies = [CC, BCC].map(|header| dead_history::keys_in(record, header)).concat();
+    let keys = Vec::from_iter([&*key].into_iter().chain(copies.iter().map(String::as_str)));
+    let headers = record.headers.iter();
     let headers = Vec::from_iter(headers.map(|(n, v)| (&**n, v.as_deref().unwrap_or_default())));
-    let topics = meta.routes.route(&to.exchange, Routed { keys: &[&key], headers: &headers });
-    topics.into_iter().map(str::to_owned).collect()
+    // Negative and non-numeric values mean no delay.
+    let delay_ms = text(DELAY).parse::<f64>().map_or(0, |ms| ms as u64).min(DELAY_MS_MAX);
+
+    let meta = engine.view.metadata();
+    let message = Routed { keys: &keys, headers: &headers };
+    let topics = meta.route(namespace(&source.subscription_name), exchange, message).into_iter();
+    Vec::from_iter(topics.map(|(topic, delays)| Target {
+        topic: topic.name.clone(),
+        delay_ms: if delays { delay_ms } else { 0 },
+    }))
 }
 
 /// Builds the dead letter of a batch that cannot be decoded; its value is the unchanged batch.
@@ -285,13 +312,14 @@ pub async fn publish(
     letter: DeadLetter,
     offset: u64,
 ) -> Result<(), Error> {
-    publish_to(engine, &source.dead_letter_topic, source, letter, offset).await
+    let to = Target { topic: source.dead_letter_topic.clone(), delay_ms: 0 };
+    publish_to(engine, &to, source, letter, offset).await
 }
 
 /// As [`publish`], to any topic.
 pub(super) async fn publish_to(
     engine: &Engine,
-    to: &str,
+    to: &Target,
     source: &Source,
     letter: DeadLetter,
     offset: u64,
@@ -299,10 +327,19 @@ pub(super) async fn publish_to(
     let (subscription, group, seeks) = (source.subscription.0, source.group.0, source.seeks);
     let letters = channel::Source { subscription, group, seeks, is_result: false };
     let origin = Origin { source: letters, offset };
-    let DeadLetter { record, compression, .. } = letter;
+    let DeadLetter { mut record, compression, .. } = letter;
     let pending = if record.header(BATCH).is_some() { Pending::Others } else { Pending::Origin };
+
+    let topic_id = engine.view.metadata().topics.get(&to.topic).map_or(0, |topic| topic.id);
+    let log = if to.delay_ms > 0 {
+        set_due(&mut record, engine.view.stamp_ms() + to.delay_ms);
+        Box::pin(prepare(engine, &to.topic, topic_id)).await?
+    } else {
+        to.topic.clone()
+    };
+
     let records = vec![record];
-    forward::publish(engine, to, records, compression, origin, pending, Limit::Carried).await?;
+    forward::publish(engine, &log, records, compression, origin, pending, Limit::Carried).await?;
     Ok(())
 }
 

@@ -110,6 +110,11 @@ pub struct Copies {
 }
 
 impl Copies {
+    /// Returns true if it is known already that a copy is not stored.
+    pub fn has_failed(&self) -> bool {
+        self.first.iter().chain(&self.further).any(Result::is_err)
+    }
+
     /// Waits until each topic has committed the message, has refused it, or is deleted.
     pub async fn wait(self, gateway: &Gateway) -> Result<(), Error> {
         // those of a scheduled message are complete

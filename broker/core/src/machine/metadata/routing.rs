@@ -1,9 +1,10 @@
 //! Routing: the topics that receive a message which is published to an exchange. The rules are
 //! RabbitMQ's, except that headers are compared as bytes, without their types.
 
-use super::state::{Argument, Binding, ExchangeKind, Routes};
+use super::state::{Argument, Binding, ExchangeKind, MetadataState, Routes, Topic};
 use crate::pattern;
-use std::collections::BTreeSet;
+use crate::pattern::name::encode;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub use weir_limits::{MATCH, MATCH_MODES};
@@ -17,23 +18,53 @@ pub struct Routed<'a> {
     pub headers: &'a [(&'a str, &'a [u8])],
 }
 
+impl MetadataState {
+    /// As [`Routes::route`], for publishes and dead letters alike. `exchange` is empty for the
+    /// default exchange of `namespace`, whose keys name topics.
+    pub fn route(
+        &self,
+        namespace: &str,
+        exchange: &str,
+        message: Routed<'_>,
+    ) -> Vec<(&Topic, bool)> {
+        if !exchange.is_empty() {
+            let names = self.routes.route(exchange, message).into_iter();
+            return names
+                .filter_map(|(name, delays)| Some((self.topics.get(name)?, delays)))
+                .collect();
+        }
+
+        let names = message.keys.iter().map(|key| format!("{namespace}/{}", encode(key)));
+        let named = names.filter_map(|name| self.topics.get(&name)).filter(|t| !t.is_internal());
+        let mut topics = Vec::from_iter(named.map(|topic| (topic, false)));
+        topics.sort_by_key(|(topic, _)| topic.id);
+        topics.dedup_by_key(|(topic, _)| topic.id);
+        topics
+    }
+}
+
 impl Routes {
-    /// Returns the full names of the topics for a message. Each exchange is visited once.
-    pub fn route<'a>(&'a self, exchange: &'a str, message: Routed<'_>) -> BTreeSet<&'a str> {
-        let mut topics = BTreeSet::new();
-        let mut visited = BTreeSet::from([exchange]);
-        let mut waiting = vec![exchange];
-        while let Some(source) = waiting.pop() {
+    /// Returns the full names of the topics for a message. The value is true if every way to that
+    /// topic passes an exchange that delays messages.
+    pub fn route<'a>(&'a self, exchange: &'a str, message: Routed<'_>) -> BTreeMap<&'a str, bool> {
+        let mut topics = BTreeMap::new();
+        let mut visited = BTreeSet::from([(exchange, false)]);
+        let mut waiting = vec![(exchange, false)];
+        while let Some((source, is_delayed)) = waiting.pop() {
+            let spec = self.exchanges().get(source).map(|found| &found.spec);
+            let delays = is_delayed || spec.is_some_and(|spec| spec.delays);
             let selected = self.select(source, message);
-            let alternate = self.exchanges().get(source).map(|found| found.spec.alternate.as_str());
-            let alternate = alternate.filter(|name| selected.is_empty() && !name.is_empty());
-            waiting.extend(alternate.filter(|name| visited.insert(name)));
+
+            let alternate = spec.map(|spec| (spec.alternate.as_str(), delays));
+            let alternate = alternate.filter(|(name, _)| selected.is_empty() && !name.is_empty());
+            waiting.extend(alternate.filter(|next| visited.insert(*next)));
+
             for binding in selected {
                 let destination = binding.destination.as_str();
                 if !binding.to_exchange {
-                    topics.insert(destination);
-                } else if visited.insert(destination) {
-                    waiting.push(destination);
+                    *topics.entry(destination).or_insert(true) &= delays;
+                } else if visited.insert((destination, delays)) {
+                    waiting.push((destination, delays));
                 }
             }
         }

@@ -1,5 +1,6 @@
 //! Queues of one broker, in simulated time.
 
+mod dead_letters;
 mod deletion;
 
 use super::{Conditions, FoundQueue, Ownership, QueueSpec};

@@ -147,10 +147,8 @@ impl DeadLetters {
                 }
                 continue;
             };
-            let topics = match scope.dead_letter_exchange() {
-                Some(exchange) => dead_letter::route(&engine, exchange, &source, &letter),
-                None => vec![source.dead_letter_topic.clone()],
-            };
+            let topics =
+                dead_letter::route(&engine, scope.dead_letter_exchange(), &source, &letter);
             if letter.is_circling() || topics.is_empty() {
                 drop_message(scope, delivery, acks, failed.offset);
                 continue;

@@ -113,7 +113,22 @@ impl Channel {
             output: &self.output,
             are_understood: client.capabilities.takes_blocked,
         };
-        Ok(client.send_routed(to, &message.record, due_ms, transaction, &notices).await?)
+        if due_ms.is_none() || to.route().targets.iter().all(|target| target.delays) {
+            return Ok(client
+                .send_routed(to, &message.record, due_ms, transaction, &notices)
+                .await?);
+        }
+
+        // Only some of its queues are behind a delayed exchange. A transaction refuses those.
+        let later = to.only(|target| target.delays);
+        let scheduled =
+            client.send_routed(later, &message.record, due_ms, transaction, &notices).await?;
+        if scheduled.as_ref().is_some_and(Copies::has_failed) {
+            return Ok(scheduled);
+        }
+        message.start_lifetime(now_ms);
+        let now = to.only(|target| !target.delays);
+        Ok(client.send_routed(now, &message.record, None, None, &notices).await?)
     }
 
     /// Returns a message that no queue receives.

@@ -7,6 +7,7 @@ use crate::codec::{Properties, Short, Table, Value};
 use crate::errors::{Result, refuse};
 use bytes::Bytes;
 use std::ops::Range;
+use weir_engine::subscribe::dead_history::{BCC, CC, join_keys};
 use weir_gateway::message as names;
 use weir_records::Record;
 
@@ -123,11 +124,14 @@ impl Incoming {
         let first = self.record.headers.len();
         let mut types = vec![PROPERTY; first];
         let mut is_usual = true;
+        let mut open_copies = Vec::new();
+        let mut blind_copies = Vec::new();
         for (name, value) in table.entries() {
             let name = text(name)?;
             let (tag, bytes) = text_of(value);
             match name {
-                "CC" | "BCC" => self.add_copies(name, value)?,
+                "CC" => open_copies = self.add_copies(name, value)?,
+                "BCC" => blind_copies = self.add_copies(name, value)?,
                 "x-delay" => self.delay_ms = delay_ms(value),
                 KEY => self.record.key.clone_from(&bytes),
                 _ if name.starts_with(RESERVED_PREFIX) => {
@@ -146,16 +150,22 @@ impl Incoming {
         self.entries = first..self.record.headers.len();
         // it also tells an empty table from none
         self.add(names::TYPES, (!is_usual || self.entries.is_empty()).then(|| types.into()));
+        // they also route its dead letter
+        for (name, keys) in [(CC, open_copies), (BCC, blind_copies)] {
+            self.add(name, (!keys.is_empty()).then(|| join_keys(&keys).into()));
+        }
         Ok(())
     }
 
-    fn add_copies(&mut self, name: &str, value: Value<'_>) -> Result {
+    /// Returns the keys of this header, in their order.
+    fn add_copies(&mut self, name: &str, value: Value<'_>) -> Result<Vec<String>> {
         let Value::Array(keys) = value else {
             let found = type_name(value);
             return refuse(format!(
                 "invalid message: {{unacceptable_type_in_header,\"{name}\",{found}}}"
             ));
         };
+        let first = self.copies.len();
         for key in keys.values() {
             if let Value::Text(key) = key {
                 self.copies.extend(Short::new(key).map(text).transpose()?.map(str::to_owned));
@@ -164,17 +174,24 @@ impl Incoming {
                 return refuse(format!("CC and BCC may have {COPIES_MAX} keys"));
             }
         }
+        let added = self.copies[first..].to_vec();
         self.copies.sort();
         self.copies.dedup();
-        Ok(())
+        Ok(added)
     }
 
     /// Adds the body. The lifetime begins after `delay_ms`.
     pub(crate) fn complete(&mut self, body: Bytes, now_ms: u64, delay_ms: u64) {
         self.record.value = Some(body);
         self.record.timestamp_ms = now_ms as i64;
-        let lifetime_ms = self.lifetime_ms.map(super::lifetime_ms);
-        self.add(names::EXPIRES_MS, lifetime_ms.map(|ms| decimal(now_ms + delay_ms + ms)));
+        self.start_lifetime(now_ms + delay_ms);
+    }
+
+    /// Lets its lifetime, if it has one, begin at a time in ms since the epoch.
+    pub(crate) fn start_lifetime(&mut self, at_ms: u64) {
+        if let Some(ms) = self.lifetime_ms.map(super::lifetime_ms) {
+            self.record.set_header(names::EXPIRES_MS, decimal(at_ms + ms));
+        }
     }
 
     /// The headers by which exchanges route it.

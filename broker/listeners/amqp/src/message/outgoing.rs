@@ -143,7 +143,9 @@ fn put_history(table: &mut Vec<u8>, history: &[Death]) {
     let mut all = Vec::new();
     for death in history {
         let mut keys = Vec::new();
-        Value::Text(death.key.as_bytes()).encode(&mut keys);
+        for key in [&death.key].into_iter().chain(&death.copies) {
+            Value::Text(key.as_bytes()).encode(&mut keys);
+        }
         let mut one = Vec::new();
         put(&mut one, "count", Value::I64(death.count.try_into().unwrap_or(i64::MAX)));
         put(&mut one, "reason", reason(death));

@@ -172,3 +172,40 @@ async fn headers_beyond_frame_max_are_shortened_once_deliveries_keep_failing() {
     }
     broker.running.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_queues_behind_a_delayed_exchange_wait() {
+    let broker = single().await;
+    let mut client = connect(&broker.running).await;
+    let kind = table(&[("x-delayed-type", Value::Text(b"fanout"))]);
+    let exchange = ExchangeDeclare {
+        exchange: short("later"),
+        kind: short("x-delayed-message"),
+        arguments: Table::decode(&kind).unwrap(),
+        ..Default::default()
+    };
+    client.call(exchange).await.unwrap();
+    let link = ExchangeBind {
+        destination: short("later"),
+        source: short("amq.fanout"),
+        ..Default::default()
+    };
+    client.call(link).await.unwrap();
+    for (queue, exchange) in [("now", "amq.fanout"), ("due", "later")] {
+        client.declare(queue, &[]).await.unwrap();
+        client.bind(queue, exchange, "").await.unwrap();
+    }
+
+    for (delay_ms, body) in [(3_600_000, b"hour"), (1, b"soon")] {
+        let headers = table(&[("x-delay", Value::I64(delay_ms))]);
+        let headers = Some(Table::decode(&headers).unwrap());
+        let properties = Properties { headers, ..Default::default() };
+        assert!(client.store(("amq.fanout", ""), properties, body).await.unwrap());
+    }
+
+    for (queue, first) in [("due", b"soon"), ("now", b"hour")] {
+        client.consume(queue, 1).await.unwrap();
+        assert_eq!(client.next().await.unwrap().body, first);
+    }
+    broker.running.stop().await;
+}

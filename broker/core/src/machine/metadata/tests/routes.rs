@@ -53,6 +53,25 @@ fn keys(state: &MetadataState) -> Vec<&str> {
 }
 
 #[test]
+fn a_topic_is_delayed_if_every_way_to_it_passes_a_delaying_exchange() {
+    let link = |from, to| CommandKind::Bind(Binding { to_exchange: true, ..binding(from, "", to) });
+    let mut state = after([
+        exchange("front", spec(Fanout)),
+        exchange("later", ExchangeSpec { delays: true, ..spec(Fanout) }),
+        exchange("back", spec(Fanout)),
+        link("front", "later"),
+        link("later", "back"),
+        link("back", "front"),
+        CommandKind::Bind(binding("back", "", "q")),
+    ]);
+    let message = Routed { keys: &[""], headers: &[] };
+    assert_eq!(state.routes.route("default/front", message), [("default/q", true)].into());
+
+    apply(&mut state, link("front", "back")).unwrap();
+    assert_eq!(state.routes.route("default/front", message), [("default/q", false)].into());
+}
+
+#[test]
 fn headers_match_as_in_rabbitmq() {
     let headers: &[(&str, &[u8])] = &[("a", b"1"), ("b", b"2"), ("x-c", b"3")];
     for (mode, conditions, expected) in [
@@ -292,6 +311,7 @@ proptest! {
             let keys = Vec::from_iter(keys.iter().map(String::as_str));
             for source in model.exchanges.keys() {
                 let routed = state.routes.route(source, Routed { keys: &keys, headers: &[] });
+                let routed = BTreeSet::from_iter(routed.into_keys());
                 prop_assert_eq!(routed, model.route(source, &keys, &mut BTreeSet::new()));
             }
         }

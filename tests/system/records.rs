@@ -397,9 +397,9 @@ async fn dead_letters_are_moved_and_redriven_unchanged_whatever_their_compressio
     tokio::select! { () = refuse => {}, () = are_dead => {} }
     let plain = |record: &Record| {
         let mut record = record.clone();
-        record
-            .headers
-            .retain(|(name, _)| !name.starts_with("weir-dead-") && name != "weir-only-for");
+        record.headers.retain(|(name, _)| {
+            !name.starts_with("weir-dead-") && !name.starts_with("weir-only-for")
+        });
         record
     };
     let dead = read_all(&client, "dead", 1).await;

@@ -41,7 +41,7 @@ pub enum Pending {
 
 /// Returns the stamp of a batch. It names its origin only if an acknowledgement of that makes the
 /// batch unnecessary for ever. A log that is not synced may lose both, and use the offset again.
-fn stamp(engine: &Engine, origin: Origin, pending: Pending) -> ProducerStamp {
+pub(crate) fn stamp(engine: &Engine, origin: Origin, pending: Pending) -> ProducerStamp {
     let meta = engine.view.metadata();
     let source = meta.topic_of(RaftGroupId(origin.source.group));
     let is_synced = source.is_some_and(|topic| !topic.spec.quorum_memory);

@@ -9,6 +9,7 @@ use crate::publish::forward::{self, Limit, Pending, Published};
 use crate::schedule::log::prepare;
 use crate::schedule::message::set_due;
 use bytes::Bytes;
+use weir_core::batch::{BatchHeader, ProducerStamp};
 use weir_core::delivery::Cause;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::channel;
@@ -19,6 +20,7 @@ use weir_core::machine::partition::cursor::Failed;
 use weir_core::machine::partition::origins::Origin;
 use weir_core::pattern::name::{namespace, short_text};
 use weir_core::replica::tail::LogBatch;
+use weir_filter::routing;
 use weir_records::{self as records, Compression, Record};
 use weir_security::{Action, Resource, Session};
 
@@ -35,6 +37,8 @@ pub const EXPIRES: &str = "weir-expires-ms";
 /// Header with the ids of the subscriptions whose limits have moved a message since a consumer last
 /// decided about it, each followed by a comma.
 const PATH: &str = "weir-dead-path";
+/// Header with the stamp of the batch in which a broker has written [`PATH`].
+const PATH_CHECK: &str = "weir-dead-path-check";
 /// Header with the delay that a delaying exchange applies, in decimal ms.
 const DELAY: &str = "x-delay";
 /// Longest delay, ms: ten years, as for a publish.
@@ -95,7 +99,8 @@ impl DeadLetter {
 
 fn describe(record: &mut Record, source: &Source, offset: u64, reason: String) {
     // replaces the headers of an earlier move; subscriptions of the dead-letter topic read it too
-    record.headers.retain(|(name, _)| !name.starts_with(PREFIX) && name != ONLY_FOR);
+    record.headers.retain(|(name, _)| !name.starts_with(PREFIX));
+    routing::unreserve(record);
     record.headers.retain(|(name, _)| name != EXPIRES); // a copy starts a new lifetime
     let fields: [(&str, Bytes); 5] = [
         ("reason", reason.into()),
@@ -106,6 +111,20 @@ fn describe(record: &mut Record, source: &Source, offset: u64, reason: String) {
     ];
     for (name, value) in fields {
         record.headers.push((format!("{PREFIX}{name}"), Some(value)));
+    }
+}
+
+fn path_check(ProducerStamp { id, epoch, sequence }: ProducerStamp) -> String {
+    format!("{id:x}.{epoch:x}.{sequence:x}")
+}
+
+/// Removes the path of a dead letter that a client has published again, in `batch`. That was a
+/// decision about the message, so limits alone have not led it here.
+pub(super) fn forget_copied_path(record: &mut Record, batch: &[u8]) {
+    let Some(check) = record.header(PATH_CHECK) else { return };
+    let stamp = BatchHeader::check_stored(batch).ok().and_then(|header| header.producer);
+    if stamp.is_none_or(|stamp| *check != path_check(stamp)) {
+        record.headers.retain(|(name, _)| name != PATH);
     }
 }
 
@@ -291,7 +310,7 @@ pub async fn give_back(
         return Err(Error::new(ErrorKind::InvalidRecords, text));
     }
     record.headers.retain(|(name, _)| !name.starts_with(PREFIX));
-    record.set_header(ONLY_FOR, subscription);
+    routing::reserve(&mut record, &topic, subscription);
     forward::publish(
         engine,
         &topic,
@@ -332,9 +351,14 @@ pub(super) async fn publish_to(
 
     let topic_id = engine.view.metadata().topics.get(&to.topic).map_or(0, |topic| topic.id);
     let log = if to.delay_ms > 0 {
+        // The scheduler's stamp is unknown, so a copy of the path could not be told from it.
+        record.headers.retain(|(name, _)| name != PATH);
         set_due(&mut record, engine.view.stamp_ms() + to.delay_ms);
         Box::pin(prepare(engine, &to.topic, topic_id)).await?
     } else {
+        if record.header(PATH).is_some() {
+            record.set_header(PATH_CHECK, path_check(forward::stamp(engine, origin, pending)));
+        }
         to.topic.clone()
     };
 

@@ -31,7 +31,7 @@ pub struct Selection {
     pub selector: Option<Selector>,
     /// Patterns of routing keys; empty for all messages.
     pub routing_keys: Vec<String>,
-    /// Full name of the topic, for log messages.
+    /// Full name of the topic.
     pub topic: String,
     /// Counts messages that are delivered without evaluating the filter.
     pub metrics: Arc<Metrics>,
@@ -92,7 +92,7 @@ impl Selection {
     }
 
     fn is_wanted(&self, evaluator: &mut Option<Evaluator<'_>>, record: &Record) -> bool {
-        is_routed_to(record, &self.subscription, &self.routing_keys)
+        is_routed_to(record, &self.topic, &self.subscription, &self.routing_keys)
             && self.selector.as_ref().is_none_or(|selector| selector.selects(record))
             && evaluator.as_mut().is_none_or(|e| match e.verdict(record) {
                 Verdict::Wanted => true,

@@ -82,7 +82,7 @@ impl Browser {
                     && offset >= self.next_offset
                 {
                     self.next_offset = offset + 1;
-                    if self.shows(&record) {
+                    if self.shows(partition.0, &record) {
                         return Ok(Some(record));
                     }
                 }
@@ -131,11 +131,12 @@ impl Browser {
         }
     }
 
-    fn shows(&self, record: &Record) -> bool {
+    fn shows(&self, topic_id: u64, record: &Record) -> bool {
+        let topic = self.gateway.broker().topic_name(topic_id).unwrap_or_default();
         let of = &self.queue.subscription;
         let expires_ms = record.header(EXPIRES_MS).and_then(|text| instant_ms(text));
         expires_ms.is_none_or(|ms| ms > weir_records::now_ms())
-            && is_routed_to(record, of.name.as_bytes(), &of.spec.routing_keys)
+            && is_routed_to(record, &topic, of.name.as_bytes(), &of.spec.routing_keys)
             && self.selectors.iter().all(|selector| selector.selects(record))
     }
 }

@@ -50,7 +50,9 @@ impl Filter {
         // Brokers also evaluate a stored filter that has a mistake.
         let compiled = expression::Filter::compile(&spec.filter).map_err(|error| error.message)?;
         Self::default()
-            .and(move |message| gets_all || is_routed_to(&message.record, name.as_bytes(), &keys))
+            .and(move |message| {
+                gets_all || is_routed_to(&message.record, &message.topic, name.as_bytes(), &keys)
+            })
             .compiled(compiled)
             .selector(&spec.selector)
     }

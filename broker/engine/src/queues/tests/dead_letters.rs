@@ -60,3 +60,17 @@ fn a_delaying_exchange_delays_a_dead_letter() {
         assert_eq!(rig.taken("due"), Some(3));
     });
 }
+
+#[test]
+fn a_dead_letter_that_a_client_publishes_again_is_not_taken_for_a_cycle() {
+    run(1, async |rig| {
+        rig.declare("dead", |_| ()).await;
+        rig.declare("q", |spec| expire_to(spec, "", Some("dead"))).await;
+        rig.publish("q", &[Record::default()]).await.unwrap();
+        sleep(1_000).await;
+
+        rig.publish("q", &[rig.first("dead").await]).await.unwrap();
+        sleep(1_000).await;
+        assert_eq!(rig.taken("dead"), Some(2));
+    });
+}

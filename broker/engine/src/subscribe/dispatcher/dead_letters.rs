@@ -252,7 +252,8 @@ fn build(
     if ahead.failure().is_some() {
         return Some(dead_letter::of_batch(source, &ahead.batch));
     }
-    let record = owned(ahead.record(failed.offset)?.clone());
+    let mut record = owned(ahead.record(failed.offset)?.clone());
+    dead_letter::forget_copied_path(&mut record, &ahead.batch.data);
     let cause = delivery.cause(failed.offset)?;
     Some(match scope.dead_letter_exchange() {
         Some(exchange) => dead_letter::for_exchange(exchange, source, record, failed, cause),

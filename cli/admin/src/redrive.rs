@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use weir_client::consumer::Message;
 use weir_client::subscriber::Subscriber;
 use weir_client::{Client, Error, proto};
+use weir_filter::redrive::Owner;
 
 /// Header of a dead letter with the subscription that failed to process it.
 pub const FAILED: &str = "weir-dead-subscription";
@@ -21,6 +22,9 @@ const LEFT_MAX: usize = 100_000;
 pub struct Redriven {
     /// Number of dead letters that were returned.
     pub count: u64,
+    /// Number of dead letters that were passed over, because an earlier subscription of the same
+    /// name has produced them.
+    pub of_predecessors: u64,
     /// Dead letters that could not be returned, with the reasons.
     pub left: Vec<String>,
     /// True if too many could not be returned, so that later ones were not tried.
@@ -59,6 +63,8 @@ async fn redrive_topic(
         .await
         .map_err(|error| explain_exclusive(error, is_running))?;
     let full = client.full_name(name);
+    let subscription_id = client.subscription(name, proto::Action::Describe).await?.id;
+    let cluster_id = &client.cluster().metadata.cluster_id.clone();
     let mut back = HashSet::new();
     let mut left = HashSet::new();
     while done.count < max && left.len() < LEFT_MAX {
@@ -78,6 +84,12 @@ async fn redrive_topic(
         waiting = waiting.saturating_sub(1);
         let failed = delivered.message.record.header(FAILED);
         if failed.is_none_or(|failed| failed != full.as_bytes()) {
+            delivered.ack();
+            continue;
+        }
+        let owner = Owner { cluster_id, topic_id: delivered.message.topic_id, subscription_id };
+        if owner.disowns(&delivered.message.record) {
+            done.of_predecessors += 1;
             delivered.ack();
             continue;
         }

@@ -222,6 +222,10 @@ pub(crate) async fn subscription(
             let text = format!("{} of {name} redriven", counted(done.count, "dead letter"));
             output.done(text, json)?;
             if output != Output::Json {
+                if done.of_predecessors > 0 {
+                    let letters = counted(done.of_predecessors, "dead letter");
+                    output.note(format_args!("passed over {letters} of an earlier {name}"));
+                }
                 done.left.iter().for_each(|left| output.note(format_args!("not redriven: {left}")));
             }
             let rest = if done.is_incomplete { ", and later ones were not tried" } else { "" };

@@ -3,6 +3,7 @@
 
 mod error;
 pub mod expression;
+pub mod redrive;
 pub mod routing;
 pub mod selector;
 pub mod sql;

@@ -20,6 +20,7 @@ use weir_core::machine::partition::cursor::Failed;
 use weir_core::machine::partition::origins::Origin;
 use weir_core::pattern::name::{namespace, short_text};
 use weir_core::replica::tail::LogBatch;
+use weir_filter::redrive::Owner;
 use weir_filter::routing;
 use weir_records::{self as records, Compression, Record};
 use weir_security::{Action, Resource, Session};
@@ -246,7 +247,7 @@ pub fn of_batch(source: &Source, batch: &LogBatch) -> DeadLetter {
 
 /// Publishes a dead letter to its original topic again, without the headers of this module, for the
 /// subscription whose deliveries failed. `origin` is the position of the dead letter. Returns
-/// `None` if it was published before.
+/// `None` if it was published before, or belongs to an earlier subscription of that name.
 ///
 /// Any client can publish a message with these headers. The named subscription must therefore use
 /// this topic for its dead letters, or have used it, and read the named topic. So nothing is
@@ -305,6 +306,14 @@ pub async fn give_back(
                     dead-letter topic, or does not read the topic in its headers";
         return Err(Error::new(ErrorKind::NotADeadLetter, text));
     }
+    let owner = Owner {
+        cluster_id: &meta.cluster_id,
+        topic_id: meta.topic_of(group).map_or(0, |here| here.id),
+        subscription_id: meta.subscriptions[&subscription].id,
+    };
+    if owner.disowns(&record) {
+        return Ok(None);
+    }
     if meta.topics.get(&topic).is_some_and(|t| t.spec.compaction().is_some()) {
         let text = "the topic of the dead letter is compacted, so it would replace newer values";
         return Err(Error::new(ErrorKind::InvalidRecords, text));
@@ -349,7 +358,13 @@ pub(super) async fn publish_to(
     let DeadLetter { mut record, compression, .. } = letter;
     let pending = if record.header(BATCH).is_some() { Pending::Others } else { Pending::Origin };
 
-    let topic_id = engine.view.metadata().topics.get(&to.topic).map_or(0, |topic| topic.id);
+    let meta = engine.view.metadata();
+    let topic_id = meta.topics.get(&to.topic).map_or(0, |topic| topic.id);
+    if to.topic == source.dead_letter_topic {
+        Owner { cluster_id: &meta.cluster_id, topic_id, subscription_id: subscription }
+            .mark(&mut record);
+    }
+
     let log = if to.delay_ms > 0 {
         // The scheduler's stamp is unknown, so a copy of the path could not be told from it.
         record.headers.retain(|(name, _)| name != PATH);
@@ -395,6 +410,34 @@ mod tests {
         let letter = of_message(&source, record, failed, &Cause::Exhausted, Compression::None);
         assert_eq!(letter.record().header(ONLY_FOR), None);
         assert!(letter.record().header("other").is_some());
+    }
+
+    #[tokio::test]
+    async fn a_redrive_returns_no_dead_letter_of_an_earlier_subscription_of_that_name() {
+        use weir_core::machine::metadata::state::SubscriptionSpec;
+        let engine = crate::testing::start().await;
+        let group = engine.create_topic(1).await[0];
+        let dead = engine.create_topic_named("default/dead", 1).await[0];
+        let dead_letter_topic = "default/dead".to_owned();
+        engine.subscribe(SubscriptionSpec { dead_letter_topic, ..Default::default() }).await;
+        let present = engine.view.metadata().subscriptions["default/s"].id;
+
+        for (offset, id) in [(0, present - 1), (1, present)] {
+            let source = Source { subscription: SubscriptionId(id), group, ..source() };
+            let letter = of_message(
+                &source,
+                Record::default(),
+                Failed::default(),
+                &Cause::Exhausted,
+                Compression::None,
+            );
+            publish(&engine, &source, letter, 0).await.unwrap();
+
+            let source =
+                channel::Source { subscription: 1, group: dead.0, seeks: 0, is_result: true };
+            let returned = give_back(&engine, &Session::default(), Origin { source, offset }).await;
+            assert_eq!(returned.unwrap().is_some(), id == present);
+        }
     }
 
     #[tokio::test]

@@ -6,8 +6,9 @@ use super::command::{
 };
 use super::routing::{MATCH, MATCH_MODES};
 use super::state::{
-    Binding, BoundBy, Exchange, ExchangeKind, ExchangeSpec, MetadataState, predefined,
+    Binding, BoundBy, Exchange, ExchangeKind, ExchangeSpec, MetadataState, Routes, predefined,
 };
+use crate::features::LEVEL_SAFEGUARDS;
 use crate::pattern::name::namespace;
 use crate::pattern::{self, stored};
 use prost::Message as _;
@@ -17,6 +18,8 @@ use std::collections::BTreeSet;
 pub const BINDINGS_MAX: usize = 100_000;
 /// Limit of all exchanges and bindings, bytes. A checkpoint with them must fit into one message.
 pub const ROUTES_BYTES_MAX: usize = 12 << 20;
+/// From feature level 11, both limits have a reserve of this fraction for small namespaces.
+const RESERVE_DIVISOR: usize = 4;
 /// Limit of one binding with its names and arguments, bytes.
 pub const BINDING_BYTES_MAX: usize = 4 << 10;
 
@@ -52,9 +55,9 @@ impl MetadataState {
         }
         check_exchange(name, spec)?;
         let exchange = Exchange { name: name.clone(), spec: spec.clone(), ..Default::default() };
-        self.atomically(|state| {
+        self.change_routes(name, |state| {
             state.routes.set_exchange(exchange);
-            state.check_routes_fit()
+            Ok(())
         })
     }
 
@@ -101,14 +104,14 @@ impl MetadataState {
             self.routes.bindings()[*binding] == BoundBy::List && !listed.contains(binding.as_ref())
         });
         let dropped = dropped.cloned().collect();
-        self.atomically(|state| {
+        self.change_routes(name, |state| {
             state.routes.set_exchange(exchange);
             state.routes.unbind(dropped);
             for binding in bindings {
                 state.check_binding(binding)?;
                 state.routes.bind(binding, BoundBy::List);
             }
-            state.check_routes_fit()
+            Ok(())
         })
     }
 
@@ -133,9 +136,9 @@ impl MetadataState {
             return Ok(Answer::Done);
         }
         self.check_binding(binding)?;
-        self.atomically(|state| {
+        self.change_routes(&binding.source, |state| {
             state.routes.bind(binding, BoundBy::Client);
-            state.check_routes_fit()
+            Ok(())
         })
     }
 
@@ -180,8 +183,36 @@ impl MetadataState {
         Ok(())
     }
 
-    fn check_routes_fit(&self) -> Result<(), MetadataError> {
-        if self.routes.bindings().len() <= BINDINGS_MAX && self.routes.bytes() <= ROUTES_BYTES_MAX {
+    /// Changes an exchange or its bindings, unless the result exceeds a limit.
+    fn change_routes(
+        &mut self,
+        exchange: &str,
+        change: impl FnOnce(&mut Self) -> Result<(), MetadataError>,
+    ) -> Result<Answer, MetadataError> {
+        let before = self.routes.clone();
+        self.atomically(|state| {
+            change(state)?;
+            state.check_routes_fit(namespace(exchange), &before)
+        })
+    }
+
+    /// A namespace may use the reserve while it has no more than it leaves to the others.
+    fn fits_reserve(&self, namespace: &str) -> bool {
+        let left = |max: usize, used| (max + max / RESERVE_DIVISOR).saturating_sub(used);
+        let bindings = left(BINDINGS_MAX, self.routes.bindings().len());
+        self.routes.has_at_most(namespace, bindings, left(ROUTES_BYTES_MAX, self.routes.bytes()))
+    }
+
+    fn check_routes_fit(&self, namespace: &str, before: &Routes) -> Result<(), MetadataError> {
+        let is_within =
+            |count, bytes| self.routes.bindings().len() <= count && self.routes.bytes() <= bytes;
+        if is_within(BINDINGS_MAX, ROUTES_BYTES_MAX) {
+            return Ok(());
+        }
+
+        let has_grown = !is_within(before.bindings().len(), before.bytes());
+        if self.feature_level() >= LEVEL_SAFEGUARDS && (!has_grown || self.fits_reserve(namespace))
+        {
             return Ok(());
         }
         Err(invalid(format!(

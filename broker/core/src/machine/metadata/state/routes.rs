@@ -162,7 +162,22 @@ impl Routes {
         later.take_while(move |binding| binding.source == source)
     }
 
-    pub(crate) fn bytes(&self) -> usize {
+    /// Returns true if a namespace has at most `count` bindings, and `bytes` with its exchanges.
+    pub(crate) fn has_at_most(&self, namespace: &str, count: usize, bytes: usize) -> bool {
+        let prefix = format!("{namespace}/");
+        let exchanges = self.exchanges.range(prefix.clone()..).map(|(_, exchange)| exchange);
+        let exchanges = exchanges.take_while(|exchange| exchange.name.starts_with(&prefix));
+        let first = Binding { source: prefix.clone(), ..Default::default() };
+        let bindings = self.bindings.range::<_, Binding>(first..).map(|(binding, _)| binding);
+        let mut bindings = bindings.take_while(|binding| binding.source.starts_with(&prefix));
+
+        let sizes = bindings.by_ref().take(count).map(|binding| binding.encoded_len());
+        let mut sizes = sizes.chain(exchanges.map(Exchange::encoded_len));
+        sizes.try_fold(bytes, usize::checked_sub).is_some() && bindings.next().is_none()
+    }
+
+    /// Encoded size of all exchanges and bindings, which is limited.
+    pub fn bytes(&self) -> usize {
         self.bytes
     }
 

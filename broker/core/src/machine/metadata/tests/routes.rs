@@ -181,6 +181,31 @@ fn bindings_are_limited_in_number_and_in_size_until_their_queue_is_deleted() {
     }
 }
 
+#[test]
+fn from_level_11_a_namespace_at_the_limit_leaves_a_bounded_reserve_to_the_others() {
+    let fill = |state: &mut MetadataState, namespace: &str| {
+        let numbered = |number: &usize| Binding {
+            source: format!("{namespace}/amq.topic"),
+            key: format!("{number:06}"),
+            destination: format!("{namespace}/amq.fanout"),
+            to_exchange: true,
+            arguments: vec![argument(&"n".repeat(4_000), None)],
+        };
+        (0..).take_while(|n| apply(state, CommandKind::Bind(numbered(n))).is_ok()).count()
+    };
+    let mut state = after([CommandKind::ApplyExchange(listing(Vec::new()))]);
+    state.feature_level = crate::features::LEVEL_QUEUES.stored();
+    let all = fill(&mut state, "default");
+    assert_eq!(fill(&mut state, "tenant0"), 0);
+
+    state.feature_level = crate::features::LEVEL_SAFEGUARDS.stored();
+    assert_eq!(fill(&mut state, "default"), all);
+    for (namespace, share) in [("tenant0", all / 8), ("tenant1", all / 16), ("tenant2", all / 32)] {
+        assert!(fill(&mut state, namespace).abs_diff(share) <= 1, "half of what is left");
+    }
+    assert!(without_effect(&state, CommandKind::ApplyExchange(listing(Vec::new()))).is_ok());
+}
+
 #[derive(Clone, Debug)]
 enum Change {
     Queue(String),

@@ -1,6 +1,7 @@
 //! A store without a disk, for memory topics and for embedded brokers.
 
-use crate::entry::{EntryContext, EntryKind, disk_bytes, entry_bytes};
+use crate::batch::emptied;
+use crate::entry::{EntryContext, EntryKind, OffsetRange, disk_bytes, entry_bytes};
 use crate::ids::{BrokerId, Incarnation, RaftGroupId, ReplicaId};
 use crate::storage::{BatchTime, Checkpoint, HardState, Store, StoreError, StoredGroup, WriteOp};
 use raft::eraftpb::Entry;
@@ -49,6 +50,26 @@ impl Group {
     /// The batches that end after an offset.
     fn batches_after(&self, offset: u64) -> impl Iterator<Item = &Entry> {
         self.batches.range(offset.saturating_add(1)..).map(|(_, index)| &self.entries[index])
+    }
+
+    fn discard(&mut self, range: OffsetRange) -> Option<u64> {
+        let indexes = self.batches.range(range.start..=range.end).map(|(_, index)| *index);
+        let batches = indexes.filter_map(|index| Some((index, batch(&self.entries[&index])?)));
+        // A batch has fewer than 2^31 offsets.
+        let start = range.start.max(range.end.saturating_sub(i32::MAX as u64));
+        let mut within = batches.filter(|(_, context)| context.base_offset >= start);
+        let (low, first) = within.next()?;
+        let (high, last) = within.next_back().unwrap_or((low, first));
+
+        let count = (last.end_offset() - first.base_offset) as u32;
+        let context = EntryContext { base_offset: first.base_offset, count, ..last }.encode();
+        let empty = Entry { context, data: emptied(count), ..self.entries[&high].clone() };
+        for index in Vec::from_iter(self.entries.range(low..high).map(|(index, _)| *index)) {
+            let removed = self.entries.remove(&index)?;
+            self.forget(&removed);
+        }
+        self.insert(&empty);
+        Some(high)
     }
 
     fn apply(&mut self, op: &WriteOp) {
@@ -122,6 +143,22 @@ impl MemoryStore {
     /// Size of all entries, in bytes.
     pub fn bytes(&self) -> u64 {
         self.contents().bytes
+    }
+
+    /// Size of the entries of one group, in bytes.
+    pub(crate) fn bytes_of(&self, group: RaftGroupId) -> u64 {
+        self.contents().groups.get(&group).map_or(0, |held| held.bytes)
+    }
+
+    /// Replaces the batches within a range, and the entries between them, by one batch without
+    /// records. Returns its index. Raft must never read these entries again.
+    pub(crate) fn discard(&self, group: RaftGroupId, range: OffsetRange) -> Option<u64> {
+        let contents = &mut *self.contents_mut();
+        let group = contents.groups.get_mut(&group)?;
+        contents.bytes -= group.bytes;
+        let index = group.discard(range);
+        contents.bytes += group.bytes;
+        index
     }
 
     /// Removes a group without a trace, unlike [`WriteOp::Destroy`].

@@ -1,14 +1,23 @@
 //! Keeps the replicas of memory topics within their memory.
 
 use crate::effects::Refusal;
+use crate::entry::OffsetRange;
 use crate::ids::{RaftGroupId, TopicId};
 use crate::node::Node;
 use crate::node::maintenance::needed_from;
+use crate::pattern::name::namespace;
 use crate::replica::{PendingPersist, Replica};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Size of a partition whose topic declares none, bytes.
 const MEMORY_TOPIC_BYTES: u64 = 64 << 20;
+/// The topics of a namespace that refuse publishes may hold this many times the memory that such
+/// topics leave free. One namespace thus gets three quarters, and the next most of the rest.
+const SHARE_FACTOR: u64 = 3;
+/// Time in which a subscriber may take a message that fills much of its temporary queue, ms.
+const LARGE_MESSAGE_MS: u64 = 5_000;
+/// Least size of such a message, bytes.
+const LARGE_MESSAGE_BYTES: u64 = 1 << 20;
 
 impl Node {
     /// Temporary queues here that must be deleted, because they or this broker's memory are full.
@@ -52,15 +61,91 @@ impl Node {
         self.meta.assignment(id).is_some_and(|of| self.meta.may_refuse(TopicId(of.topic)))
     }
 
+    /// Size of a replica's log without the batches that were discarded, bytes.
+    fn held_bytes(&self, id: RaftGroupId) -> u64 {
+        self.groups.get(&id).map_or(0, Replica::kept_bytes).min(self.volatile.store.bytes_of(id))
+    }
+
+    fn namespace_of(&self, id: RaftGroupId) -> &str {
+        self.meta.topic_of(id).map_or("", |topic| namespace(&topic.name))
+    }
+
+    /// Memory of the selected replicas by their namespace, bytes.
+    fn usage(&self, selects: impl Fn(RaftGroupId) -> bool) -> BTreeMap<&str, u64> {
+        let mut usage = BTreeMap::new();
+        for id in self.volatile.groups.iter().copied().filter(|id| selects(*id)) {
+            *usage.entry(self.namespace_of(id)).or_default() += self.volatile.store.bytes_of(id);
+        }
+        usage
+    }
+
     /// Refuses a batch for a memory topic that has no place for it.
     pub(super) fn refuse_for_memory(&self, id: RaftGroupId, bytes: u64) -> Option<Refusal> {
-        let kept = self.groups.get(&id)?.kept_bytes();
-        if kept >= self.size_max(id) && self.refuses_when_full(id) {
+        let size_max = self.size_max(id);
+        if self.groups.get(&id)?.kept_bytes() >= size_max
+            && self.refuses_when_full(id)
+            && self.held_bytes(id) >= size_max
+        {
             return Some(Refusal::BacklogFull);
         }
+
         let limit = self.limits.memory_topics_bytes_max;
+        let share_max = limit / (SHARE_FACTOR + 1) * SHARE_FACTOR;
+        let used = self.memory_topics_bytes();
+        if used >= share_max && self.refuses_when_full(id) {
+            // Nothing takes this memory back, so it is divided before it is given.
+            let pinned = self.usage(|id| self.refuses_when_full(id));
+            let free =
+                limit.saturating_sub(pinned.values().map(|bytes| share_max.min(*bytes)).sum());
+            if pinned[self.namespace_of(id)] >= SHARE_FACTOR * free {
+                return Some(Refusal::BacklogFull);
+            }
+        }
+
         // Memory is freed within a second, but a larger batch would be repeated without end.
-        (self.memory_topics_bytes() + bytes.min(limit / 8) > limit).then_some(Refusal::Overloaded)
+        let needed = used + bytes.min(limit / 8);
+        (needed > limit && needed - self.excess_of_neighbour(id) > limit)
+            .then_some(Refusal::Overloaded)
+    }
+
+    /// Bytes by which another namespace exceeds the level at which memory is relieved, as one large
+    /// batch can. They do not count against a replica.
+    fn excess_of_neighbour(&self, id: RaftGroupId) -> u64 {
+        let limit = self.limits.memory_topics_bytes_max;
+        let own = self.namespace_of(id);
+        let largest = self.usage(|other| self.namespace_of(other) != own).into_values().max();
+        largest.unwrap_or(0).saturating_sub(limit - limit / 8)
+    }
+
+    /// Frees the acknowledged batches behind a message that a temporary queue still needs. The
+    /// queue has one replica and one reader, which cannot seek.
+    fn discard_acknowledged(&self, id: RaftGroupId) {
+        let Some(group) = self.groups.get(&id) else { return };
+        let cursors =
+            group.machine().partition().into_iter().flat_map(|state| state.cursors.iter());
+        let ranges = cursors.flat_map(|(_, cursor)| cursor.acked_ranges());
+        if let Some(index) = ranges.filter_map(|range| self.volatile.store.discard(id, range)).max()
+        {
+            group.log().tail().evict(index, 0); // it shares the memory of the batches
+        }
+    }
+
+    /// Returns true if the oldest large message that a queue needs has only just arrived. The size
+    /// of the queue then says nothing about the speed of its subscriber.
+    fn awaits_large_message(&self, id: RaftGroupId) -> bool {
+        let Some(group) = self.groups.get(&id) else { return false };
+        let cursor = group.machine().partition().and_then(|state| state.cursors.iter().next());
+        let large = (self.size_max(id) / 4).max(LARGE_MESSAGE_BYTES);
+
+        // A checkpoint follows each large batch.
+        let points = group.log().checkpoints();
+        let oldest = points.iter().zip(points.iter().skip(1)).find(|(before, after)| {
+            let range = OffsetRange { start: before.next_offset, end: after.next_offset };
+            after.log_bytes - before.log_bytes >= large
+                && cursor.is_none_or(|(_, cursor)| !cursor.are_acked(range))
+        });
+        let now_ms = self.clocks.stamp_ms(self.now.log_ms);
+        oldest.is_some_and(|(_, after)| now_ms < after.append_time_ms + LARGE_MESSAGE_MS)
     }
 
     /// Removes the records that retention allows. Beyond `bytes_max`, a temporary queue is given
@@ -71,7 +156,10 @@ impl Node {
             return false;
         };
         let Some(state) = group.machine().partition() else { return false };
-        let kept = group.kept_bytes();
+        if topic.is_temporary {
+            self.discard_acknowledged(id);
+        }
+        let kept = self.held_bytes(id);
         let refuses = self.refuses_when_full(id);
         let mut points = group.log().checkpoints().iter();
         let forced = if refuses {
@@ -89,7 +177,12 @@ impl Node {
         };
         let forced = forced.map(|point| point.index);
         let has_cut = self.decide_cut(id, topic, forced);
-        if kept > bytes_max && topic.is_temporary && !refuses && !has_cut {
+        if kept > bytes_max
+            && topic.is_temporary
+            && !refuses
+            && !has_cut
+            && !self.awaits_large_message(id)
+        {
             self.volatile.overflowed.insert(id);
         }
         has_cut
@@ -112,20 +205,25 @@ impl Node {
         }
     }
 
-    /// Halves the largest topic that may lose records, if this broker's memory is nearly full. It
-    /// is emptied if its last batch is more than that half.
+    /// If this broker's memory is nearly full, halves the largest topic that may lose records, in the
+    /// namespace that has most of them. It is emptied if its last batch is more than that half.
     pub(super) fn relieve_memory(&mut self) {
         let limit = self.limits.memory_topics_bytes_max;
         if self.volatile.groups.is_empty() || self.memory_topics_bytes() < limit - limit / 8 {
             return;
         }
         self.free_acknowledged();
+        if self.memory_topics_bytes() < limit - limit / 8 {
+            return;
+        }
+
         let yielding = self.volatile.groups.iter().filter(|id| !self.refuses_when_full(**id));
-        let size = |id: &RaftGroupId| Some((self.groups.get(id)?.kept_bytes(), *id));
-        let sizes = Vec::from_iter(yielding.filter_map(size));
+        let usage = self.usage(|id| !self.refuses_when_full(id));
+        let size = |id: &RaftGroupId| (usage[self.namespace_of(*id)], self.held_bytes(*id), *id);
+        let sizes = Vec::from_iter(yielding.map(size));
         // Otherwise topics that refuse publishes hold the memory, and their publishers must wait.
-        let is_worth_it = sizes.iter().map(|(bytes, _)| bytes).sum::<u64>() >= limit / 4;
-        if let Some((bytes, id)) = sizes.into_iter().max().filter(|_| is_worth_it)
+        let is_worth_it = sizes.iter().map(|(_, bytes, _)| bytes).sum::<u64>() >= limit / 4;
+        if let Some((_, bytes, id)) = sizes.into_iter().max().filter(|_| is_worth_it)
             && !self.free_memory(id, bytes / 2)
         {
             self.free_memory(id, 0);

@@ -247,6 +247,98 @@ fn topics_of_one_large_message_each_do_not_keep_the_memory_of_their_broker() {
     assert_eq!(bus.publish(1, 500), Ok(()));
 }
 
+impl Bus {
+    /// Creates and selects a temporary queue without a binding, in any namespace.
+    fn add_queue_with(&mut self, name: &str, quota: Option<BacklogQuota>) -> RaftGroupId {
+        let mut command = temporary_queue(name, BrokerId(1));
+        let Some(CommandKind::DeclareQueue(queue)) = &mut command.kind else { unreachable!() };
+        queue.binding = None;
+        queue.subscription.backlog_quota = quota;
+        self.apply(&command);
+        self.select(name)
+    }
+
+    fn acknowledge_all_but_the_first(&mut self, queue: &str) {
+        let subscription = self.node.metadata().subscriptions[queue].id;
+        let end = self.node.replica().log().tail().high_watermark();
+        let acked = vec![OffsetRange { start: 1, end }];
+        let cursors = vec![CursorUpdate { subscription, acked, ..Default::default() }];
+        let group = self.node.partition;
+        self.node.control(Ticket(1), group, &Control { cursors, ..Default::default() });
+        self.node.settle();
+    }
+}
+
+#[test]
+fn queues_that_refuse_publishes_leave_memory_to_other_namespaces() {
+    let quota = Some(BacklogQuota { messages: 1_000, bytes: 0, refuse_publish: true });
+    for kib in [64, 9_000] {
+        let mut bus = Bus::new(0, false);
+        for number in 0..4 {
+            bus.add_queue_with(&format!("greedy/q{number}"), quota);
+            assert_eq!(bus.publish(200, kib), Err(Refusal::BacklogFull));
+        }
+
+        for (name, quota) in [("modest/plain", None), ("modest/bounded", quota)] {
+            bus.add_queue_with(name, quota);
+            assert_eq!(bus.publish(2, 200), Ok(()));
+        }
+        bus.wait(2_000);
+        assert!(bus.node.overflowed_queues().is_empty());
+    }
+}
+
+#[test]
+fn the_namespace_with_the_most_memory_yields_although_another_has_the_largest_queue() {
+    let mut bus = Bus::new(0, false);
+    let largest = bus.add_queue_with("modest/q", None);
+    bus.publish(30, 64).unwrap();
+    for number in 0..4 {
+        bus.add_queue_with(&format!("greedy/q{number}"), None);
+        bus.publish(22, 64).unwrap();
+    }
+
+    bus.wait(1_000);
+    let overflowed = bus.node.overflowed_queues();
+    assert!(overflowed.len() == 1 && !overflowed.contains(&largest), "{overflowed:?}");
+}
+
+#[test]
+fn a_subscriber_has_time_to_take_a_message_that_is_larger_than_its_queue() {
+    let mut bus = Bus::new(0, false);
+    let group = bus.add_queue("default/q");
+    for kib in [5_000, 9_000, 5_000] {
+        bus.publish(1, kib).unwrap();
+        bus.wait(3_000);
+        bus.acknowledge("default/q");
+        bus.wait(1_000);
+        assert!(bus.node.overflowed_queues().is_empty());
+    }
+
+    bus.publish(1, 5_000).unwrap();
+    bus.wait(7_000);
+    assert_eq!(*bus.node.overflowed_queues(), BTreeSet::from([group]));
+}
+
+#[test]
+fn one_held_message_does_not_fill_a_temporary_queue() {
+    let mut bus = Bus::new(0, false);
+    bus.add_queue("default/q");
+    bus.publish(1, 1).unwrap();
+    for _ in 0..1_000 {
+        bus.publish(5, 2).unwrap();
+        bus.acknowledge_all_but_the_first("default/q");
+        assert!(bus.kib() < 600, "{} KiB", bus.kib());
+    }
+    bus.wait(1_000);
+    assert!(bus.node.overflowed_queues().is_empty() && bus.node.start_offset() == 0);
+
+    bus.acknowledge("default/q");
+    bus.wait(1_000);
+    // The records of the last acknowledgement and of the cut follow the last checkpoint.
+    assert_eq!((bus.node.start_offset(), bus.kib()), (5_001, 1));
+}
+
 /// Brokers of the partitions of the memory topic.
 fn holders(world: &World) -> Vec<u64> {
     let meta = world.metadata().unwrap();

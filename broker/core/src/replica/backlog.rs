@@ -1,5 +1,6 @@
 //! Sizes of backlogs. The size of a backlog is that of the log from its oldest message on, because
 //! retention can remove nothing of it. It is known at checkpoints, and interpolated between them.
+//! The bound of a queue is about its messages, so the acknowledged ones do not count there.
 
 use crate::ids::SubscriptionId;
 use crate::machine::metadata::state::BacklogQuota;
@@ -34,6 +35,16 @@ impl Replica {
         self.total_bytes().saturating_sub(interpolate(self.sizes(), offset))
     }
 
+    /// Bytes of applied log in ranges of offsets.
+    fn bytes_of_ranges(&self, ranges: impl Iterator<Item = OffsetRange>) -> u64 {
+        let sizes = Vec::from_iter(self.sizes());
+        let before = |offset| {
+            let from = sizes.partition_point(|(at, _)| *at <= offset).saturating_sub(1);
+            interpolate(sizes[from..].iter().copied(), offset)
+        };
+        ranges.map(|range| before(range.end).saturating_sub(before(range.start))).sum()
+    }
+
     /// Offset of the message at which the last `bytes` of applied log begin; at most that of the
     /// newest message.
     pub fn offset_of_last(&self, bytes: u64) -> u64 {
@@ -63,9 +74,21 @@ impl Replica {
         let range = OffsetRange { start, end: lead.next_offset };
         let backlog =
             cursor.map_or(range.end.saturating_sub(start), |cursor| cursor.unacked_in(range));
-        let has_too_many = quota.messages > 0 && backlog + u64::from(count) > quota.messages;
+        let aborted = || {
+            let pending = cursor.into_iter().flat_map(|cursor| cursor.pending(range));
+            pending.map(|part| self.log().tail().aborted_in(part)).sum::<u64>()
+        };
+        let outnumbers = |waiting: u64| waiting > 0 && waiting + u64::from(count) > quota.messages;
+        let has_too_many = quota.messages > 0
+            && outnumbers(backlog)
+            && outnumbers(backlog.saturating_sub(aborted()));
+
+        let overflows = |stored: u64| stored + lead.bytes_in_flight() + bytes > quota.bytes;
         let is_too_large = quota.bytes > 0
-            && self.bytes_from(start) + lead.bytes_in_flight() + bytes > quota.bytes;
+            && overflows(self.bytes_from(start))
+            && cursor
+                .filter(|_| is_queue())
+                .is_none_or(|cursor| overflows(self.bytes_of_ranges(cursor.pending(range))));
         backlog > 0 && (has_too_many || is_too_large)
     }
 

@@ -339,6 +339,21 @@ fn one_held_message_does_not_fill_a_temporary_queue() {
     assert_eq!((bus.node.start_offset(), bus.kib()), (5_001, 1));
 }
 
+#[test]
+fn acknowledged_messages_behind_a_held_one_do_not_count_for_the_bytes_of_a_queue() {
+    let mut bus = Bus::new(0, false);
+    let quota = BacklogQuota { messages: 0, bytes: 1 << 20, refuse_publish: true };
+    bus.add_queue_with("default/q", Some(quota));
+    bus.publish(1, 64).unwrap();
+    for _ in 0..100 {
+        assert_eq!(bus.publish(1, 64), Ok(()));
+        bus.acknowledge_all_but_the_first("default/q");
+    }
+
+    assert_eq!(bus.publish(14, 64), Ok(()));
+    assert_eq!(bus.publish(1, 64), Err(Refusal::BacklogFull));
+}
+
 /// Brokers of the partitions of the memory topic.
 fn holders(world: &World) -> Vec<u64> {
     let meta = world.metadata().unwrap();

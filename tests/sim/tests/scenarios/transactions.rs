@@ -223,6 +223,19 @@ fn a_transaction_that_fills_a_backlog_alone_can_still_be_completed() {
 }
 
 #[test]
+fn aborted_records_are_no_messages_of_a_full_backlog() {
+    let mut meta = with_coordinator(TopicSpec::default(), LEVEL_MAX);
+    let backlog_quota = Some(BacklogQuota { messages: 1, bytes: 0, refuse_publish: true });
+    meta.apply(&subscription(SubscriptionSpec { backlog_quota, ..Default::default() })).unwrap();
+    let mut till = Till::open(&meta).started();
+    till.write("aborted");
+    till.end(false);
+
+    assert!(matches!(till.publish("first"), Reply::Published { .. }));
+    assert_eq!(till.publish("second"), Reply::Refused(Refusal::BacklogFull));
+}
+
+#[test]
 fn retention_stops_at_an_open_transaction_and_aborted_records_stay_hidden_after_a_restart() {
     let mut till = Till::with(TopicSpec { retention_ms: 1_000, ..Default::default() });
     till.publish("old");

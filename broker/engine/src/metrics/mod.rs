@@ -4,6 +4,7 @@ mod backlogs;
 mod compaction;
 mod counters;
 mod deliveries;
+mod exchanges;
 mod fold;
 mod gateway;
 mod groups;
@@ -143,6 +144,8 @@ table! {
         pub(crate) deliveries: deliveries::DeliveryMetrics,
         partitions: partitions::PartitionGauges,
         pub(crate) backlogs: backlogs::BacklogMetrics,
+        /// Exchanges and bindings.
+        pub(crate) exchanges: exchanges::ExchangeMetrics,
         groups: groups::GroupMetrics,
         transactions: transactions::TransactionMetrics,
         pub(crate) compaction: compaction::CompactionMetrics,
@@ -377,6 +380,7 @@ impl Metrics {
         status.backlogs().for_each(|(_, one)| self.deliveries.create_series(&one.subscription));
         self.store.set_read_bytes(status.read_bytes);
         self.credentials.set(&status.metadata.security);
+        self.exchanges.set(&status.metadata.routes);
         self.set_missing_topics(&status.metadata);
         let keeps = |label: &str, name: &str| series::exists(&current(), label, name);
         self.series.keep(&keeps);

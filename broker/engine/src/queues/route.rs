@@ -102,6 +102,16 @@ impl Queues {
         Ok(route)
     }
 
+    /// Counts a message that [`Self::route`] has found no topic for.
+    pub fn count_unroutable(&self, namespace: &str, exchange: &str) {
+        let metrics = &self.engine.metrics;
+        metrics.unroutable.inc();
+        match exchange {
+            "" => metrics.exchanges.count_unroutable(&format!("{namespace}/")),
+            name => metrics.exchanges.count_unroutable(name),
+        }
+    }
+
     /// Authorizes an object to publish to an exchange of its namespace, with one key or with any.
     pub(super) fn authorize_forwarding(
         &self,

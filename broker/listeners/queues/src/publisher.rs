@@ -233,6 +233,11 @@ impl Publisher {
         }
     }
 
+    /// Counts a message whose destination has no topic.
+    pub(crate) fn count_unroutable(&self, to: &Destination) {
+        self.gateway.broker().queues.count_unroutable(&self.namespace, &to.exchange);
+    }
+
     /// Chooses the partition of a message.
     pub(crate) fn partition(&self, to: &Target, key: Option<&[u8]>) -> u32 {
         let count = to.route.partitions;

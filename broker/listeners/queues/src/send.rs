@@ -99,7 +99,7 @@ impl QueueClient {
         peer: &impl Blockable,
     ) -> Result<Option<Copies>, Error> {
         if to.route().targets.is_empty() {
-            self.broker().metrics().unroutable.inc();
+            self.publisher.count_unroutable(&to);
             return Ok(None);
         }
         if self.queues().lacks_space(to.route()).await {

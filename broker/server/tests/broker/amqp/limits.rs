@@ -128,6 +128,9 @@ async fn an_unroutable_message_is_counted_and_its_delay_is_checked() {
     };
     assert!(publish(1_000).await.unwrap());
     assert_eq!(broker.metric("weir_unroutable_messages_total").await, 1.0);
+    let series = r#"weir_exchange_unroutable_messages_total{exchange="default/later"}"#;
+    assert_eq!(broker.metric(series).await, 1.0);
+    assert_eq!(broker.metric("weir_exchanges").await, 1.0);
     assert_eq!(code(publish(1 << 50).await), 406);
     broker.running.stop().await;
 }

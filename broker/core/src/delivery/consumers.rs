@@ -122,7 +122,17 @@ impl AttachedConsumer {
 
     /// Number of messages that can be leased to the consumer now.
     pub(super) fn capacity(&self) -> u64 {
-        if self.paused || !self.receives() || self.leased_bytes >= self.leased_bytes_max {
+        if self.is_blocked() { 0 } else { self.room() }
+    }
+
+    /// Returns true while it receives nothing for a reason that usually passes soon.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.paused
+    }
+
+    /// Number of further messages that the consumer has asked for.
+    pub(super) fn room(&self) -> u64 {
+        if !self.receives() || self.leased_bytes >= self.leased_bytes_max {
             return 0;
         }
         self.credit.min(self.leased_max.saturating_sub(self.leased))

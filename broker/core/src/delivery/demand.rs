@@ -40,7 +40,27 @@ impl Delivery {
         is_idle.then_some(Stall::Waiting)
     }
 
-    fn window_capacity(&self) -> u64 {
+    /// Returns true if a consumer has asked for further messages.
+    pub fn has_room(&self) -> bool {
+        self.free_leases() > 0 && self.consumers.listening().any(|(_, one)| one.room() > 0)
+    }
+
+    /// Upper bound of the messages before `end` that consumers are about to receive. A consumer
+    /// whose connection is full counts only `with_blocked`.
+    pub fn awaited(&self, end: u64, with_blocked: bool) -> u64 {
+        let has_unread = self.next() < end;
+        let rooms = self.consumers.listening().filter_map(|(id, consumer)| {
+            let is_served = if consumer.is_blocked() {
+                with_blocked && (has_unread || self.has_ready_for(id, consumer))
+            } else {
+                self.may_receive(id, end)
+            };
+            is_served.then(|| consumer.room())
+        });
+        rooms.fold(0, u64::saturating_add).min(self.free_leases())
+    }
+
+    pub(super) fn window_capacity(&self) -> u64 {
         self.policy.window_max().saturating_sub(self.window.len())
     }
 

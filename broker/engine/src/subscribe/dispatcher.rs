@@ -631,7 +631,8 @@ impl Dispatcher {
         let end = at.tail.stable_offset();
         let is_asked = !self.questions.is_idle();
         let is_held = is_asked && self.questions.reclaim(scope, delivery, end);
-        let scans = limits.apply(scope, delivery, acks, !consumers.is_empty(), at).await?;
+        let mut scans =
+            !is_held && limits.apply(scope, delivery, acks, !consumers.is_empty(), at).await?;
         if !self.selectors.is_empty() {
             more |= Box::pin(self.selectors.judge(scope, delivery, ahead, at)).await?;
         }
@@ -640,9 +641,17 @@ impl Dispatcher {
         let reads_on = lacks_head && delivery.next() > first;
         let waits = ahead.awaits_choice(scope, more) || is_held;
         let outgoing = if waits { 0 } else { self.dispatch(at).await? };
+        let may_deliver = self.throttle.available() > 0;
+        let Self { scope, delivery, acks, limits, .. } = self;
+        if is_held {
+            limits.skip_turn(delivery);
+        } else {
+            scans |= limits.finish_turn(scope, delivery, acks, !may_deliver, at);
+        }
         if is_asked {
-            let may_deliver = self.throttle.available() > 0;
-            let outlook = Outlook { end, is_head_known: !scans && !lacks_head, may_deliver };
+            let awaits_limits = is_held && (scope.spec.has_limits() || delivery.has_expiring());
+            let is_head_known = !scans && !lacks_head && !awaits_limits;
+            let outlook = Outlook { end, is_head_known, may_deliver };
             self.questions.answer(&mut self.delivery, &mut self.consumers, outlook);
         }
         self.consumers.respond_to_probes(&mut self.delivery, &self.throttle, self.ticked_at);

@@ -5,6 +5,8 @@ use super::acks::AckWriter;
 use super::scope::Scope;
 use crate::error::Error;
 use crate::runtime::view::PartitionReader;
+use std::time::Duration;
+use tokio::time::Instant;
 use weir_core::delivery::{Bound, Cause, Delivery, SCANNED_MAX};
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_core::node::Node;
@@ -12,6 +14,9 @@ use weir_core::node::Node;
 /// Number of selected messages that unexamined ones never displace. The rest of the capacity serves
 /// to examine them.
 const SELECTED_KEPT_MIN: u64 = SCANNED_MAX - 1_000;
+
+/// Time for which a consumer with a full connection keeps messages from overflowing.
+const BLOCKED_MAX: Duration = Duration::from_secs(1);
 
 /// What was measured for the limits of one dispatcher.
 #[derive(Default)]
@@ -24,6 +29,12 @@ pub(super) struct Limits {
     keep_from: u64,
     /// offset up to which messages are read without consumers
     scan_end: u64,
+    /// true if consumers had room, and nothing was left to drop, when the last turn ended
+    serves_first: bool,
+    /// true while overflowing messages must still be read
+    has_excess: bool,
+    /// time since which consumers with room have not received all that there is for them
+    behind_since: Option<Instant>,
 }
 
 impl Limits {
@@ -32,8 +43,8 @@ impl Limits {
         self.is_current = false;
     }
 
-    /// Removes the messages that must not be delivered. Returns true if further messages must be
-    /// read at once.
+    /// Removes the messages that must not be delivered in this turn. Returns true if further
+    /// messages must be read at once.
     pub(super) async fn apply(
         &mut self,
         scope: &Scope,
@@ -56,15 +67,76 @@ impl Limits {
         delivery.expire(scope.engine.view.stamp_ms());
         if scope.spec.has_limits() {
             acks.skip_removed(scope, delivery, partition.tail.start_offset());
-            let excess_end = self.drop_oldest(scope, delivery, acks, partition, end);
-            // the messages of a queue expire at its head, which is always read
-            let has_lifetime = scope.spec.message_ttl_ms > 0 && scope.queue.is_none();
-            let scans = has_lifetime || scope.selection.is_selective();
-            self.scan_end = if scans { end } else { excess_end };
-            delivery.scan_to(self.scan_end);
+            if !self.serves_first {
+                self.bound(scope, delivery, acks, partition, end, 0);
+            }
         }
+        Ok(self.reads_on(before, delivery, end))
+    }
+
+    /// Follows the deliveries of a turn. Messages that have arrived while consumers were waiting
+    /// overflow only now. `is_throttled` is true if the rate limit allows no further delivery.
+    /// Returns true if further messages must be read at once.
+    pub(super) fn finish_turn(
+        &mut self,
+        scope: &Scope,
+        delivery: &mut Delivery,
+        acks: &mut AckWriter,
+        is_throttled: bool,
+        partition: &PartitionReader,
+    ) -> bool {
+        if !scope.spec.has_limits() {
+            return false;
+        }
+        let end = partition.tail.stable_offset();
+        let before = (self.scan_end, delivery.scan_capacity());
+
+        if self.serves_first {
+            let awaited = if is_throttled { 0 } else { self.awaited(delivery, end) };
+            self.bound(scope, delivery, acks, partition, end, awaited);
+        }
+        self.serves_first = delivery.has_room() && (self.serves_first || !self.has_excess);
+        self.reads_on(before, delivery, end)
+    }
+
+    /// Replaces a turn in which a new leader waits for reclaims. Any message may be one that a
+    /// consumer still holds, so none is removed.
+    pub(super) fn skip_turn(&mut self, delivery: &Delivery) {
+        self.serves_first = delivery.has_room();
+    }
+
+    fn awaited(&mut self, delivery: &Delivery, end: u64) -> u64 {
+        if delivery.awaited(end, true) == 0 {
+            self.behind_since = None;
+            return 0;
+        }
+        let since = self.behind_since.get_or_insert_with(Instant::now);
+        delivery.awaited(end, since.elapsed() < BLOCKED_MAX)
+    }
+
+    fn reads_on(&self, before: (u64, u64), delivery: &Delivery, end: u64) -> bool {
         let has_changed = before != (self.scan_end, delivery.scan_capacity());
-        Ok(has_changed && delivery.wants() > 0 && delivery.next() < end)
+        has_changed && delivery.wants() > 0 && delivery.next() < end
+    }
+
+    /// Applies the quota, and decides how far the log is read without credit.
+    fn bound(
+        &mut self,
+        scope: &Scope,
+        delivery: &mut Delivery,
+        acks: &mut AckWriter,
+        partition: &PartitionReader,
+        end: u64,
+        awaited: u64,
+    ) {
+        let excess_end = self.drop_oldest(scope, delivery, acks, partition, end, awaited);
+        self.has_excess = excess_end > delivery.next();
+
+        // the messages of a queue expire at its head, which is always read
+        let has_lifetime = scope.spec.message_ttl_ms > 0 && scope.queue.is_none();
+        let scans = has_lifetime || scope.selection.is_selective();
+        self.scan_end = if scans { end } else { excess_end };
+        delivery.scan_to(self.scan_end);
     }
 
     async fn measure(&mut self, scope: &Scope, end: u64) -> Result<(), Error> {
@@ -77,7 +149,8 @@ impl Limits {
         Ok(())
     }
 
-    /// Applies the quota to the log before `end`. Returns the end of the excess that must be read.
+    /// Applies the quota to the log before `end`, apart from `awaited` messages that consumers are
+    /// about to receive. Returns the end of the excess that must be read.
     fn drop_oldest(
         &self,
         scope: &Scope,
@@ -85,6 +158,7 @@ impl Limits {
         acks: &mut AckWriter,
         partition: &PartitionReader,
         end: u64,
+        awaited: u64,
     ) -> u64 {
         let Some(quota) = scope.spec.backlog_quota.filter(|q| !q.refuse_publish) else { return 0 };
         let is_selective = scope.selection.is_selective();
@@ -97,11 +171,11 @@ impl Limits {
         }
         // Aborted records displace none.
         let aborted = partition.tail.aborted_in(OffsetRange { start, end });
-        let leased = if scope.queue.is_some() { delivery.leased() } else { 0 };
+        let leased = if scope.queue.is_some() || awaited > 0 { delivery.leased() } else { 0 };
         let excess = delivery.limit(Bound {
-            messages_max: messages_max.saturating_add(aborted + leased),
+            messages_max: messages_max.saturating_add(aborted + leased + awaited),
             end: if is_selective { start } else { end },
-            keep_from: self.keep_from,
+            keep_from: self.keep_from.saturating_sub(awaited),
         });
         if excess.start < excess.end && !is_selective && !scope.has_dead_letters() {
             // Nothing is read, so no publisher is too fast for this.

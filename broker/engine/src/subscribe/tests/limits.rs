@@ -6,7 +6,7 @@ use crate::subscribe::dead_letter::EXPIRES;
 use crate::subscribe::response::Message;
 use crate::subscribe::{Permitted, SubscriptionPartition};
 use weir_core::machine::metadata::command::{ApplySubscription, CommandKind};
-use weir_core::machine::metadata::state::BacklogQuota;
+use weir_core::machine::metadata::state::{BacklogQuota, Queue};
 use weir_core::machine::partition::cursor::Losses;
 
 /// A broker with the topics `t` and `dead`.
@@ -38,13 +38,31 @@ pub(super) fn header<'a>(letter: &'a Record, name: &str) -> &'a str {
 }
 
 impl Rig {
+    /// The topic that `s` reads. A queue has a topic of its own name.
+    fn topic(&self) -> &'static str {
+        if self.engine.view.metadata().topics.contains_key("default/s") {
+            "default/s"
+        } else {
+            "default/t"
+        }
+    }
+
     pub(super) async fn subscribe(&self, name: &str, adjust: impl FnOnce(&mut SubscriptionSpec)) {
+        self.subscribe_as(name, None, adjust).await;
+    }
+
+    pub(super) async fn subscribe_as(
+        &self,
+        name: &str,
+        queue: Option<Box<Queue>>,
+        adjust: impl FnOnce(&mut SubscriptionSpec),
+    ) {
         let (topic, mode, name) =
-            ("default/t".into(), Mode::Shared.into(), format!("default/{name}"));
+            (self.topic().into(), Mode::Shared.into(), format!("default/{name}"));
         let mut spec =
             SubscriptionSpec { topic, mode, ack_deadline_ms: 10_000, ..Default::default() };
         adjust(&mut spec);
-        let change = ApplySubscription { name: name.clone(), spec, ..Default::default() };
+        let change = ApplySubscription { name: name.clone(), spec, queue, ..Default::default() };
         self.engine.propose(CommandKind::ApplySubscription(change)).await.unwrap();
         self.engine.await_positions(&name).await.unwrap();
     }
@@ -62,7 +80,7 @@ impl Rig {
     ) -> Result<u64, ErrorKind> {
         let batch =
             records::encode(&Vec::from_iter((0..count).map(record)), Compression::None, None);
-        forward::append(&self.engine, "default/t", 0, batch.unwrap(), Limit::Topic)
+        forward::append(&self.engine, self.topic(), 0, batch.unwrap(), Limit::Topic)
             .await
             .map_err(|e| e.kind)
     }
@@ -76,7 +94,7 @@ impl Rig {
         messages
     }
 
-    async fn pull_offsets(&self) -> Vec<u64> {
+    pub(super) async fn pull_offsets(&self) -> Vec<u64> {
         self.pull().await.iter().map(|message| message.offset).collect()
     }
 
@@ -99,7 +117,7 @@ impl Rig {
     }
 
     /// Original offsets of all dead letters, which must have this reason.
-    async fn dead(&self, reason: &str) -> Vec<u64> {
+    pub(super) async fn dead(&self, reason: &str) -> Vec<u64> {
         let letters = self.records("dead").await;
         assert!(
             letters
@@ -114,9 +132,9 @@ impl Rig {
     }
 
     /// Backlog and losses of the first subscription of `t`.
-    async fn status(&self) -> (u64, Losses) {
+    pub(super) async fn status(&self) -> (u64, Losses) {
         let all = self.engine.describe(Default::default()).await;
-        let group = &all.iter().find(|status| status.topic == "default/t").unwrap().group;
+        let group = &all.iter().find(|status| status.topic == self.topic()).unwrap().group;
         (
             self.engine.backlog(group, &group.cursors[0]).await.unwrap().messages,
             group.cursors[0].losses,
@@ -132,7 +150,7 @@ impl Rig {
     }
 }
 
-fn empty(_: u64) -> Record {
+pub(super) fn empty(_: u64) -> Record {
     Record::default()
 }
 
@@ -140,7 +158,7 @@ fn large(_: u64) -> Record {
     Record { value: Some(vec![0; 100_000].into()), ..Default::default() }
 }
 
-fn quota(messages: u64, bytes: u64, refuse_publish: bool) -> Option<BacklogQuota> {
+pub(super) fn quota(messages: u64, bytes: u64, refuse_publish: bool) -> Option<BacklogQuota> {
     Some(BacklogQuota { messages, bytes, refuse_publish })
 }
 

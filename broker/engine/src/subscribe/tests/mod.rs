@@ -4,6 +4,7 @@ mod change;
 mod filters;
 mod leases;
 mod limits;
+mod queues;
 mod simulation;
 mod waiting;
 

@@ -1,0 +1,86 @@
+//! Bounds of queues, and what their next leader knows, in simulated time.
+
+use super::leases::received;
+use super::limits::{Rig, empty, quota};
+use super::*;
+use crate::subscribe::outlet::Inlet;
+use weir_core::machine::metadata::state::Queue;
+
+impl Rig {
+    async fn declare(&self, queue: Queue, adjust: impl FnOnce(&mut SubscriptionSpec)) {
+        self.engine.create_topic_named("default/s", 1).await;
+        self.subscribe_as("s", Some(Box::new(queue)), adjust).await;
+    }
+}
+
+async fn offsets(inlet: &mut Inlet) -> Vec<u64> {
+    received(inlet).await.iter().map(|message| message.offset).collect()
+}
+
+#[test]
+fn a_burst_overflows_only_after_a_waiting_consumer_is_served() {
+    for dead_letter_topic in ["", "default/dead"] {
+        for (prefetch, burst) in [(250, 150), (5, 100), (3_000, 2_500)] {
+            run(&Arc::default(), 1, async |rig| {
+                rig.declare(Queue::default(), |spec| {
+                    spec.backlog_quota = quota(10, 0, false);
+                    spec.dead_letter_topic = dead_letter_topic.into();
+                    spec.in_flight_max = 5_000;
+                })
+                .await;
+                let (_consumer, mut inlet) = rig.attach(prefetch, None).await;
+                sleep(100).await;
+
+                rig.publish(burst, empty).await.unwrap();
+                assert_eq!(offsets(&mut inlet).await, Vec::from_iter(0..prefetch.min(burst)));
+                sleep(1_000).await;
+                assert_eq!(rig.status().await.1.overflowed, burst.saturating_sub(prefetch + 10));
+            });
+        }
+    }
+}
+
+#[test]
+fn a_consumer_that_reads_nothing_does_not_lift_the_bound() {
+    run(&Arc::default(), 1, async |rig| {
+        rig.declare(Queue::default(), |spec| spec.backlog_quota = quota(10, 0, false)).await;
+        let (_consumer, mut inlet) = rig.attach(500, None).await;
+        for _ in 0..100 {
+            rig.publish(1, empty).await.unwrap();
+            sleep(5).await;
+        }
+        sleep(2_000).await;
+
+        let delivered = offsets(&mut inlet).await;
+        assert_eq!(
+            delivered,
+            Vec::from_iter((0..8).chain(90..100)),
+            "8 responses fill a connection"
+        );
+    });
+}
+
+#[test]
+fn a_new_leader_removes_no_message_that_a_consumer_reclaims() {
+    let store = Arc::default();
+    run(&store, 1, async |rig| {
+        rig.declare(Queue::default(), |spec| {
+            spec.backlog_quota = quota(1, 0, false);
+            spec.message_ttl_ms = 2_000;
+        })
+        .await;
+        let (_consumer, mut inlet) = rig.attach(5, None).await;
+        sleep(100).await;
+        rig.publish(5, empty).await.unwrap();
+        assert_eq!(offsets(&mut inlet).await.len(), 5);
+    });
+    run(&store, 9_000, async |rig| {
+        let (consumer, _inlet) = rig.attach(0, None).await;
+        sleep(100).await;
+        let reclaims = vec![OffsetRange { start: 0, end: 5 }];
+        consumer.update(Update { reclaims, ..Default::default() }).await;
+
+        sleep(2_000).await;
+        assert_eq!(rig.status().await, (5, Default::default()));
+    });
+}

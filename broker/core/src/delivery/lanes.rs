@@ -52,6 +52,12 @@ impl Lanes {
         }
     }
 
+    /// Returns true if an earlier message of a lane is waiting or reserved.
+    pub(super) fn waits_before(&self, id: u64, offset: u64) -> bool {
+        let first = self.by_id.get(&id).and_then(|lane| lane.waiting.first());
+        first.is_some_and(|first| *first < offset)
+    }
+
     /// Removes a ready or waiting message from its lane.
     pub(super) fn remove(&mut self, id: u64, offset: u64) {
         if let Some(lane) = self.by_id.get_mut(&id)

@@ -19,6 +19,10 @@ impl Delivery {
             }
             self.lease_of(offset).ok_or((offset, ConflictKind::NotLeased))?;
         }
+        if let Some(offset) = self.behind_reserved(offsets) {
+            return Err((offset, ConflictKind::Reserved));
+        }
+
         let mut lanes = BTreeSet::new();
         for offset in each(offsets) {
             if self.reserved.insert(offset) {
@@ -27,6 +31,21 @@ impl Delivery {
         }
         self.update_lanes(lanes);
         Ok(())
+    }
+
+    /// The first leased message that follows a reserved one in its lane. It cannot be reserved
+    /// yet, because its transaction could commit and the earlier one abort.
+    pub fn behind_reserved(&self, offsets: &[OffsetRange]) -> Option<u64> {
+        if self.is_shared() || self.reserved.is_empty() {
+            return None;
+        }
+        let positions = offsets.iter().flat_map(|range| self.window.within(*range));
+        // a backoff would have ended the lease, so the earlier message is reserved
+        let is_behind = |slot: &Slot| {
+            matches!(slot.state, State::Leased { .. })
+                && self.lanes.waits_before(slot.lane, slot.offset)
+        };
+        positions.map(|at| self.window.at(at)).find(is_behind).map(|slot| slot.offset)
     }
 
     /// Adds messages that were reserved before this delivery started. None is fed yet.

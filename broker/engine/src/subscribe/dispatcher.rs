@@ -196,6 +196,7 @@ impl Dispatcher {
         let mut decisions = partition.progress.clone();
         loop {
             self.turns[1] = self.turns[1].saturating_add(1);
+            self.reservations.resume(&self.scope, &mut self.delivery, &self.results);
             let (more, outgoing) = self.read_and_dispatch(&partition).await?;
             if (outgoing == TURN_MESSAGES || more)
                 && commands.is_empty()
@@ -280,6 +281,7 @@ impl Dispatcher {
             && (delivery.wants() == 0 || delivery.next() >= partition.tail.stable_offset())
             && !self.acks.is_writing()
             && self.unreadable.is_empty()
+            && !self.reservations.has_waiting()
             && self.questions.is_idle()
             && self.consumers.are_at_rest();
         is_at_rest.then(|| {

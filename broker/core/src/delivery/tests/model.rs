@@ -24,6 +24,9 @@ enum Op {
     /// Purges the log after further messages that are never fed.
     Purge(u64),
     Reclaim(u64, u64),
+    Reserve(u64),
+    /// Ends the newest reservation, with a commit or not.
+    Decide(bool),
 }
 
 fn op() -> impl Strategy<Value = Op> {
@@ -45,6 +48,8 @@ fn op() -> impl Strategy<Value = Op> {
         1 => proptest::bool::weighted(0.3).prop_map(Op::Pause),
         1 => (0u64..3).prop_map(Op::Purge),
         2 => (1u64..6, 0u64..30).prop_map(|(id, at)| Op::Reclaim(id, at)),
+        3 => (0u64..4).prop_map(Op::Reserve),
+        1 => any::<bool>().prop_map(Op::Decide),
     ]
 }
 
@@ -62,6 +67,7 @@ struct Model {
     leased: BTreeMap<u64, (ConsumerId, u64)>,
     acked: BTreeSet<u64>,
     delivered: BTreeSet<u64>,
+    reserved: BTreeSet<u64>,
     consumers: BTreeSet<ConsumerId>,
     detached: BTreeSet<ConsumerId>,
 }
@@ -74,6 +80,7 @@ impl Model {
             leased: BTreeMap::new(),
             acked: BTreeSet::new(),
             delivered: BTreeSet::new(),
+            reserved: BTreeSet::new(),
             consumers: BTreeSet::new(),
             detached: BTreeSet::new(),
         }
@@ -221,8 +228,11 @@ impl Model {
             Op::Purge(unread) => {
                 self.keys.extend((0..unread).map(|_| 0));
                 let end = self.keys.len() as u64;
-                let is_available =
-                    |o: &u64| !self.acked.contains(o) && !self.leased.contains_key(o);
+                let is_available = |o: &u64| {
+                    !self.acked.contains(o)
+                        && !self.leased.contains_key(o)
+                        && !self.reserved.contains(o)
+                };
                 let available = Vec::from_iter((0..end).filter(is_available));
                 prop_assert_eq!(d.available(end), available.len() as u64);
                 let Purged { messages, acked } = d.purge(end);
@@ -240,6 +250,25 @@ impl Model {
                     prop_assert!(self.consumers.contains(&id) && !self.acked.contains(&offset));
                     prop_assert_eq!(self.leased.insert(offset, lease), None);
                     self.delivered.insert(offset);
+                }
+            }
+            Op::Reserve(nth) => {
+                let Some(&offset) = self.leased.keys().nth(nth as usize) else { return Ok(()) };
+                let overtakes = self.reserved.range(..offset).any(|o| self.same_lane(*o, offset));
+                prop_assert_eq!(d.reserve(&[OffsetRange::one(offset)]).is_err(), overtakes);
+                if !overtakes {
+                    self.leased.remove(&offset);
+                    self.reserved.insert(offset);
+                }
+            }
+            Op::Decide(commits) => {
+                let Some(offset) = self.reserved.pop_last() else { return Ok(()) };
+                d.release(&[OffsetRange::one(offset)], |_| commits);
+                if commits {
+                    self.acked.insert(offset);
+                } else {
+                    self.leased.insert(offset, (0, 0));
+                    self.end_lease(offset);
                 }
             }
             Op::Refeed(count) => self.refeed(d, count),
@@ -264,6 +293,9 @@ fn check_against_model(policy: Policy, ops: &[Op]) -> Result<(), TestCaseError> 
         prop_assert_eq!(d.leased(), model.leased.len() as u64);
         let position = (0..).find(|offset| !model.acked.contains(offset)).unwrap();
         prop_assert_eq!(d.cursor().position(), position.min(model.keys.len() as u64));
+    }
+    while !model.reserved.is_empty() {
+        model.apply(&mut d, &Op::Decide(false), &mut now)?;
     }
     // no message is lost: a last consumer with enough credit receives all unacknowledged ones
     d.set_policy(Policy { paused: false, ..model.policy });

@@ -22,6 +22,7 @@ fn only_leased_messages_are_reserved_once_and_all_or_none() {
         assert_eq!(d.reserve(&[range(1, 4)]), Err((3, ConflictKind::NotLeased)));
         assert_eq!(d.reserve(&[range(1, 2)]), Ok(()));
         assert_eq!(d.reserve(&[range(2, 3), range(1, 2)]), Err((1, ConflictKind::Reserved)));
+        d.release(&[range(1, 2)], |_| true);
         assert_eq!(d.reserve(&[range(2, 3)]), Ok(()));
     }
 }
@@ -65,4 +66,19 @@ fn a_new_leader_withholds_what_its_log_has_reserved() {
         all.extend(offsets(&d.grants(0, 100), 1));
         assert_eq!(all, [0, 2], "{mode:?}");
     }
+}
+
+#[test]
+fn no_transaction_overtakes_an_undecided_one_of_its_key() {
+    let mut d = attached(plain(Mode::KeyShared));
+    for key in [7, 7, 8] {
+        d.feed(key, 0);
+    }
+    d.grants(0, 100);
+    d.reserve(&[range(0, 1)]).unwrap();
+
+    assert_eq!(d.reserve(&[range(1, 2)]), Err((1, ConflictKind::Reserved)));
+    assert_eq!(d.reserve(&[range(2, 3)]), Ok(()), "another key");
+    d.release(&[range(0, 1)], |_| false);
+    assert_eq!(d.reserve(&[range(1, 2)]), Err((1, ConflictKind::NotLeased)));
 }

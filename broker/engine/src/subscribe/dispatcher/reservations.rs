@@ -7,8 +7,10 @@ use super::scope::Scope;
 use crate::error::{Error, ErrorKind};
 use crate::runtime::driver::{Leadership, Promise};
 use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
 use tokio::sync::oneshot;
-use weir_core::delivery::{Delivery, disjoint};
+use tokio::time::Instant;
+use weir_core::delivery::{Delivery, Return, disjoint};
 use weir_core::entry::{Control, Reservation};
 use weir_core::machine::coordinator::transactions::records::ConflictKind;
 use weir_core::machine::partition::cursor::OffsetRange;
@@ -16,12 +18,25 @@ use weir_core::node::Node;
 
 type ReplyTo = oneshot::Sender<Result<(), Error>>;
 
+/// Time for which a request waits for the decision about an earlier message of its key. Two
+/// transactions can wait for each other in different partitions.
+const DECIDED_WITHIN: Duration = Duration::from_secs(2);
+
+/// A request that has no answer yet.
+struct Request {
+    what: ToReserve,
+    reply: ReplyTo,
+    deadline: Instant,
+}
+
 /// The reservations of one dispatcher.
 pub(super) struct Reservations {
     /// those whose records are not committed yet, in the order of the log
     writing: VecDeque<(Promise<()>, Reservation, ReplyTo)>,
     /// those that the log had when it was last read
     recorded: Vec<Reservation>,
+    /// requests for messages behind reserved ones, in the order of their arrival
+    waiting: Vec<Request>,
 }
 
 fn refusal(scope: &Scope, (offset, conflict): (u64, ConflictKind)) -> Error {
@@ -39,7 +54,7 @@ impl Reservations {
     /// Continues with the reservations that the log has for the cursor of `delivery`.
     pub(super) fn new(recorded: Vec<Reservation>, delivery: &mut Delivery) -> Self {
         recorded.iter().for_each(|reservation| delivery.restore_reserved(&reservation.offsets));
-        Self { writing: VecDeque::new(), recorded }
+        Self { writing: VecDeque::new(), recorded, waiting: Vec::new() }
     }
 
     /// Returns true if a decision can end one.
@@ -53,18 +68,57 @@ impl Reservations {
         scope: &Scope,
         delivery: &mut Delivery,
         results: &Results,
-        ToReserve { source, attempt, offsets, leases }: ToReserve,
+        what: ToReserve,
         reply: ReplyTo,
     ) {
+        let request = Request { what, reply, deadline: Instant::now() + DECIDED_WITHIN };
+        self.attempt(scope, delivery, results, request);
+    }
+
+    /// Returns true if a request waits for an earlier transaction.
+    pub(super) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Tries the waiting requests again. After an abort, this must precede the next delivery, whose
+    /// new leases would make them valid again.
+    pub(super) fn resume(&mut self, scope: &Scope, delivery: &mut Delivery, results: &Results) {
+        for request in std::mem::take(&mut self.waiting) {
+            self.attempt(scope, delivery, results, request);
+        }
+    }
+
+    fn attempt(
+        &mut self,
+        scope: &Scope,
+        delivery: &mut Delivery,
+        results: &Results,
+        request: Request,
+    ) {
+        let ToReserve { source, attempt, ref offsets, ref leases } = request.what;
         let is_other = |at, lease| scope.lease_of(delivery, at).is_some_and(|now| now != lease);
         let outdated = leases.iter().find(|(at, lease)| is_other(**at, **lease));
         let outdated = outdated.map(|(at, _)| (*at, ConflictKind::NotLeased));
         let leased = leases.keys().map(|at| OffsetRange { start: *at, end: at.saturating_add(1) });
-        let ranges = disjoint(offsets.into_iter().chain(leased).map(|r| (r, ())).collect());
+        let ranges = disjoint(offsets.iter().copied().chain(leased).map(|r| (r, ())).collect());
         let mut offsets = Vec::new();
         ranges.into_iter().for_each(|(range, ())| range.push_to(&mut offsets));
         let published = offsets.iter().find(|range| results.has_pending_in(**range));
-        let conflict = outdated.or(published.map(|range| (range.start, ConflictKind::Reserved)));
+        let mut conflict =
+            outdated.or(published.map(|range| (range.start, ConflictKind::Reserved)));
+
+        if conflict.is_none()
+            && let Some(offset) = delivery.behind_reserved(&offsets)
+        {
+            if Instant::now() < request.deadline {
+                return self.waiting.push(request);
+            }
+            // Its handler has not failed. The message returns once the earlier one is decided.
+            delivery.give_back(vec![(OffsetRange::one(offset), Return::Uncounted)], scope.now_ms());
+            conflict = Some((offset, ConflictKind::NotLeased));
+        }
+
+        let reply = request.reply;
         if let Err(conflict) = conflict.map_or_else(|| delivery.reserve(&offsets), Err) {
             return drop(reply.send(Err(refusal(scope, conflict))));
         }

@@ -2,14 +2,29 @@
 
 use super::limits::{Rig, header};
 use super::*;
+use crate::runtime::driver::Leadership;
+use crate::subscribe::dispatcher::ToReserve;
 use crate::subscribe::outlet::Inlet;
 use crate::subscribe::response::{Content, Message};
 use crate::subscribe::{Consumer, Settle};
 use weir_core::delivery::{Lease, Outstanding};
+use weir_core::entry::Control;
+use weir_core::machine::channel::{Step, StepKind, TakenStep};
 
+const NOT_LEASED: Result<(), ErrorKind> = Err(ErrorKind::NotLeased);
 const EXPIRED: Result<(), ErrorKind> = Err(ErrorKind::AckIdExpired);
 
 impl Rig {
+    /// Writes the step of a coordinator into the log of `t`.
+    pub(super) async fn take_step(&self, kind: StepKind, key: u64, commits: bool) {
+        let group = self.engine.view.metadata().group_of("default/t", 0).unwrap();
+        let term = self.engine.led_partition(group).await.unwrap().serving().unwrap();
+        let step = Step { kind: kind.into(), key, commits, ..Default::default() };
+        let step = Some(Box::new(TakenStep { source: 0, step }));
+        let control = Control { step, ..Default::default() };
+        self.engine.driver.control(Leadership { group, term }, control).await.unwrap();
+    }
+
     pub(super) async fn settle(
         &self,
         items: &[(&Message, Settlement)],
@@ -181,4 +196,35 @@ fn before_its_feature_level_a_rejection_is_refused_and_the_lease_remains() {
             [(&held[0], Settlement::Reject { reason: String::new() }), (&held[0], Settlement::Ack)];
         assert_eq!(rig.settle(&items).await, [Err(ErrorKind::FeatureNotEnabled), Ok(())]);
     });
+}
+
+#[test]
+fn a_reservation_waits_for_the_decision_about_an_earlier_message_of_its_key() {
+    for (decision, expected) in
+        [(Some(true), Ok(())), (Some(false), NOT_LEASED), (None, NOT_LEASED)]
+    {
+        run(&Arc::default(), 1, async |rig| {
+            rig.subscribe("s", |spec| spec.mode = Mode::KeyShared.into()).await;
+            rig.publish(2, |_| Record::default()).await.unwrap();
+            let (_consumer, mut inlet) = rig.attach(10, None).await;
+            assert_eq!(received(&mut inlet).await.len(), 2);
+
+            let found = rig.subscriptions.resolve(&rig.place("s")).unwrap();
+            let reserve = |offset| {
+                let offsets = vec![OffsetRange::one(offset)];
+                let what =
+                    ToReserve { source: 0, attempt: offset, offsets, leases: Default::default() };
+                rig.subscriptions.reserve(found.group, found.subscription, what)
+            };
+            reserve(0).await.unwrap();
+
+            let (outcome, ()) = tokio::join!(reserve(1), async {
+                sleep(200).await;
+                if let Some(commits) = decision {
+                    rig.take_step(StepKind::Release, 0, commits).await;
+                }
+            });
+            assert_eq!(outcome.map_err(|error| error.kind), expected);
+        });
+    }
 }

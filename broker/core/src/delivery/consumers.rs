@@ -72,12 +72,25 @@ enum Role {
     Getting,
 }
 
+/// Keeps other messages from a consumer while it has an isolated one, or is about to receive one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Gate {
+    Open,
+    /// It opens when the consumer holds nothing.
+    Closed {
+        until_ms: u64,
+    },
+    /// The consumer did not settle its messages in time, and is never held back again.
+    Removed,
+}
+
 /// An attached consumer.
 #[derive(Debug)]
 pub(super) struct AttachedConsumer {
     pub(super) name: String,
     pub(super) precedence: Precedence,
     role: Role,
+    pub(super) gate: Gate,
     /// Number of further messages that the consumer accepts.
     pub(super) credit: u64,
     /// True while the consumer receives nothing because it does not read its responses.
@@ -116,7 +129,7 @@ impl AttachedConsumer {
     }
 
     /// Returns true unless it is cancelled, or only gets single messages.
-    fn is_subscribed(&self) -> bool {
+    pub(super) fn is_subscribed(&self) -> bool {
         matches!(self.role, Role::Active | Role::Standby)
     }
 
@@ -127,7 +140,11 @@ impl AttachedConsumer {
 
     /// Returns true while it receives nothing for a reason that usually passes soon.
     pub(super) fn is_blocked(&self) -> bool {
-        self.paused
+        self.paused || self.is_gated()
+    }
+
+    pub(super) fn is_gated(&self) -> bool {
+        matches!(self.gate, Gate::Closed { .. })
     }
 
     /// Number of further messages that the consumer has asked for.
@@ -166,6 +183,7 @@ impl Consumers {
             name: name.to_owned(),
             precedence: Precedence::default(),
             role: Role::Active,
+            gate: Gate::Open,
             credit: 0,
             paused: false,
             one_per_lane: false,
@@ -332,6 +350,25 @@ impl Consumers {
         if let Some(consumer) = self.by_id.get_mut(&id) {
             consumer.leased -= 1;
             consumer.leased_bytes -= u64::from(bytes);
+            if consumer.leased == 0 && consumer.is_gated() {
+                consumer.gate = Gate::Open;
+            }
+        }
+    }
+
+    /// Removes the gates that have been closed for too long.
+    pub(super) fn expire_gates(&mut self, now_ms: u64) {
+        for consumer in self.by_id.values_mut() {
+            if matches!(consumer.gate, Gate::Closed { until_ms } if until_ms <= now_ms) {
+                consumer.gate = Gate::Removed;
+            }
+        }
+    }
+
+    /// Undoes [`Self::next_lane`].
+    pub(super) fn return_lane(&mut self, id: ConsumerId, entry: (u64, u64)) {
+        if let Some(consumer) = self.by_id.get_mut(&id) {
+            consumer.lanes.push_front(entry);
         }
     }
 

@@ -78,9 +78,9 @@ impl Lanes {
         Some(offset)
     }
 
-    /// Returns true if an entry in the queue of a consumer leads to a message.
-    pub(super) fn has_first(&self, id: u64, ticket: u64) -> bool {
-        self.by_id.get(&id).is_some_and(|lane| lane.ticket == ticket && !lane.ready.is_empty())
+    /// The message to which an entry in the queue of a consumer leads.
+    pub(super) fn first(&self, id: u64, ticket: u64) -> Option<u64> {
+        self.by_id.get(&id).filter(|lane| lane.ticket == ticket)?.ready.first().copied()
     }
 
     /// Counts a message that is no longer leased.

@@ -3,7 +3,7 @@
 
 use super::consumers::{AttachedConsumer, ConsumerId, Lease, Outstanding};
 use super::policy::WAIT_MS_MAX;
-use super::window::{Slot, State};
+use super::window::{Slot, State, Suspicion};
 use super::{Cause, Delivery, Grant, Return};
 use crate::machine::partition::cursor::OffsetRange;
 use std::collections::{BTreeSet, VecDeque};
@@ -24,6 +24,12 @@ impl Delivery {
         for id in ids {
             while out.len() < max && self.free_leases() > 0 {
                 let Some((lane, ticket)) = self.consumers.next_lane(id) else { break };
+                if self.has_suspects()
+                    && self.holds_back(id, self.lanes.first(lane, ticket), now_ms)
+                {
+                    self.consumers.return_lane(id, (lane, ticket));
+                    break;
+                }
                 let Some(offset) = self.lanes.take_first(lane, ticket, id) else { continue };
                 out.push(self.lease(id, offset, now_ms));
                 self.parked.note_drained(lane);
@@ -57,13 +63,14 @@ impl Delivery {
         let Some(consumer) = self.consumers.get(id) else { return false };
         self.free_leases() > 0
             && !consumer.is_at_limit()
+            && !consumer.is_gated()
             && !self.is_rereading()
             && self.has_ready_for(id, consumer)
     }
 
     /// As [`Self::is_ready_for`], regardless of any limits.
     pub(super) fn has_ready_for(&self, id: ConsumerId, consumer: &AttachedConsumer) -> bool {
-        let has_first = |(lane, ticket): &(u64, u64)| self.lanes.has_first(*lane, *ticket);
+        let has_first = |(lane, ticket): &(u64, u64)| self.lanes.first(*lane, *ticket).is_some();
         match self.pool.choices.get(&id) {
             Some(choice) => choice.ready() > 0,
             None if self.is_shared() => self.has_ready(),
@@ -95,6 +102,9 @@ impl Delivery {
                 round.extend(first.map(|(id, _)| id));
             }
             let Some(id) = round.pop_front() else { break };
+            if self.has_suspects() && self.holds_back(id, self.pool.peek(id), now_ms) {
+                continue;
+            }
             let Some(offset) = self.pool.take(id) else { continue };
             out.push(self.lease(id, offset, now_ms));
             if self.consumers.get(id).is_some_and(|consumer| consumer.capacity() > 0) {
@@ -106,11 +116,14 @@ impl Delivery {
 
     /// Leases a message that was removed from its lane or the pool.
     pub(super) fn lease(&mut self, consumer: ConsumerId, offset: u64, now_ms: u64) -> Grant {
-        let Slot { bytes, failures, .. } = self.window.slot(offset);
+        let Slot { bytes, failures, suspicion, .. } = self.window.slot(offset);
         let deadline_ms = now_ms.saturating_add(self.consumers.start_lease(consumer, bytes));
         self.window.set_state(offset, State::Leased { consumer, deadline_ms });
         let is_started = self.consumers.get(consumer).is_none_or(|c| !c.reports_starts);
         self.window.set_started(offset, is_started);
+        if suspicion != Suspicion::None {
+            self.note_trial(consumer, offset);
+        }
         Grant { consumer, offset, delivery_attempt: failures.saturating_add(1) }
     }
 
@@ -212,6 +225,7 @@ impl Delivery {
     /// Makes messages ready whose backoff is over, and ends expired leases. Returns the consumers
     /// that it has detached because a lease [while attached](Lease::WhileAttached) is too old.
     pub fn tick(&mut self, now_ms: u64) -> BTreeSet<ConsumerId> {
+        self.consumers.expire_gates(now_ms);
         while let Some(offset) = self.window.next_due(now_ms) {
             self.requeue(offset, 0);
             self.lanes.update(self.window.slot(offset).lane, &mut self.consumers);

@@ -23,6 +23,7 @@ mod queue;
 mod removal;
 mod reserved;
 mod selective;
+mod suspects;
 mod window;
 
 pub use consumers::{ConsumerId, ExclusiveConflict, Lease, Outstanding, Precedence, Sharing};
@@ -42,7 +43,7 @@ use parked::Parked;
 use pool::Pool;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use window::{Slot, State, Window};
+use window::{Slot, State, Suspicion, Window};
 
 /// Lease of a message to a consumer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -222,7 +223,7 @@ impl Delivery {
 
     /// Removes a consumer whose connection was lost. Its messages are ready for other consumers
     /// immediately. Those that it has started count as failed deliveries, because one of them may
-    /// have caused the loss; in each lane this can only be the first.
+    /// have caused the loss; in each lane this can only be the first. `suspects.rs` limits that.
     pub fn detach(&mut self, id: ConsumerId) {
         self.remove(id, Return::Failed { delay_ms: Some(0) });
     }
@@ -239,10 +240,7 @@ impl Delivery {
         let is_held = |slot: &Slot| slot.is_leased_to(id);
         match (consumer.lease, how) {
             (Lease::Lasting { .. }, _) => {}
-            (_, Return::Failed { delay_ms }) => {
-                self.window.mark_suspect(is_held);
-                self.end_unanswered(is_held, delay_ms, 0);
-            }
+            (_, Return::Failed { delay_ms }) => self.end_lost(id, delay_ms),
             _ => self.end_leases(self.window.all(), |_, slot| is_held(slot).then_some(how), 0),
         }
         self.lanes.reassign(&mut self.consumers);
@@ -329,6 +327,7 @@ impl Delivery {
             rank,
             is_started: false,
             is_suspect: false,
+            suspicion: Suspicion::None,
         });
         self.add_ready(offset);
         if is_reserved {

@@ -42,10 +42,17 @@ impl Ranking {
         }
     }
 
-    /// Rank and offset of the message that is delivered next.
+    /// Returns [`Self::peek`], and counts the delivery.
     fn choose(&mut self) -> Option<(u8, u64)> {
+        let next = self.peek();
         self.chosen += 1;
-        let by_age = self.by_age.as_ref().filter(|_| self.chosen.is_multiple_of(OLDEST_EVERY));
+        next
+    }
+
+    /// Rank and offset of the message that is delivered next.
+    fn peek(&self) -> Option<(u8, u64)> {
+        let by_age =
+            self.by_age.as_ref().filter(|_| (self.chosen + 1).is_multiple_of(OLDEST_EVERY));
         let oldest =
             by_age.and_then(BTreeMap::first_key_value).map(|(offset, rank)| (*rank, *offset));
         oldest.or_else(|| self.by_rank.first().copied())
@@ -116,6 +123,12 @@ impl Pool {
     /// Forgets who has selected a finished message.
     pub(super) fn forget(&mut self, offset: u64) {
         self.choices.values_mut().for_each(|choice| _ = choice.wanted.remove(offset));
+    }
+
+    /// Offset of the message that a consumer receives next.
+    pub(super) fn peek(&self, id: ConsumerId) -> Option<u64> {
+        let own = self.choices.get(&id).map(|choice| &choice.ready);
+        own.unwrap_or(&self.all).peek().map(|(_, offset)| offset)
     }
 
     /// Removes the message that a consumer receives next, and returns its offset.

@@ -56,7 +56,10 @@ impl Delivery {
 
     /// Returns true if a consumer with credit may still receive one of the messages before `end`.
     pub fn may_receive(&self, id: ConsumerId, end: u64) -> bool {
+        let is_gated =
+            self.consumers.get(id).is_some_and(|one| one.is_gated() && self.has_ready_for(id, one));
         let may_come = self.is_ready_for(id)
+            || is_gated
             || self.unjudged(id).is_some()
             || self.next() < end && self.wants() > 0;
         self.consumers.get(id).is_some_and(|one| one.credit > 0 && !one.is_at_limit()) && may_come
@@ -87,6 +90,7 @@ impl Delivery {
         !self.has_waiting()
             && !self.window.may_have_expired(u64::MAX - 1)
             && self.exhausted.is_empty()
+            && !self.consumers.listening().any(|(_, consumer)| consumer.is_gated())
     }
 
     /// Log time at which the next message expires that is not leased, ms since the epoch.

@@ -31,6 +31,15 @@ pub(super) enum State {
     Finished,
 }
 
+/// Whether a message is delivered alone, see `suspects.rs`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Suspicion {
+    None,
+    Isolated,
+    /// It is isolated, and its consumer held nothing else when its newest lease began.
+    OnTrial,
+}
+
 /// A message in the window.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Slot {
@@ -51,6 +60,7 @@ pub(super) struct Slot {
     pub(super) is_started: bool,
     /// True if one of its leases has expired or lost its connection under this leader.
     pub(super) is_suspect: bool,
+    pub(super) suspicion: Suspicion,
 }
 
 impl Slot {
@@ -207,6 +217,10 @@ impl Window {
             slot.is_suspect = true;
             self.suspects += 1;
         }
+    }
+
+    pub(super) fn set_suspicion(&mut self, offset: u64, suspicion: Suspicion) {
+        self.slot_mut(offset).suspicion = suspicion;
     }
 
     pub(super) fn has_suspects(&self) -> bool {

@@ -300,7 +300,7 @@ fn only_a_lost_connection_counts_as_a_failure_of_the_first_message_in_each_lane(
     for (mode, lost) in
         [(Mode::Exclusive, 1), (Mode::Failover, 1), (Mode::Shared, 4), (Mode::KeyShared, 2)]
     {
-        let mut d = Delivery::new(Policy { deliveries_max: 1, ..plain(mode) }, Cursor::at(0));
+        let mut d = Delivery::new(Policy { deliveries_max: 2, ..plain(mode) }, Cursor::at(0));
         for (id, leave) in [(1, true), (2, false)] {
             d.attach(id, "a").unwrap();
             d.credit(id, 10);
@@ -313,7 +313,7 @@ fn only_a_lost_connection_counts_as_a_failure_of_the_first_message_in_each_lane(
             } else {
                 d.detach(id)
             }
-            assert_eq!(exhausted(&d).len(), if leave { 0 } else { lost }, "{mode:?}");
+            assert_eq!(d.take_failed().len(), if leave { 0 } else { lost }, "{mode:?}");
         }
     }
 }

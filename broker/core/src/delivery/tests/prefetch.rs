@@ -82,3 +82,57 @@ fn messages_are_suspect_until_they_are_finished() {
     d.advance_to(2);
     assert!(!d.has_suspects());
 }
+
+proptest! {
+    /// Consumers prefetch everything and report no starts. One that works in parallel crashes
+    /// before it has acknowledged anything that came with the poison.
+    #[test]
+    fn only_the_message_that_crashes_consumers_reaches_its_delivery_limit(
+        mode in prop::sample::select(vec![Mode::Shared, Mode::KeyShared]),
+        deliveries_max in 1u32..8,
+        poisons in prop::collection::btree_set(0u64..20, 1..4),
+        is_parallel: bool,
+    ) {
+        let mut d = Delivery::new(Policy { deliveries_max, ..plain(mode) }, Cursor::at(0));
+        (0..20).for_each(|key| d.feed(key, 0));
+
+        for id in 1..60 {
+            d.attach(id, "worker").unwrap();
+            d.credit(id, 1_000);
+            loop {
+                let held = offsets(&d.grants(0, 100), id);
+                let crash = held.iter().position(|offset| poisons.contains(offset));
+                let handled = crash.map_or(held.len(), |at| if is_parallel { 0 } else { at });
+                for offset in &held[..handled] {
+                    d.ack(OffsetRange::one(*offset));
+                }
+                if crash.is_some() || held.is_empty() {
+                    break;
+                }
+            }
+            d.detach(id);
+        }
+
+        prop_assert_eq!(d.available(20), 0);
+        prop_assert_eq!(BTreeSet::from_iter(d.exhausted(0).map(|dead| dead.offset)), poisons);
+    }
+}
+
+#[test]
+fn a_consumer_that_settles_in_batches_is_held_back_only_for_a_while() {
+    let mut d = attached(Policy { deliveries_max: 2, ..plain(Mode::Shared) });
+    (0..3).for_each(|_| d.feed(0, 0));
+    d.grants(0, 100);
+    d.detach(1);
+
+    d.attach(2, "b").unwrap();
+    d.set_lease(2, Lease::WhileAttached { max_ms: 0 });
+    d.credit(2, 100);
+    assert_eq!(offsets(&d.grants(0, 100), 2), [0]);
+    assert!(!d.is_at_rest() && d.may_receive(2, 3));
+
+    d.tick(suspects::ISOLATION_MS_MAX);
+    assert_eq!(offsets(&d.grants(suspects::ISOLATION_MS_MAX, 100), 2), [1, 2]);
+    d.detach(2);
+    assert_eq!(exhausted(&d), [Failed { offset: 0, deliveries: 2 }]);
+}

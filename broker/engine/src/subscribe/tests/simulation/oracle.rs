@@ -253,10 +253,14 @@ impl Oracle {
     }
 
     /// Records that the connection of a consumer was lost. Its messages count as failed, of each
-    /// lane only the first.
+    /// lane only the first. Under a delivery limit, a loss of several lanes is certain to count
+    /// only for the first two attempts, and not for the last.
     pub(super) fn lose(&mut self, consumer: u64) {
+        let has_lanes = matches!(self.spec.mode(), Mode::Shared | Mode::KeyShared);
+        let limit = self.spec.deliveries_max;
         while let Some(first) = self.held_by(consumer).first() {
-            self.give_back(*first, true);
+            let attempt = self.message(*first).delivery_min;
+            self.give_back(*first, !has_lanes || limit == 0 || attempt < limit.min(3));
         }
         self.leave(consumer);
     }

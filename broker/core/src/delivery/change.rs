@@ -50,6 +50,7 @@ impl Delivery {
         if slot.state == State::Ready && self.is_shared() {
             self.pool.remove(slot.rank, offset);
             self.pool.insert(rank, offset);
+            self.parked.note_drained(slot.rank.into());
         }
         self.window.update(offset, rank, arrival.expires_ms);
         let is_held = matches!(slot.state, State::Leased { .. } | State::Reserved);

@@ -68,8 +68,9 @@ impl Delivery {
         let credit = self.consumers.capacity().saturating_add(self.probes);
         let demand = credit.min(self.free_leases());
         let ready = self.window.ready();
-        let wanted = if self.policy.priorities && demand > 0 {
-            PRIORITY_AHEAD.saturating_sub(ready)
+        let wanted = if self.policy.priorities && (demand > 0 || self.parked.len() > 0) {
+            // the most urgent message can be the last one of the log
+            PRIORITY_AHEAD
         } else if self.policy.mode != Mode::KeyShared {
             demand.saturating_sub(ready)
         } else if ready < self.policy.ready_max || self.has_starved_consumer() {

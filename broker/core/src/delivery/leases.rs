@@ -15,10 +15,10 @@ impl Delivery {
         if self.is_rereading() {
             return Vec::new();
         }
+        self.unpark();
         if self.is_shared() {
             return self.grants_from_pool(now_ms, max);
         }
-        self.unpark();
         let mut out = Vec::new();
         let ids: Vec<ConsumerId> = self.consumers.in_turn().map(|(id, _)| id).collect();
         for id in ids {
@@ -107,6 +107,7 @@ impl Delivery {
             }
             let Some(offset) = self.pool.take(id) else { continue };
             out.push(self.lease(id, offset, now_ms));
+            self.unpark();
             if self.consumers.get(id).is_some_and(|consumer| consumer.capacity() > 0) {
                 round.push_back(id);
             }
@@ -116,7 +117,10 @@ impl Delivery {
 
     /// Leases a message that was removed from its lane or the pool.
     pub(super) fn lease(&mut self, consumer: ConsumerId, offset: u64, now_ms: u64) -> Grant {
-        let Slot { bytes, failures, suspicion, .. } = self.window.slot(offset);
+        let Slot { bytes, failures, suspicion, rank, .. } = self.window.slot(offset);
+        if self.is_shared() {
+            self.parked.note_drained(rank.into());
+        }
         let deadline_ms = now_ms.saturating_add(self.consumers.start_lease(consumer, bytes));
         self.window.set_state(offset, State::Leased { consumer, deadline_ms });
         let is_started = self.consumers.get(consumer).is_none_or(|c| !c.reports_starts);
@@ -362,7 +366,10 @@ impl Delivery {
                 self.lanes.end_lease(slot.lane);
                 self.consumers.end_lease(consumer, slot.bytes);
             }
-            State::Ready if self.is_shared() => self.pool.remove(slot.rank, offset),
+            State::Ready if self.is_shared() => {
+                self.pool.remove(slot.rank, offset);
+                self.parked.note_drained(slot.rank.into());
+            }
             State::Ready | State::Waiting { .. } | State::Reserved => {
                 self.lanes.remove(slot.lane, offset);
                 self.parked.note_drained(slot.lane);

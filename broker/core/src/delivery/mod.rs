@@ -293,12 +293,7 @@ impl Delivery {
     pub fn feed_with(&mut self, arrival: Arrival) {
         let offset = self.next();
         if !(self.is_rereading() && self.revisit(offset, arrival)) {
-            let lane = self.policy.lane(offset, arrival.key_hash);
-            if self.parks(lane) {
-                self.parked.push(lane, offset, arrival);
-            } else {
-                self.admit(offset, arrival);
-            }
+            self.park_or_admit(offset, arrival);
         }
         self.window.skip_to(offset + 1);
         self.skip_acked();

@@ -1,5 +1,6 @@
 //! Parked messages: the ends of long lanes, which are kept outside the window in a few bytes each.
-//! The window then has space for other keys, however many messages follow one that waits.
+//! The window then has space for other keys, however many messages follow one that waits. With
+//! priorities, each rank takes the place of a lane.
 //!
 //! A message is three varints: the distance from the offset before it, its size, and its expiry
 //! XOR the expiry before it.
@@ -95,6 +96,11 @@ impl Parked {
     /// Offset of the oldest parked message.
     pub(super) fn first_offset(&self) -> Option<u64> {
         self.by_lane.values().map(Queue::first_offset).min()
+    }
+
+    /// Offset of the first parked message of a lane.
+    pub(super) fn first_of(&self, lane: u64) -> Option<u64> {
+        self.by_lane.get(&lane).map(Queue::first_offset)
     }
 
     /// Notes that a lane has lost a ready message.

@@ -1,15 +1,35 @@
 //! Decides which messages are parked outside the window, and when they return.
+//!
+//! Messages are parked in *lines*, each of which is delivered in order: the lanes of
+//! [`Mode::KeyShared`], or the ranks of a policy with priorities. The head of each line stays in the
+//! window, so the next message to deliver is always there.
 
-use super::{Delivery, EXHAUSTED_MAX, Mode};
+use super::{Arrival, Delivery, EXHAUSTED_MAX, Mode, PRIORITY_AHEAD, PRIORITY_MAX};
 
 impl Delivery {
-    /// Returns true if the next message of a lane is parked.
-    pub(super) fn parks(&self, lane: u64) -> bool {
-        let is_long = || {
-            self.window.ready() >= self.policy.ready_max
-                && self.lanes.ready(lane) >= self.policy.lane_ready_min()
+    /// Parks a message if its line is long, and otherwise adds it to the window.
+    pub(super) fn park_or_admit(&mut self, offset: u64, arrival: Arrival) {
+        let (line, ready_max) = match self.policy.mode {
+            Mode::KeyShared => (self.policy.lane(offset, arrival.key_hash), self.policy.ready_max),
+            Mode::Shared if self.policy.priorities => (
+                self.policy.rank(arrival.priority).into(),
+                self.policy.ready_max.min(PRIORITY_AHEAD),
+            ),
+            _ => return self.admit(offset, arrival),
         };
-        self.policy.mode == Mode::KeyShared && (self.parked.contains(lane) || is_long())
+
+        let is_long = || {
+            self.window.ready() >= ready_max && self.ready_in(line) >= self.policy.lane_ready_min()
+        };
+        if self.parked.contains(line) || is_long() {
+            self.parked.push(line, offset, arrival);
+        } else {
+            self.admit(offset, arrival);
+        }
+    }
+
+    fn ready_in(&self, line: u64) -> u64 {
+        if self.is_shared() { self.pool.ready_of(line as u8) } else { self.lanes.ready(line) }
     }
 
     /// Returns true if [`Self::unpark`] has something to do.
@@ -17,20 +37,49 @@ impl Delivery {
         !self.parked.drained.is_empty() && self.exhausted.len() < EXHAUSTED_MAX
     }
 
-    /// Moves parked messages into the window, for lanes with too few ready ones. This changes the
+    /// Moves parked messages into the window, for lines with too few ready ones. This changes the
     /// positions of the window.
     pub(super) fn unpark(&mut self) {
         while self.can_unpark()
-            && let Some(lane) = self.parked.drained.pop_first()
+            && let Some(line) = self.parked.drained.pop_first()
         {
-            while self.lanes.ready(lane) < self.policy.lane_ready_min()
-                && let Some((offset, arrival)) = self.parked.pop(lane)
-            {
-                // retention may have removed it
-                if !self.cursor.is_acked(offset) {
-                    self.admit(offset, arrival);
-                }
-            }
+            while self.ready_in(line) < self.policy.lane_ready_min() && self.unpark_first(line) {}
         }
+    }
+
+    /// Moves at most `count` of the oldest messages that `is_wanted` selects by rank and offset into
+    /// the window. Returns false if there is none.
+    pub(super) fn unpark_oldest(
+        &mut self,
+        count: u64,
+        is_wanted: impl Fn(&Self, u8, u64) -> bool,
+    ) -> bool {
+        let before = self.parked.len();
+        for _ in 0..count.min(self.window_capacity()) {
+            let heads = (0..=PRIORITY_MAX)
+                .filter_map(|rank| Some((self.parked.first_of(rank.into())?, rank)));
+            let oldest = heads.filter(|(offset, rank)| is_wanted(self, *rank, *offset)).min();
+            let Some((_, rank)) = oldest else { break };
+            self.unpark_first(rank.into());
+        }
+        self.parked.len() < before
+    }
+
+    /// Returns false if the line has no parked message.
+    fn unpark_first(&mut self, line: u64) -> bool {
+        let Some((offset, mut arrival)) = self.parked.pop(line) else { return false };
+        // retention or a purge may have removed it
+        if self.cursor.is_acked(offset) {
+            return true;
+        }
+
+        if self.is_shared() {
+            arrival.priority = PRIORITY_MAX - line as u8;
+        }
+        self.admit(offset, arrival);
+        if self.window.get(offset).is_some() {
+            self.pool.note_unparked(offset);
+        }
+        true
     }
 }

@@ -46,7 +46,7 @@ pub const PRIORITY_MAX: u8 = 9;
 /// of urgent messages.
 pub const OLDEST_EVERY: u64 = 8;
 
-/// With priorities, number of messages that are kept ready to choose from.
+/// With priorities, number of ready messages from which the ends of long ranks are parked.
 pub const PRIORITY_AHEAD: u64 = 10_000;
 
 /// Limit of exhausted messages that are not yet dead letters, for example because the dead-letter

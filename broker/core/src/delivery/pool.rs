@@ -3,7 +3,7 @@
 //! messages that it wants.
 
 use super::consumers::ConsumerId;
-use super::policy::OLDEST_EVERY;
+use super::policy::{OLDEST_EVERY, PRIORITY_MAX};
 use roaring::RoaringTreemap;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,13 +14,20 @@ struct Ranking {
     by_rank: BTreeSet<(u8, u64)>,
     /// Rank of each message by its offset. Only maintained if the policy has priorities.
     by_age: Option<BTreeMap<u64, u8>>,
+    /// Number of the messages of each rank.
+    counts: [u64; PRIORITY_MAX as usize + 1],
     /// Number of calls of [`Self::choose`].
     chosen: u64,
 }
 
 impl Ranking {
     fn new(priorities: bool) -> Self {
-        Self { by_rank: BTreeSet::new(), by_age: priorities.then(BTreeMap::new), chosen: 0 }
+        Self {
+            by_rank: BTreeSet::new(),
+            by_age: priorities.then(BTreeMap::new),
+            counts: Default::default(),
+            chosen: 0,
+        }
     }
 
     fn set_priorities(&mut self, priorities: bool) {
@@ -29,14 +36,14 @@ impl Ranking {
     }
 
     fn insert(&mut self, rank: u8, offset: u64) {
-        self.by_rank.insert((rank, offset));
+        self.counts[usize::from(rank)] += u64::from(self.by_rank.insert((rank, offset)));
         if let Some(by_age) = &mut self.by_age {
             by_age.insert(offset, rank);
         }
     }
 
     fn remove(&mut self, rank: u8, offset: u64) {
-        self.by_rank.remove(&(rank, offset));
+        self.counts[usize::from(rank)] -= u64::from(self.by_rank.remove(&(rank, offset)));
         if let Some(by_age) = &mut self.by_age {
             by_age.remove(&offset);
         }
@@ -64,6 +71,8 @@ impl Ranking {
 pub(super) struct Choice {
     /// Offset from which messages are not judged yet.
     pub(super) unjudged_from: u64,
+    /// Earlier messages that are not judged, because they were parked.
+    pub(super) unparked: RoaringTreemap,
     /// The messages that it selects and that are not finished, in any state.
     wanted: RoaringTreemap,
     ready: Ranking,
@@ -71,7 +80,12 @@ pub(super) struct Choice {
 
 impl Choice {
     fn new(priorities: bool) -> Self {
-        Self { unjudged_from: 0, wanted: RoaringTreemap::new(), ready: Ranking::new(priorities) }
+        Self {
+            unjudged_from: 0,
+            unparked: RoaringTreemap::new(),
+            wanted: RoaringTreemap::new(),
+            ready: Ranking::new(priorities),
+        }
     }
 
     /// Number of the ready messages that it selects.
@@ -122,7 +136,22 @@ impl Pool {
 
     /// Forgets who has selected a finished message.
     pub(super) fn forget(&mut self, offset: u64) {
-        self.choices.values_mut().for_each(|choice| _ = choice.wanted.remove(offset));
+        for choice in self.choices.values_mut() {
+            choice.wanted.remove(offset);
+            choice.unparked.remove(offset);
+        }
+    }
+
+    /// Lets the selectors judge a message that has entered the window behind later ones.
+    pub(super) fn note_unparked(&mut self, offset: u64) {
+        for choice in self.choices.values_mut().filter(|choice| offset < choice.unjudged_from) {
+            choice.unparked.insert(offset);
+        }
+    }
+
+    /// Number of the ready messages of a rank.
+    pub(super) fn ready_of(&self, rank: u8) -> u64 {
+        self.all.counts[usize::from(rank)]
     }
 
     /// Offset of the message that a consumer receives next.

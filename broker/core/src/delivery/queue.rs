@@ -1,9 +1,9 @@
 //! What the protocols of queues need beyond leases: precedence among consumers, counts, purges,
 //! browsing, and leases that outlast their leader.
 
-use super::Delivery;
 use super::consumers::{ConsumerId, ExclusiveConflict, Precedence, Sharing};
 use super::window::{Slot, State};
+use super::{Delivery, PRIORITY_AHEAD};
 use crate::machine::partition::cursor::OffsetRange;
 use std::collections::BTreeSet;
 
@@ -61,6 +61,7 @@ impl Delivery {
         let may_come = self.is_ready_for(id)
             || is_gated
             || self.unjudged(id).is_some()
+            || self.has_parked_for_selectors()
             || self.next() < end && self.wants() > 0;
         self.consumers.get(id).is_some_and(|one| one.credit > 0 && !one.is_at_limit()) && may_come
     }
@@ -83,6 +84,16 @@ impl Delivery {
     /// Makes [`Self::wants`] ask for the messages before `end`, which are to be reclaimed.
     pub fn expect_reclaims(&mut self, end: u64) {
         self.reclaim_end = end;
+    }
+
+    /// Moves parked messages into the window for the expected reclaims. Consumers hold the oldest
+    /// messages of each rank.
+    pub fn unpark_for_reclaims(&mut self) {
+        if self.is_shared() {
+            self.unpark_oldest(u64::MAX, |delivery, rank, offset| {
+                offset < delivery.reclaim_end && delivery.pool.ready_of(rank) < PRIORITY_AHEAD
+            });
+        }
     }
 
     /// Returns true if nothing changes as time passes.

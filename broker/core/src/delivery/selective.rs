@@ -48,7 +48,9 @@ impl Delivery {
     /// Passes the verdict about the message that [`Self::unjudged`] has returned.
     pub fn judge(&mut self, id: ConsumerId, offset: u64, is_wanted: bool) {
         let Some(choice) = self.pool.choices.get_mut(&id) else { return };
-        choice.unjudged_from = offset + 1;
+        if !choice.unparked.remove(offset) {
+            choice.unjudged_from = offset + 1;
+        }
         if let Some(slot) = self.window.get(offset).filter(|_| is_wanted) {
             choice.want(offset, (slot.state == State::Ready).then_some(slot.rank));
         }
@@ -60,6 +62,16 @@ impl Delivery {
             self.needs_more(*id, choice) && self.first_unjudged(choice).is_none()
         };
         if self.pool.choices.iter().any(is_waiting) { SELECTED_AHEAD } else { 0 }
+    }
+
+    /// Returns true if a consumer has judged the whole window, and parked messages can follow.
+    pub(super) fn has_parked_for_selectors(&self) -> bool {
+        self.parked.len() > 0 && self.window_capacity() > 0 && self.wants_for_selectors() > 0
+    }
+
+    /// Gives such consumers further messages to judge. Returns false if there are none.
+    pub fn unpark_for_selectors(&mut self) -> bool {
+        self.has_parked_for_selectors() && self.unpark_oldest(SELECTED_AHEAD, |_, _, _| true)
     }
 
     /// Forgets all verdicts, because the messages are fed again.
@@ -78,6 +90,9 @@ impl Delivery {
     }
 
     fn first_unjudged(&self, choice: &Choice) -> Option<u64> {
+        if let Some(offset) = choice.unparked.min() {
+            return Some(offset);
+        }
         let rest = self.window.within(OffsetRange { start: choice.unjudged_from, end: u64::MAX });
         let slot = rest.map(|at| self.window.at(at)).find(|slot| slot.state != State::Finished);
         slot.map(|slot| slot.offset)

@@ -635,13 +635,15 @@ impl Dispatcher {
         let is_held = is_asked && self.questions.reclaim(scope, delivery, end);
         let mut scans =
             !is_held && limits.apply(scope, delivery, acks, !consumers.is_empty(), at).await?;
+        let mut waits = ahead.awaits_choice(scope, more, delivery.next()..end) || is_held;
         if !self.selectors.is_empty() {
-            more |= Box::pin(self.selectors.judge(scope, delivery, ahead, at)).await?;
+            let is_judging = Box::pin(self.selectors.judge(scope, delivery, ahead, at)).await?;
+            waits |= ahead.awaits_verdicts(scope, is_judging);
+            more |= is_judging;
         }
         let lacks_head = !delivery.has_ready() && delivery.next() < end && delivery.wants() > 0;
         // the messages that were just read have expired
         let reads_on = lacks_head && delivery.next() > first;
-        let waits = ahead.awaits_choice(scope, more) || is_held;
         let outgoing = if waits { 0 } else { self.dispatch(at).await? };
         let may_deliver = self.throttle.available() > 0;
         let Self { scope, delivery, acks, limits, .. } = self;

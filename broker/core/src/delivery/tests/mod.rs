@@ -4,6 +4,7 @@ mod change;
 mod limits;
 mod model;
 mod prefetch;
+mod priorities;
 mod queue;
 mod reserved;
 mod selective;

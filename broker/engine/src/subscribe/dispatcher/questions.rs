@@ -81,6 +81,7 @@ impl Questions {
             if delivery.next() < self.reclaims_end().min(end) && delivery.wants() > 0 {
                 return true;
             }
+            delivery.unpark_for_reclaims();
             for (id, ranges) in std::mem::take(&mut self.reclaims) {
                 ranges
                     .into_iter()

@@ -27,9 +27,11 @@ const LONG_TURN: Duration = Duration::from_millis(5);
 const AHEAD_BYTES_MAX: usize = 4 << 20;
 /// Number of batches that are kept in memory once their messages are passed to the delivery.
 const KEPT_MAX: usize = 16;
-/// Number of turns for which messages wait until more urgent ones behind them are read. It bounds
-/// the delay of a costly filter.
-const CHOICE_TURNS_MAX: u32 = 100;
+/// Time for which messages wait until more urgent ones behind them are read. It bounds the delay of
+/// a long backlog or a costly filter.
+const CHOICE_TIME_MAX: Duration = Duration::from_secs(3);
+/// Number of turns for which messages wait until selectors have judged more urgent ones.
+const VERDICT_TURNS_MAX: u32 = 100;
 /// Messages are read again together if they are at most this far apart on average.
 const DISTANCE_MAX: u64 = 16;
 
@@ -101,7 +103,9 @@ pub(super) struct ReadAhead {
     permit_request: Option<BoxFuture<'static, Reservation>>,
     /// filtering used up the last turn
     is_busy: bool,
-    /// turns since the last delivery in which messages waited for more urgent ones
+    /// offset up to which deliveries wait for more urgent messages, and the end of that wait
+    choice: Option<(u64, Instant)>,
+    /// turns since the last delivery in which messages waited for the verdicts of selectors
     waited: u32,
     /// offset of the message that was delivered last
     delivered: u64,
@@ -120,6 +124,7 @@ impl ReadAhead {
             permit: None,
             permit_request: None,
             is_busy: false,
+            choice: None,
             waited: 0,
             delivered: 0,
             skipped: 0,
@@ -200,9 +205,21 @@ impl ReadAhead {
     }
 
     /// With priorities, returns true while no message is delivered because more urgent ones may
-    /// follow. `more` is the result of [`Self::fill`].
-    pub(super) fn awaits_choice(&mut self, scope: &Scope, more: bool) -> bool {
-        let waits = more && scope.policy.priorities && self.waited < CHOICE_TURNS_MAX;
+    /// be among the `unread` ones. `more` is the result of [`Self::fill`]. Messages that arrive
+    /// during a wait do not prolong it.
+    pub(super) fn awaits_choice(&mut self, scope: &Scope, more: bool, unread: Range<u64>) -> bool {
+        let is_read = self.choice.take_if(|(end, _)| *end <= unread.start).is_some();
+        let waits = more && scope.policy.priorities && !is_read && !unread.is_empty();
+        waits && {
+            let now = Instant::now();
+            let (_, deadline) = self.choice.get_or_insert((unread.end, now + CHOICE_TIME_MAX));
+            now < *deadline
+        }
+    }
+
+    /// As [`Self::awaits_choice`], while selectors have more to judge.
+    pub(super) fn awaits_verdicts(&mut self, scope: &Scope, is_judging: bool) -> bool {
+        let waits = is_judging && scope.policy.priorities && self.waited < VERDICT_TURNS_MAX;
         self.waited = if waits { self.waited + 1 } else { 0 };
         waits
     }

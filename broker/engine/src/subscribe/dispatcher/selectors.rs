@@ -71,6 +71,9 @@ impl Selectors {
                 }
             }
         }
+        if delivery.unpark_for_selectors() {
+            return Ok(true);
+        }
         Ok(has_judged && delivery.wants() > 0 && delivery.next() < partition.tail.stable_offset())
     }
 }

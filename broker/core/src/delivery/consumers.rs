@@ -165,6 +165,8 @@ pub(super) struct Consumers {
     by_id: BTreeMap<ConsumerId, AttachedConsumer>,
     /// The consumer that received the last message.
     last_served: ConsumerId,
+    /// Number of consumers that are passed over for the first message.
+    pub(super) first_turn: usize,
 }
 
 impl Consumers {
@@ -175,6 +177,7 @@ impl Consumers {
             ack_deadline_ms: policy.ack_deadline_ms,
             by_id: BTreeMap::new(),
             last_served: 0,
+            first_turn: 0,
         }
     }
 
@@ -322,8 +325,16 @@ impl Consumers {
     /// All consumers, starting after the one that received the last message. A rate limit admits
     /// only a few messages at a time, and each consumer must receive its share of them.
     pub(super) fn in_turn(&self) -> impl Iterator<Item = (ConsumerId, &AttachedConsumer)> {
-        let later = self.by_id.range(self.last_served + 1..);
-        later.chain(self.by_id.range(..=self.last_served)).map(|(id, consumer)| (*id, consumer))
+        let first = match self.last_served {
+            0 => {
+                self.by_id.keys().nth(self.first_turn % self.by_id.len().max(1)).map_or(0, |id| *id)
+            }
+            last => last + 1,
+        };
+        self.by_id
+            .range(first..)
+            .chain(self.by_id.range(..first))
+            .map(|(id, consumer)| (*id, consumer))
     }
 
     /// Removes the first entry from the queue of a consumer that can hold another message.

@@ -169,6 +169,12 @@ impl Delivery {
         }
     }
 
+    /// Lets the partitions of a topic begin with different consumers. Otherwise their turns run in
+    /// step, and one consumer receives the next message of each while the others are idle.
+    pub fn stagger(&mut self, partition: u32) {
+        self.consumers.first_turn = partition as usize;
+    }
+
     /// The cursor, with all acknowledgements that were accepted here.
     pub fn cursor(&self) -> &Cursor {
         &self.cursor

@@ -135,6 +135,7 @@ impl Dispatcher {
     ) -> Result<mpsc::Sender<ConsumerCommand>, Error> {
         let (scope, mut delivery, reserved) =
             Scope::open(engine, filters, resolved, ready_max).await?;
+        delivery.stagger(scope.partition());
         let key = scope.key();
         let earlier = engine.activities.get(key);
         delivery.assume_delivered_before(earlier.delivered_end);

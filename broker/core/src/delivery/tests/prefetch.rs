@@ -136,3 +136,20 @@ fn a_consumer_that_settles_in_batches_is_held_back_only_for_a_while() {
     d.detach(2);
     assert_eq!(exhausted(&d), [Failed { offset: 0, deliveries: 2 }]);
 }
+
+#[test]
+fn one_message_in_each_partition_reaches_each_idle_consumer() {
+    let receivers = |partition| {
+        let mut d = begin(Mode::Shared);
+        d.stagger(partition);
+        for id in 1..=3 {
+            d.attach(id, "worker").unwrap();
+            d.credit(id, 1);
+        }
+        [(); 2].map(|()| {
+            d.feed(0, 0);
+            d.grants(0, 100)[0].consumer
+        })
+    };
+    assert_eq!([0, 1, 2, 3].map(receivers), [[1, 2], [2, 3], [3, 1], [1, 2]]);
+}

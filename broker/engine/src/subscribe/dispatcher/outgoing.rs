@@ -41,7 +41,8 @@ pub(super) struct Outgoing {
 
 impl Outgoing {
     /// Reads the batches of as many grants as one delivery may have. A compacted batch is not
-    /// delivered whole, because a response would repeat it after each gap.
+    /// delivered whole, because a response would repeat it after each gap. Neither is a batch
+    /// with an expired message.
     pub(super) async fn load(
         scope: &Scope,
         delivery: &Delivery,
@@ -81,8 +82,11 @@ impl Outgoing {
                 outgoing.add(scope, delivery, batches, grant);
             } else if !whole.contains(&grant.offset) {
                 batches.ensure_loaded(grant.offset, partition).await?;
+                let Some(has_expired) = batches.has_expired(scope, grant.offset).await else {
+                    break; // retried when there is memory to decode it
+                };
                 let ahead = batches.get(grant.offset);
-                if ahead.is_some_and(Ahead::is_compacted) {
+                if has_expired || ahead.is_some_and(Ahead::is_compacted) {
                     outgoing.count = 0;
                     outgoing.by_message = true;
                     continue;

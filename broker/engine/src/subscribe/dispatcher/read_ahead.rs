@@ -8,16 +8,19 @@ use crate::memory::Reservation;
 use crate::memory::budget::{Answers, Held};
 use crate::memory::unpack::{Need, Unpacked, Unpacker};
 use crate::runtime::view::PartitionReader;
+use crate::subscribe::dead_letter::EXPIRES;
 use crate::subscribe::selection::{self, Stopped};
 use futures::future::BoxFuture;
+use regex::bytes::Regex;
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::LazyLock;
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_core::delivery::{Arrival, Delivery, Grant, NEVER};
 use weir_core::entry::OffsetRange;
 use weir_core::replica::tail::LogBatch;
-use weir_records::{self as records, Record};
+use weir_records::{self as records, Compression, Record};
 
 /// Header with the priority of a message, one digit.
 const PRIORITY: &str = "weir-priority";
@@ -43,6 +46,8 @@ pub(super) struct Ahead {
     judged: Vec<bool>,
     /// memory needed to decode it, once that is known
     need: Option<Need>,
+    /// earliest expiry of its records, once that is known
+    first_expiry_ms: Option<u64>,
     _held: Option<Held>,
 }
 
@@ -304,7 +309,14 @@ impl ReadAhead {
     fn insert(&mut self, batch: LogBatch, _held: Option<Held>) {
         let at = self.batches.partition_point(|a| a.batch.base_offset < batch.base_offset);
         if self.batches.get(at).is_none_or(|a| a.batch.base_offset != batch.base_offset) {
-            let ahead = Ahead { batch, unpacked: None, judged: Vec::new(), need: None, _held };
+            let ahead = Ahead {
+                batch,
+                unpacked: None,
+                judged: Vec::new(),
+                need: None,
+                first_expiry_ms: None,
+                _held,
+            };
             self.batches.insert(at, ahead);
         }
     }
@@ -475,6 +487,28 @@ impl ReadAhead {
         }
     }
 
+    /// Returns whether the loaded batch at an offset has an expired record, and thus cannot be
+    /// delivered whole; `None` if it must wait for memory.
+    pub(super) async fn has_expired(&mut self, scope: &Scope, offset: u64) -> Option<bool> {
+        let Some(at) = self.find(offset) else { return Some(false) };
+        if self.batches[at].first_expiry_ms.is_none() {
+            if may_expire(&self.batches[at].batch) && !Box::pin(self.unpack(at)).await {
+                return None;
+            }
+            let ahead = &mut self.batches[at];
+            let records = ahead.records().and_then(Result::ok).unwrap_or_default();
+            let first = records.iter().map(|record| scope.expiry_ms(record, NEVER)).min();
+            ahead.first_expiry_ms = Some(first.unwrap_or(NEVER));
+
+            // one delivery can have more batches than there is memory for their records
+            if let Some(unpacked) = ahead.unpacked.take() {
+                unpacked.free();
+            }
+        }
+        let first_ms = self.batches[at].first_expiry_ms?;
+        Some(first_ms != NEVER && first_ms <= scope.engine.view.stamp_ms())
+    }
+
     /// Returns true if the batch of an offset is decoded, and compaction has removed the message.
     pub(super) fn is_superseded(&self, offset: u64) -> bool {
         self.find(offset).is_some_and(|at| self.batches[at].index(offset).is_err())
@@ -489,6 +523,12 @@ impl ReadAhead {
         let at = self.batches.partition_point(|a| a.batch.base_offset <= offset).checked_sub(1)?;
         (self.batches[at].batch.end_offset() > offset).then_some(at)
     }
+}
+
+/// Returns false if no record of a batch has a time of expiry. A search costs less than decoding.
+fn may_expire(batch: &LogBatch) -> bool {
+    static NAME: LazyLock<Regex> = LazyLock::new(|| Regex::new(EXPIRES).expect("it is a literal"));
+    Compression::of_batch(&batch.data) != Some(Compression::None) || NAME.is_match(&batch.data)
 }
 
 /// The range from the first offset to the last one within `span` of it, if it has several of them

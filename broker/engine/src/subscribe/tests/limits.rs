@@ -384,3 +384,20 @@ fn after_an_outage_consumers_have_time_to_return() {
         assert!(rig.exists());
     });
 }
+
+#[test]
+fn a_consumer_of_whole_batches_receives_no_expired_message() {
+    for codec in [Compression::None, Compression::Zstd] {
+        run(&Arc::default(), 1_000, async |rig| {
+            rig.subscribe("s", |spec| spec.mode = Mode::Exclusive.into()).await;
+            let expired = Record { headers: vec![(EXPIRES.into(), Some("1".into()))], ..empty(0) };
+            let batch = records::encode(&[empty(0), expired, empty(2)], codec, None).unwrap();
+            forward::append(&rig.engine, "default/t", 0, batch, Limit::Topic).await.unwrap();
+
+            let (consumer, mut inlet) = rig.open("c", Receives::Batches).await.unwrap();
+            consumer.update(Update { credit: 10, ..Default::default() }).await;
+            assert_eq!(leases::attempts(&leases::received(&mut inlet).await), [(0, 1), (2, 1)]);
+            assert_eq!(rig.dropped("expired"), 1);
+        });
+    }
+}

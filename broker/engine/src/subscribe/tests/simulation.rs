@@ -7,6 +7,7 @@ mod broker;
 mod oracle;
 
 use crate::publish::forward::{self, Limit};
+use crate::subscribe::dead_letter::EXPIRES;
 use crate::subscribe::dispatcher::{AckOutcome, ToPublish, Update, priority};
 use crate::subscribe::outlet::Inlet;
 use crate::subscribe::seek::Target;
@@ -287,6 +288,7 @@ impl World {
                     || key != b'0')
                     && (self.spec.routing_keys.is_empty()
                         || record.header("weir-routing-key").is_some_and(|k| k[0] == b'a'));
+                let is_selected = is_selected && record.header(EXPIRES).is_none();
                 let priority = priority(record);
                 self.oracle.publish(offset, key.into(), priority, is_selected);
             }
@@ -302,6 +304,9 @@ impl World {
             Record { key: Some(key.into()), value: Some(value.into()), ..Default::default() };
         record.set_header("weir-priority", self.dice.roll(10).to_string());
         record.set_header("weir-routing-key", self.dice.pick(&["a.b", "b.a"]));
+        if number % 37 == 36 {
+            record.set_header(EXPIRES, "1");
+        }
         record
     }
 

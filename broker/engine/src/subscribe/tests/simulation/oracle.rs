@@ -14,7 +14,7 @@ const WRITTEN_MS_MAX: u64 = 1_000;
 pub(super) struct Message {
     pub(super) lane: u64,
     pub(super) priority: u8,
-    /// False if the subscription's filter or routing keys exclude the message.
+    /// False if the subscription's filter or routing keys exclude the message, or if it has expired.
     pub(super) is_selected: bool,
     /// The last consumer that received it and has not returned it.
     consumer: Option<u64>,

@@ -33,7 +33,7 @@ pub use policy::{
     Arrival, EXHAUSTED_MAX, Mode, OLDEST_EVERY, PRIORITY_AHEAD, PRIORITY_MAX, Policy, WAIT_MS_MAX,
 };
 pub use queue::Purged;
-pub use removal::{Bound, SCANNED_MAX};
+pub use removal::{Bound, SCANNED_MAX, start_of_last};
 pub use selective::{SELECTIVE_MAX, SelectorRefusal};
 pub use window::NEVER;
 

@@ -9,6 +9,21 @@ use crate::machine::partition::cursor::{OffsetRange, REASONS_MAX, Rejected};
 /// Number of messages up to which the window is filled without credit. They take about 3 MB.
 pub const SCANNED_MAX: u64 = 20_000;
 
+/// The smallest offset from which the log has at most `kept` messages that count. `count_from`
+/// counts them from an offset to `end`.
+pub fn start_of_last(kept: u64, end: u64, count_from: impl Fn(u64) -> u64) -> u64 {
+    let mut candidates = 0..end.saturating_sub(kept);
+    while !candidates.is_empty() {
+        let middle = candidates.start.midpoint(candidates.end);
+        if count_from(middle) <= kept {
+            candidates.end = middle;
+        } else {
+            candidates.start = middle + 1;
+        }
+    }
+    candidates.end
+}
+
 /// Bound of a backlog.
 #[derive(Clone, Copy, Debug)]
 pub struct Bound {
@@ -99,6 +114,23 @@ impl Delivery {
         }
         self.window.trim();
         excess
+    }
+
+    /// Skips a message beyond [`Self::next`] that the subscription does not select, so that it
+    /// counts for no bound. Returns it for the log, unless it was acknowledged before.
+    pub fn skip_unread(&mut self, offset: u64) -> Option<OffsetRange> {
+        debug_assert!(!self.is_rereading());
+        if self.cursor.is_acked(offset) || self.reserved.contains(&offset) {
+            return None;
+        }
+        self.cursor.ack(OffsetRange::one(offset));
+        self.skip_acked();
+        Some(OffsetRange::one(offset))
+    }
+
+    /// Returns true if a scan can continue only with [`Self::skip_unread`].
+    pub fn is_scan_stuck(&self) -> bool {
+        self.scan_capacity() == 0 && self.wants() == 0
     }
 
     /// Makes [`Self::wants`] ask for the messages before `end`, also without credit.

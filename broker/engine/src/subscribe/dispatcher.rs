@@ -632,6 +632,7 @@ impl Dispatcher {
         let first = delivery.next();
         let mut more = ahead.fill(scope, delivery, acks, unreadable, at).await?;
         let end = at.tail.stable_offset();
+        let sifts = limits.sift(scope, delivery, acks, ahead, at).await?;
         let is_asked = !self.questions.is_idle();
         let is_held = is_asked && self.questions.reclaim(scope, delivery, end);
         let mut scans =
@@ -642,6 +643,7 @@ impl Dispatcher {
             waits |= ahead.awaits_verdicts(scope, is_judging);
             more |= is_judging;
         }
+        more |= sifts;
         let lacks_head = !delivery.has_ready() && delivery.next() < end && delivery.wants() > 0;
         // the messages that were just read have expired
         let reads_on = lacks_head && delivery.next() > first;

@@ -293,3 +293,13 @@ fn an_older_broker_stops_at_rejections_and_losses() {
         assert!(Control::read(&record, LEVEL_REACH).is_ok());
     }
 }
+
+proptest! {
+    #[test]
+    fn offsets_that_do_not_count_displace_no_message(counts: Vec<bool>, kept in 0u64..60) {
+        let end = counts.len() as u64;
+        let count_from = |start: u64| counts[start as usize..].iter().filter(|it| **it).count() as u64;
+        let expected = (0..=end).find(|start| count_from(*start) <= kept);
+        prop_assert_eq!(Some(start_of_last(kept, end, count_from)), expected);
+    }
+}

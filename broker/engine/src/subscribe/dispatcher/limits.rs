@@ -2,18 +2,15 @@
 //! publishes is a matter of the core, which knows the proposed end of the log.
 
 use super::acks::AckWriter;
+use super::read_ahead::ReadAhead;
 use super::scope::Scope;
 use crate::error::Error;
 use crate::runtime::view::PartitionReader;
 use std::time::Duration;
 use tokio::time::Instant;
-use weir_core::delivery::{Bound, Cause, Delivery, SCANNED_MAX};
+use weir_core::delivery::{Bound, Cause, Delivery, start_of_last};
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_core::node::Node;
-
-/// Number of selected messages that unexamined ones never displace. The rest of the capacity serves
-/// to examine them.
-const SELECTED_KEPT_MIN: u64 = SCANNED_MAX - 1_000;
 
 /// Time for which a consumer with a full connection keeps messages from overflowing.
 const BLOCKED_MAX: Duration = Duration::from_secs(1);
@@ -29,6 +26,8 @@ pub(super) struct Limits {
     keep_from: u64,
     /// offset up to which messages are read without consumers
     scan_end: u64,
+    /// offset up to which the filter is applied beyond the window
+    sifted_end: u64,
     /// true if consumers had room, and nothing was left to drop, when the last turn ended
     serves_first: bool,
     /// true while overflowing messages must still be read
@@ -58,7 +57,7 @@ impl Limits {
         }
         let mut end = partition.tail.stable_offset();
         if !std::mem::replace(&mut self.is_current, true) && end != self.measured_end {
-            self.measure(scope, end).await?;
+            self.measure(scope, delivery, partition, end).await?;
         }
         if !has_consumers && scope.spec.has_limits() {
             end = self.measured_end;
@@ -72,6 +71,23 @@ impl Limits {
             }
         }
         Ok(self.reads_on(before, delivery, end))
+    }
+
+    /// Finds out which messages beyond a full window count for the quota. Returns true if there is
+    /// more to do at once.
+    pub(super) async fn sift(
+        &mut self,
+        scope: &Scope,
+        delivery: &mut Delivery,
+        acks: &mut AckWriter,
+        ahead: &mut ReadAhead,
+        partition: &PartitionReader,
+    ) -> Result<bool, Error> {
+        let counts_messages = scope.spec.backlog_quota.is_some_and(|quota| quota.messages > 0);
+        if !counts_messages || !scope.selection.is_selective() || !delivery.is_scan_stuck() {
+            return Ok(false);
+        }
+        Box::pin(ahead.sift(scope, delivery, acks, &mut self.sifted_end, partition)).await
     }
 
     /// Follows the deliveries of a turn. Messages that have arrived while consumers were waiting
@@ -139,13 +155,35 @@ impl Limits {
         delivery.scan_to(self.scan_end);
     }
 
-    async fn measure(&mut self, scope: &Scope, end: u64) -> Result<(), Error> {
+    async fn measure(
+        &mut self,
+        scope: &Scope,
+        delivery: &Delivery,
+        partition: &PartitionReader,
+        end: u64,
+    ) -> Result<(), Error> {
         self.measured_end = end;
-        if let Some(quota) = scope.spec.backlog_quota.filter(|q| q.bytes > 0 && !q.refuse_publish) {
-            let group = scope.group;
-            let read = move |node: &Node| node.group(group).map(|g| g.offset_of_last(quota.bytes));
-            self.keep_from = scope.engine.driver.inspect(read).await?.unwrap_or(0);
-        }
+        let Some(quota) = scope.spec.backlog_quota.filter(|q| q.bytes > 0 && !q.refuse_publish)
+        else {
+            return Ok(());
+        };
+
+        let group = scope.group;
+        let read = move |node: &Node| {
+            let replica = node.group(group)?;
+            Some(replica.machine().partition()?.next_offset - replica.offset_of_last(quota.bytes))
+        };
+        let kept = scope.engine.driver.inspect(read).await?.unwrap_or(u64::MAX);
+
+        let aborted_from = |start| partition.tail.aborted_in(OffsetRange { start, end });
+        self.keep_from = start_of_last(kept, end, |start| {
+            // A subscription's quota also bounds the log that it keeps on disk; a queue's does not.
+            if scope.queue.is_none() {
+                return end - start - aborted_from(start);
+            }
+            let unacked = delivery.cursor().unacked_in(OffsetRange { start, end });
+            unacked.saturating_sub(aborted_from(start.max(delivery.next())))
+        });
         Ok(())
     }
 
@@ -162,24 +200,25 @@ impl Limits {
     ) -> u64 {
         let Some(quota) = scope.spec.backlog_quota.filter(|q| !q.refuse_publish) else { return 0 };
         let is_selective = scope.selection.is_selective();
-        let mut messages_max = if quota.messages == 0 { u64::MAX } else { quota.messages };
+        let messages_max = if quota.messages == 0 { u64::MAX } else { quota.messages };
         let start = delivery.next();
-        // Messages that a filter may skip count only if there is no capacity to find that out.
-        if is_selective && delivery.scan_capacity() == 0 {
-            let unread = delivery.cursor().unacked_in(OffsetRange { start, end });
-            messages_max -= unread.min(messages_max.saturating_sub(SELECTED_KEPT_MIN));
-        }
-        // Aborted records displace none.
-        let aborted = partition.tail.aborted_in(OffsetRange { start, end });
+        // Aborted records displace none, and neither do those that a filter may skip.
+        let (end, aborted) = if is_selective {
+            (start.max(self.sifted_end), 0)
+        } else {
+            (end, partition.tail.aborted_in(OffsetRange { start, end }))
+        };
         let leased = if scope.queue.is_some() || awaited > 0 { delivery.leased() } else { 0 };
         let excess = delivery.limit(Bound {
             messages_max: messages_max.saturating_add(aborted + leased + awaited),
-            end: if is_selective { start } else { end },
+            end,
             keep_from: self.keep_from.saturating_sub(awaited),
         });
         if excess.start < excess.end && !is_selective && !scope.has_dead_letters() {
             // Nothing is read, so no publisher is too fast for this.
-            acks.count_dropped(scope, &Cause::Overflowed, delivery.cursor().unacked_in(excess));
+            let unacked = delivery.cursor().unacked_in(excess);
+            let dropped = unacked.saturating_sub(partition.tail.aborted_in(excess));
+            acks.count_dropped(scope, &Cause::Overflowed, dropped);
             acks.extend(delivery.skip(excess));
             acks.write(scope, delivery);
         }

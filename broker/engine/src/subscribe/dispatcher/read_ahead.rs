@@ -209,6 +209,56 @@ impl ReadAhead {
         Ok(false)
     }
 
+    /// Applies the filter to the messages from `sifted_end` on, which the window has no space for,
+    /// and skips those that it does not select. Returns true if there is more to do at once.
+    pub(super) async fn sift(
+        &mut self,
+        scope: &Scope,
+        delivery: &mut Delivery,
+        acks: &mut AckWriter,
+        sifted_end: &mut u64,
+        partition: &PartitionReader,
+    ) -> Result<bool, Error> {
+        let begun = Instant::now();
+        while begun.elapsed() <= TURN {
+            let from = delivery.next().max(*sifted_end);
+            if from >= partition.tail.stable_offset() {
+                return Ok(false);
+            }
+            if self.find(from).is_none() {
+                self.read(from, READ_BYTES, partition).await?;
+            }
+            let Some(at) = self.find(from) else { return Ok(false) };
+            if !self.unpack(at).await {
+                return Ok(false);
+            }
+
+            self.judge(at, scope, u64::MAX).await;
+            self.budget.progressed();
+            let ahead = &self.batches[at];
+            let records = ahead.records().and_then(Result::ok);
+            if records.is_some_and(|records| ahead.judged.len() < records.len()) {
+                break;
+            }
+
+            *sifted_end = ahead.batch.end_offset();
+            // a batch that cannot be decoded stays until it is passed over
+            for offset in (from..*sifted_end).filter(|_| records.is_some()) {
+                let verdict = ahead.index(offset).ok().map(|index| ahead.judged[index]);
+                if verdict != Some(true)
+                    && let Some(skipped) = delivery.skip_unread(offset)
+                {
+                    acks.push(skipped);
+                    self.skipped += u64::from(verdict.is_some());
+                }
+            }
+            if ahead.batch.base_offset > delivery.next() {
+                self.batches.remove(at);
+            }
+        }
+        Ok(true)
+    }
+
     /// With priorities, returns true while no message is delivered because more urgent ones may
     /// be among the `unread` ones. `more` is the result of [`Self::fill`]. Messages that arrive
     /// during a wait do not prolong it.

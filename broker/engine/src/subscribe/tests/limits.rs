@@ -276,7 +276,7 @@ fn a_quota_counts_only_selected_messages_but_all_bytes_of_the_log() {
 }
 
 #[test]
-fn messages_that_a_filter_skips_do_not_empty_a_large_backlog() {
+fn messages_that_a_filter_skips_displace_none_of_a_large_backlog() {
     run(&Arc::default(), 1, async |rig| {
         rig.subscribe("s", |s| {
             (s.backlog_quota, s.selector) = (quota(21_000, 0, false), "a IS NULL".into())
@@ -286,7 +286,11 @@ fn messages_that_a_filter_skips_do_not_empty_a_large_backlog() {
         let skipped = |_| Record { headers: vec![("a".into(), Some("b".into()))], ..empty(0) };
         rig.publish(21_000, skipped).await.unwrap();
         sleep(2_000).await;
-        assert_eq!(rig.status().await, (19_000, Losses { expired: 0, overflowed: 1_000 }));
+        assert_eq!(rig.status().await, (20_000, Losses::default()));
+
+        rig.publish(1_500, empty).await.unwrap();
+        sleep(2_000).await;
+        assert_eq!(rig.status().await, (21_000, Losses { expired: 0, overflowed: 500 }));
     });
 }
 

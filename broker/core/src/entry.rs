@@ -180,6 +180,28 @@ pub struct Rejected {
     pub reason: String,
 }
 
+/// The limit that has removed a message from its subscription.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+pub enum Removal {
+    /// None any more: the limits have changed before the message was moved.
+    Revoked = 0,
+    /// Its lifetime.
+    Expired = 1,
+    /// The quota of the backlog.
+    Overflowed = 2,
+}
+
+/// A message that a limit has removed, and that is not a dead letter yet.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Removed {
+    /// Offset of the message.
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    /// The limit.
+    #[prost(enumeration = "Removal", tag = "2")]
+    pub removal: i32,
+}
+
 /// Numbers of messages that the limits of a subscription have removed from it.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Losses {
@@ -245,6 +267,9 @@ pub struct CursorUpdate {
     /// New totals of the losses; feature level 4.
     #[prost(message, optional, tag = "10")]
     pub losses: Option<Losses>,
+    /// Expired and overflowed messages that will be dead letters; feature level 11.
+    #[prost(message, repeated, tag = "11")]
+    pub removed: Vec<Removed>,
 }
 
 impl CursorUpdate {
@@ -261,11 +286,13 @@ impl CursorUpdate {
             return_to: _,
             rejected,
             losses,
+            removed,
         } = self;
         let failed = failed.iter().map(|Failed { offset: _, deliveries: _ }| LEVEL_BASE);
         let rejected = rejected.iter().map(|Rejected { offset: _, reason: _ }| LEVEL_REACH);
         let losses = losses.map(|Losses { expired: _, overflowed: _ }| LEVEL_REACH);
-        failed.chain(rejected).chain(losses).fold(LEVEL_BASE, Ord::max)
+        let removed = removed.iter().map(|Removed { offset: _, removal: _ }| LEVEL_SAFEGUARDS);
+        failed.chain(rejected).chain(losses).chain(removed).fold(LEVEL_BASE, Ord::max)
     }
 }
 

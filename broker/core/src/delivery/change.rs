@@ -7,6 +7,7 @@
 use super::parked::Parked;
 use super::window::State;
 use super::{Arrival, Cause, Delivery, Policy};
+use crate::entry::Removal;
 use crate::machine::partition::cursor::Failed;
 
 impl Delivery {
@@ -27,6 +28,10 @@ impl Delivery {
             let stays = matches!(cause, Cause::Rejected(_)) || is_moving(offset);
             if !stays && *deliveries > 0 {
                 self.cursor.fail(Failed { offset, deliveries: *deliveries });
+            }
+            if !stays && matches!(cause, Cause::Expired | Cause::Overflowed) {
+                self.cursor.set_removal(offset, Removal::Revoked);
+                self.removed.insert(offset, Removal::Revoked);
             }
             stays
         });

@@ -37,6 +37,7 @@ pub use removal::{Bound, SCANNED_MAX, start_of_last};
 pub use selective::{SELECTIVE_MAX, SelectorRefusal};
 pub use window::NEVER;
 
+use crate::entry::Removal;
 use crate::machine::partition::cursor::{Cursor, Failed, OffsetRange, Rejected};
 use consumers::Consumers;
 use lanes::Lanes;
@@ -131,6 +132,8 @@ pub struct Delivery {
     exhausted: BTreeMap<u64, (u32, Cause)>,
     /// Messages that were rejected since the last [`Self::take_rejected`].
     rejected: Vec<Rejected>,
+    /// Decisions of limits since the last [`Self::take_removed`].
+    removed: BTreeMap<u64, Removal>,
     /// Offsets that transactions have reserved, also beyond the window.
     reserved: BTreeSet<u64>,
     /// Offset up to which messages are wanted without credit, see [`Self::scan_to`].
@@ -160,6 +163,7 @@ impl Delivery {
             failed: BTreeMap::new(),
             exhausted: BTreeMap::new(),
             rejected: Vec::new(),
+            removed: BTreeMap::new(),
             reserved: BTreeSet::new(),
             scan_end: 0,
             reread_end: 0,
@@ -310,11 +314,11 @@ impl Delivery {
         let lane = self.policy.lane(offset, key_hash);
         let rank = self.policy.rank(priority);
         let failures = self.cursor.deliveries(offset);
-        let rejected = self.cursor.rejection(offset).map(|reason| Cause::Rejected(reason.into()));
+        let cause = self.recorded_cause(offset);
         let is_reserved = self.reserved.contains(&offset);
-        if !is_reserved && (rejected.is_some() || self.policy.is_exhausted(failures)) {
+        if !is_reserved && (cause.is_some() || self.policy.is_exhausted(failures)) {
             // an earlier leader recorded the cause but did not move the message
-            self.exhausted.insert(offset, (failures, rejected.unwrap_or(Cause::Exhausted)));
+            self.exhausted.insert(offset, (failures, cause.unwrap_or(Cause::Exhausted)));
             return;
         }
         let state = State::Ready;

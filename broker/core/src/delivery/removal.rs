@@ -4,6 +4,7 @@
 
 use super::window::State;
 use super::{Cause, Delivery};
+use crate::entry::{Removal, Removed};
 use crate::machine::partition::cursor::{OffsetRange, REASONS_MAX, Rejected};
 
 /// Number of messages up to which the window is filled without credit. They take about 3 MB.
@@ -57,6 +58,33 @@ impl Delivery {
         std::mem::take(&mut self.rejected)
     }
 
+    /// Returns what limits have decided since the last call about messages that remain, for the log.
+    pub fn take_removed(&mut self) -> Vec<Removed> {
+        let removed = std::mem::take(&mut self.removed).into_iter();
+        let remaining = removed.filter(|(offset, _)| !self.cursor.is_acked(*offset));
+        remaining.map(|(offset, removal)| Removed { offset, removal: removal.into() }).collect()
+    }
+
+    /// Returns true if [`Self::take_removed`] has a message for the log.
+    pub fn is_newly_removed(&self, offset: u64) -> bool {
+        self.removed.contains_key(&offset)
+    }
+
+    /// Why an earlier leader has decided not to deliver a message again.
+    pub(super) fn recorded_cause(&self, offset: u64) -> Option<Cause> {
+        match self.cursor.removed().get(&offset) {
+            Some(Removal::Expired) => Some(Cause::Expired),
+            Some(Removal::Overflowed) => Some(Cause::Overflowed),
+            _ => self.cursor.rejection(offset).map(|reason| Cause::Rejected(reason.into())),
+        }
+    }
+
+    /// Number of messages to feed until those that an earlier leader has removed are found.
+    pub(super) fn wants_for_removed(&self) -> u64 {
+        let Some((last, _)) = self.cursor.removed().last_key_value() else { return 0 };
+        (last + 1).saturating_sub(self.next()).min(self.window_capacity())
+    }
+
     /// Returns true if [`Self::take_failed`] or [`Self::take_rejected`] has something for the log.
     pub fn has_new_causes(&self) -> bool {
         !self.failed.is_empty() || !self.rejected.is_empty()
@@ -83,7 +111,8 @@ impl Delivery {
     pub fn limit(&mut self, Bound { messages_max, end, keep_from }: Bound) -> OffsetRange {
         let start = self.next();
         let unread = self.cursor.unacked_in(OffsetRange { start, end });
-        while !self.is_rereading() {
+        // unread messages that are removed already must displace no others
+        while !self.is_rereading() && self.wants_for_removed() == 0 {
             self.unpark();
             let backlog = self.window.len() + self.parked.len() + unread;
             let excess = self.remove_oldest(backlog.saturating_sub(messages_max), keep_from);
@@ -144,7 +173,10 @@ impl Delivery {
     }
 
     pub(super) fn wants_for_scan(&self) -> u64 {
-        self.scan_end.saturating_sub(self.next()).min(self.scan_capacity())
+        self.scan_end
+            .saturating_sub(self.next())
+            .min(self.scan_capacity())
+            .max(self.wants_for_removed())
     }
 
     pub(super) fn remove_message(&mut self, offset: u64, cause: Cause) {
@@ -152,6 +184,12 @@ impl Delivery {
             let reason = if self.rejected.len() < REASONS_MAX { reason } else { "" };
             self.rejected.push(Rejected { offset, reason: reason.to_owned() });
         }
+        match cause {
+            Cause::Expired => _ = self.removed.insert(offset, Removal::Expired),
+            Cause::Overflowed => _ = self.removed.insert(offset, Removal::Overflowed),
+            Cause::Exhausted | Cause::Rejected(_) => {}
+        }
+
         let slot = self.window.slot(offset);
         self.set_state(offset, State::Finished);
         self.exhausted.insert(offset, (slot.failures, cause));

@@ -94,6 +94,7 @@ impl Model {
             acked,
             failed,
             rejected,
+            removed: self.d.take_removed(),
             ..Default::default()
         });
     }
@@ -152,7 +153,7 @@ impl Model {
         self.consumers.clear();
         for message in &mut self.messages {
             message.leases = 0;
-            if !matches!(message.is, Is::Acked | Is::Removed(Cause::Rejected(_))) {
+            if !matches!(message.is, Is::Acked | Is::Removed(_)) {
                 message.is = Is::Due(0);
             }
         }
@@ -192,7 +193,10 @@ impl Model {
                     self.set(offset, Is::Acked, false);
                 }
             }
-            Op::Failover => self.restart(),
+            Op::Failover => {
+                self.write(Vec::new());
+                self.restart();
+            }
             Op::Seek(to) => {
                 let seek = Some(to.min(self.messages.len() as u64));
                 self.log.apply(&CursorUpdate { subscription: 1, seek, ..Default::default() });
@@ -302,4 +306,26 @@ proptest! {
         let expected = (0..=end).find(|start| count_from(*start) <= kept);
         prop_assert_eq!(Some(start_of_last(kept, end, count_from)), expected);
     }
+}
+
+#[test]
+fn changed_limits_revoke_a_removal_also_for_the_next_leader() {
+    let mut log = Cursors::default();
+    log.apply(&CursorUpdate { subscription: 1, seek: Some(0), ..Default::default() });
+    let mut write = |d: &mut Delivery| {
+        let update =
+            CursorUpdate { subscription: 1, removed: d.take_removed(), ..Default::default() };
+        log.apply(&update);
+        let record = Control { cursors: vec![update], ..Default::default() }.to_bytes();
+        assert!(Control::read(&record, crate::features::LEVEL_QUEUES).is_err());
+        Vec::from_iter(log.get(1).unwrap().removed().keys().copied())
+    };
+
+    let mut d = begin(Mode::Shared);
+    (0..3).for_each(|_| d.feed(0, 0));
+    d.limit(Bound { messages_max: 1, end: 3, keep_from: 0 });
+    assert_eq!(write(&mut d), [0, 1]);
+
+    d.reread(|moving| moving == 0);
+    assert_eq!(write(&mut d), [0]);
 }

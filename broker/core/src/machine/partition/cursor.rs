@@ -3,6 +3,7 @@
 //! control records of the partition's own log change it.
 
 pub use crate::entry::{CursorUpdate, Failed, Losses, OffsetRange, PublishIntent, Rejected};
+use crate::entry::{Removal, Removed};
 use bytes::Bytes;
 use roaring::RoaringTreemap;
 use std::collections::BTreeMap;
@@ -31,6 +32,8 @@ pub struct Cursor {
     failed: BTreeMap<u64, u32>,
     /// Texts of rejected messages, by their offset.
     rejected: BTreeMap<u64, String>,
+    /// Expired and overflowed messages that wait to become dead letters.
+    removed: BTreeMap<u64, Removal>,
     losses: Option<Losses>,
     plan: Option<PublishIntent>,
     /// Number of times that the position was set, also at the start.
@@ -68,6 +71,9 @@ pub struct CursorRecord {
     /// Messages that limits have removed.
     #[prost(message, optional, tag = "9")]
     pub losses: Option<Losses>,
+    /// Expired and overflowed messages that are not dead letters yet.
+    #[prost(message, repeated, tag = "10")]
+    pub removed: Vec<Removed>,
 }
 
 impl Cursor {
@@ -96,6 +102,9 @@ impl Cursor {
         }
         while let Some((&offset, _)) = self.rejected.range(start..end).next() {
             self.rejected.remove(&offset);
+        }
+        while let Some((&offset, _)) = self.removed.range(start..end).next() {
+            self.removed.remove(&offset);
         }
         if start > self.position {
             self.acked.insert_range(start..end);
@@ -166,6 +175,19 @@ impl Cursor {
     /// Text with which a message was rejected, until the message is a dead letter.
     pub fn rejection(&self, offset: u64) -> Option<&str> {
         self.rejected.get(&offset).map(String::as_str)
+    }
+
+    pub(crate) fn set_removal(&mut self, offset: u64, removal: Removal) {
+        if removal == Removal::Revoked {
+            self.removed.remove(&offset);
+        } else if !self.is_acked(offset) {
+            self.removed.insert(offset, removal);
+        }
+    }
+
+    /// The messages that limits have removed, until they are dead letters.
+    pub(crate) fn removed(&self) -> &BTreeMap<u64, Removal> {
+        &self.removed
     }
 
     /// Messages that limits have removed since the subscription was created.
@@ -253,6 +275,9 @@ impl Cursors {
             update.acked.iter().for_each(|range| cursor.ack(*range));
             update.failed.iter().for_each(|failed| cursor.fail(*failed));
             update.rejected.iter().for_each(|rejected| cursor.reject(rejected));
+            for removed in &update.removed {
+                cursor.set_removal(removed.offset, removed.removal());
+            }
             cursor.losses = update.losses.or(cursor.losses);
             if update.plan.is_some() {
                 cursor.plan.clone_from(&update.plan);
@@ -296,6 +321,11 @@ impl Cursor {
             seeks: self.seeks,
             rejected: self.rejected.iter().map(rejected).collect(),
             losses: self.losses,
+            removed: self
+                .removed
+                .iter()
+                .map(|(&offset, &removal)| Removed { offset, removal: removal.into() })
+                .collect(),
         }
     }
 
@@ -309,6 +339,7 @@ impl Cursor {
         cursor.seeks = r.seeks;
         cursor.rejected = r.rejected.iter().map(|r| (r.offset, r.reason.clone())).collect();
         cursor.losses = r.losses;
+        cursor.removed = r.removed.iter().map(|one| (one.offset, one.removal())).collect();
         cursor
     }
 }

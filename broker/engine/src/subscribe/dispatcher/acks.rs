@@ -109,15 +109,22 @@ impl AckWriter {
         self.confirm.push(caller);
     }
 
-    /// Returns what answers once all failures and rejections so far are in the log, unless they are.
+    /// Returns what answers once the cause of a dead letter is in the log, unless it is.
     pub(super) fn await_causes(
         &mut self,
+        scope: &Scope,
         delivery: &Delivery,
+        offset: u64,
     ) -> Option<oneshot::Receiver<Result<u64, Error>>> {
-        let CursorUpdate { failed, rejected, .. } = &self.in_flight;
+        let CursorUpdate { failed, rejected, removed, .. } = &self.in_flight;
+        let is_unwritten = delivery.has_new_causes()
+            || delivery.is_newly_removed(offset) && scope.has_safeguards();
+        let is_in_flight = !failed.is_empty()
+            || !rejected.is_empty()
+            || removed.iter().any(|one| one.offset == offset);
         let callers = match &mut self.writing {
-            _ if delivery.has_new_causes() => &mut self.confirm,
-            _ if failed.is_empty() && rejected.is_empty() => return None,
+            _ if is_unwritten => &mut self.confirm,
+            _ if !is_in_flight => return None,
             Some((_, callers)) => callers,
             None => &mut self.confirm,
         };
@@ -174,6 +181,10 @@ impl AckWriter {
         // newer counts of the same messages are higher and must come last
         update.failed.extend(delivery.take_failed());
         update.rejected.extend(delivery.take_rejected());
+        let removed = delivery.take_removed();
+        if !removed.is_empty() && scope.has_safeguards() {
+            update.removed.extend(removed);
+        }
         if std::mem::replace(&mut self.written_losses, self.losses) != self.losses {
             update.losses = Some(self.losses);
         }

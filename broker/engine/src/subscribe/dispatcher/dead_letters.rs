@@ -162,7 +162,7 @@ impl DeadLetters {
                 break;
             }
             // Without its cause, the next leader would deliver a message that is a dead letter.
-            let causes = acks.await_causes(delivery);
+            let causes = acks.await_causes(scope, delivery, failed.offset);
             self.spawn(failed, async move {
                 if let Some(written) = causes
                     && let Err(why) = written.await.unwrap_or_else(|_| Err(Error::stopping()))

@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use weir_core::delivery::{Delivery, Mode, NEVER, Policy};
 use weir_core::entry::Reservation;
-use weir_core::features::LEVEL_REACH;
+use weir_core::features::{LEVEL_REACH, LEVEL_SAFEGUARDS};
 use weir_core::hash::mix;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::metadata::state::{DeadLetterExchange, Queue, SubscriptionSpec};
@@ -110,6 +110,11 @@ impl Scope {
 
     pub(super) fn key(&self) -> Key {
         (self.group, self.subscription)
+    }
+
+    /// Returns true if the log may contain the records of [`LEVEL_SAFEGUARDS`].
+    pub(super) fn has_safeguards(&self) -> bool {
+        self.engine.view.metadata().feature_level() >= LEVEL_SAFEGUARDS
     }
 
     /// Number of the partition in its topic.

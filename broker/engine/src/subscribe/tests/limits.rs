@@ -405,3 +405,27 @@ fn a_consumer_of_whole_batches_receives_no_expired_message() {
         });
     }
 }
+
+#[test]
+fn the_next_leader_delivers_no_message_that_is_a_dead_letter_already() {
+    let store = Arc::default();
+    run(&store, 1, async |rig| {
+        rig.subscribe("s", |spec| {
+            spec.backlog_quota = quota(1, 0, false);
+            spec.dead_letter_topic = "default/dead".into();
+        })
+        .await;
+        rig.publish(1, empty).await.unwrap();
+        assert_eq!(rig.pull_offsets().await, [0]);
+
+        rig.publish(1, empty).await.unwrap();
+        while rig.records("dead").await.is_empty() {
+            sleep(1).await;
+        }
+    });
+    run(&store, 9_000, async |rig| {
+        assert_eq!(rig.pull_offsets().await, [0]);
+        sleep(1_000).await;
+        assert_eq!(rig.dead("maxlen").await, [1]);
+    });
+}

@@ -213,6 +213,17 @@ pub struct Losses {
     pub overflowed: u64,
 }
 
+/// The messages of a queue that consumers may have received.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct DeliveredMark {
+    /// All that were appended up to this term.
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    /// Further ones.
+    #[prost(message, repeated, tag = "2")]
+    pub offsets: Vec<OffsetRange>,
+}
+
 /// Messages that a scheduler is about to publish to another partition. The plan is written first.
 /// After a failover the same messages are published again under the same producer and sequence, and
 /// the other partition recognizes those that it already has.
@@ -270,6 +281,9 @@ pub struct CursorUpdate {
     /// Expired and overflowed messages that will be dead letters; feature level 11.
     #[prost(message, repeated, tag = "11")]
     pub removed: Vec<Removed>,
+    /// Replaces what a queue may have delivered; feature level 11.
+    #[prost(message, optional, tag = "12")]
+    pub delivered: Option<DeliveredMark>,
 }
 
 impl CursorUpdate {
@@ -287,12 +301,20 @@ impl CursorUpdate {
             rejected,
             losses,
             removed,
+            delivered,
         } = self;
         let failed = failed.iter().map(|Failed { offset: _, deliveries: _ }| LEVEL_BASE);
         let rejected = rejected.iter().map(|Rejected { offset: _, reason: _ }| LEVEL_REACH);
         let losses = losses.map(|Losses { expired: _, overflowed: _ }| LEVEL_REACH);
         let removed = removed.iter().map(|Removed { offset: _, removal: _ }| LEVEL_SAFEGUARDS);
-        failed.chain(rejected).chain(losses).chain(removed).fold(LEVEL_BASE, Ord::max)
+        let delivered =
+            delivered.as_ref().map(|DeliveredMark { term: _, offsets: _ }| LEVEL_SAFEGUARDS);
+        failed
+            .chain(rejected)
+            .chain(losses)
+            .chain(removed)
+            .chain(delivered)
+            .fold(LEVEL_BASE, Ord::max)
     }
 }
 

@@ -328,6 +328,7 @@ impl Delivery {
             lane,
             failures,
             leases: 0,
+            unsent: 0,
             bytes,
             expires_ms,
             rank,

@@ -168,9 +168,18 @@ impl Delivery {
         self.assumed_end = end;
     }
 
+    /// As [`Self::take_back`], for messages that were not sent. Their next delivery repeats nothing.
+    pub fn take_back_unsent(&mut self, id: ConsumerId, ranges: &[OffsetRange]) {
+        for (held, ()) in self.held_by(id, ranges.iter().map(|range| (*range, ())).collect()) {
+            self.window.count_unsent(held.start);
+        }
+        self.take_back(id, ranges);
+    }
+
     /// Returns true if a leased message may have been delivered before this lease.
     pub fn is_redelivered(&self, offset: u64) -> bool {
-        let is_repeated = |slot: &Slot| slot.leases > 1 || slot.failures > 0;
+        let is_repeated =
+            |slot: &Slot| slot.leases.saturating_sub(slot.unsent) > 1 || slot.failures > 0;
         offset < self.assumed_end || self.window.get(offset).is_some_and(is_repeated)
     }
 }

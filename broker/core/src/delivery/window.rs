@@ -50,6 +50,8 @@ pub(super) struct Slot {
     pub(super) failures: u32,
     /// Number of leases that this window has started, which identifies the newest one.
     pub(super) leases: u32,
+    /// Number of those leases whose message never left the dispatcher.
+    pub(super) unsent: u32,
     /// Size of the message.
     pub(super) bytes: u32,
     /// Log time from which it is not delivered, ms since the epoch; [`NEVER`] for no such time.
@@ -205,6 +207,11 @@ impl Window {
         if expires_ms != NEVER && matches!(slot.state, State::Ready | State::Waiting { .. }) {
             self.expiring.insert((expires_ms, offset));
         }
+    }
+
+    pub(super) fn count_unsent(&mut self, offset: u64) {
+        let slot = self.slot_mut(offset);
+        slot.unsent = slot.unsent.saturating_add(1);
     }
 
     pub(super) fn set_started(&mut self, offset: u64, is_started: bool) {

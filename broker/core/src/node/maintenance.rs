@@ -3,6 +3,7 @@
 
 use crate::effects::{DamagedReplica, LeaderAnnouncement, PeerMessage, Pulse, Refusal, Reply};
 use crate::entry::{Control, Cut};
+use crate::features::LEVEL_SAFEGUARDS;
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, SubscriptionId, Ticket, TopicId};
 use crate::machine::metadata::index::Metadata;
 use crate::machine::metadata::plan;
@@ -167,8 +168,14 @@ impl Node {
         }
     }
 
-    /// Writes a checkpoint of every group, so that the next start replays nothing.
+    /// Writes a checkpoint of every group, so that the next start replays only the last record of
+    /// each queue, which says what it has delivered.
     pub fn checkpoint_all(&mut self) {
+        for (id, group) in &mut self.groups {
+            if group.close_deliveries() {
+                self.dirty.insert(*id);
+            }
+        }
         self.groups.values_mut().for_each(|g| g.checkpoint(&mut self.ops));
     }
 }
@@ -337,7 +344,9 @@ impl Node {
             let known = s.snapshot_of != 0 && state.cursors.get(s.snapshot_of).is_some();
             let seek = (!known).then_some(start);
             let snapshot_of = if known { s.snapshot_of } else { 0 };
-            CursorUpdate { subscription: s.id, seek, snapshot_of, ..Default::default() }
+            let has_mark = s.queue.is_some() && meta.feature_level() >= LEVEL_SAFEGUARDS;
+            let delivered = has_mark.then(Default::default);
+            CursorUpdate { subscription: s.id, seek, snapshot_of, delivered, ..Default::default() }
         };
         let new = meta.subscriptions_of(topic).filter(|s| state.cursors.get(s.0).is_none());
         let mut cursors: Vec<CursorUpdate> =

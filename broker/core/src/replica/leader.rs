@@ -60,6 +60,7 @@ impl Replica {
     pub fn transfer(&mut self, to: u64) {
         if self.is_leader() && self.raft.raft.lead_transferee.is_none() {
             self.wake(0);
+            self.close_deliveries();
             self.raft.transfer_leader(to);
         }
     }

@@ -6,6 +6,7 @@
 //! | `leader.rs`, `leader_state.rs` | what only a leader knows: proposals, answers, followers |
 //! | `partition.rs`, `coordinator.rs` | what only the leader of such a machine knows |
 //! | `participant.rs` | the steps of transactions at the leader of a partition |
+//! | `deliveries.rs` | what the leader of a queue has delivered |
 //! | `election.rs` | election timeouts |
 //! | `applied.rs`, `checkpoint.rs` | the applied state and its checkpoints |
 //! | `log.rs`, `tail.rs` | the log, and its recent entries in memory |
@@ -20,6 +21,7 @@ mod checkpoint;
 mod compaction;
 mod conf_change;
 mod coordinator;
+pub mod deliveries;
 mod election;
 mod leader;
 mod leader_state;

@@ -3,7 +3,7 @@
 
 use crate::batch::{BatchHeader, OWN_PRODUCERS, ProducerStamp, with_append_time};
 use crate::effects::Refusal;
-use crate::entry::{Control, Cut, EntryContext, EntryKind};
+use crate::entry::{Control, CursorUpdate, Cut, EntryContext, EntryKind};
 use crate::features::Unsupported;
 use crate::ids::Ticket;
 use crate::machine::StateMachine as _;
@@ -85,6 +85,22 @@ impl Replica {
             }
             _ => Refusal::Sequence(why),
         }
+    }
+
+    /// Tells the next leader of a queue what was delivered. Returns true if it has proposed that.
+    pub(crate) fn close_deliveries(&mut self) -> bool {
+        let close = || {
+            let mut deliveries = self.log().tail().deliveries();
+            let subscription = deliveries.subscription;
+            let state = self.machine().partition().filter(|_| deliveries.term == self.term())?;
+            let delivered = Some(deliveries.close(state.cursors.get(subscription)?)?);
+            Some(CursorUpdate { subscription, delivered, ..Default::default() })
+        };
+        let Some(update) = close() else { return false };
+
+        // If this fails, the mark stays open. The record takes the time of the one before it.
+        let control = Control { cursors: vec![update], ..Default::default() };
+        self.control(Ticket::NO_REPLY, &control, 0).is_ok()
     }
 
     /// Proposes the report of a source.

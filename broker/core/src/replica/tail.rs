@@ -6,12 +6,13 @@ use crate::entry::{EntryContext, EntryKind, entry_bytes};
 use crate::ids::RaftGroupId;
 use crate::machine::partition::cursor::OffsetRange;
 use crate::machine::partition::transactions::AbortedRanges;
+use crate::replica::deliveries::QueueDeliveries;
 use crate::storage::{BatchTime, Store, StoreError};
 use bytes::Bytes;
 use raft::eraftpb::Entry;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 /// A record batch from the log, with its offset, term and append time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,6 +95,7 @@ pub struct Tail {
     first_open: AtomicU64,
     aborted: RwLock<AbortedRanges>,
     start_offset: AtomicU64,
+    deliveries: Mutex<QueueDeliveries>,
 }
 
 impl Tail {
@@ -149,6 +151,11 @@ impl Tail {
 
     fn aborted(&self) -> RwLockReadGuard<'_, AbortedRanges> {
         self.aborted.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// What was delivered here, if the partition is a queue.
+    pub fn deliveries(&self) -> MutexGuard<'_, QueueDeliveries> {
+        self.deliveries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Moves the high watermark.

@@ -20,6 +20,7 @@ mod results;
 mod scope;
 mod selectors;
 mod settle;
+mod succession;
 mod unreadable;
 
 pub(crate) use command::ToReserve;
@@ -138,9 +139,10 @@ impl Dispatcher {
         delivery.stagger(scope.partition());
         let key = scope.key();
         let earlier = engine.activities.get(key);
-        delivery.assume_delivered_before(earlier.delivered_end);
         if scope.queue.is_some() {
             delivery.keep_head_ready();
+        } else {
+            delivery.assume_delivered_before(earlier.delivered_end);
         }
         let dispatcher = Self {
             questions: Questions::new(earlier.term != scope.term && scope.inherits(&delivery)),
@@ -680,7 +682,7 @@ impl Dispatcher {
         }
         let allowed = self.throttle.available().min(TURN_MESSAGES);
         let grants = if allowed > 0 {
-            self.delivery.grants(self.scope.now_ms(), allowed)
+            succession::grants(&self.scope, &mut self.delivery, allowed, partition).await?
         } else {
             Vec::new()
         };
@@ -716,7 +718,8 @@ impl Dispatcher {
             Outgoing::load(scope, delivery, ahead, partition, grants, by_message).await?;
         let (grants, rest) = grants.split_at(outgoing.count);
         // leased but not sent: they return with the credit that they used
-        delivery.take_back(id, &Vec::from_iter(rest.iter().map(|g| OffsetRange::one(g.offset))));
+        delivery
+            .take_back_unsent(id, &Vec::from_iter(rest.iter().map(|g| OffsetRange::one(g.offset))));
         delivery.credit(id, rest.len() as u64);
         self.charge(grants);
         let high_watermark = partition.tail.high_watermark();

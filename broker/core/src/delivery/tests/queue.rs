@@ -101,6 +101,7 @@ fn only_a_first_delivery_is_not_marked_as_redelivered() {
     d.assume_delivered_before(1);
     (0..3).for_each(|_| d.feed(0, 0));
     d.grants(0, 100);
+    d.take_back_unsent(1, &[range(1, 2)]);
     d.take_back(1, &[range(2, 3)]);
     d.grants(0, 100);
     assert_eq!([0, 1, 2].map(|offset| d.is_redelivered(offset)), [true, false, true]);

@@ -3,7 +3,7 @@
 //! control records of the partition's own log change it.
 
 pub use crate::entry::{CursorUpdate, Failed, Losses, OffsetRange, PublishIntent, Rejected};
-use crate::entry::{Removal, Removed};
+use crate::entry::{DeliveredMark, Removal, Removed};
 use bytes::Bytes;
 use roaring::RoaringTreemap;
 use std::collections::BTreeMap;
@@ -34,6 +34,7 @@ pub struct Cursor {
     rejected: BTreeMap<u64, String>,
     /// Expired and overflowed messages that wait to become dead letters.
     removed: BTreeMap<u64, Removal>,
+    delivered: Option<DeliveredMark>,
     losses: Option<Losses>,
     plan: Option<PublishIntent>,
     /// Number of times that the position was set, also at the start.
@@ -74,6 +75,9 @@ pub struct CursorRecord {
     /// Expired and overflowed messages that are not dead letters yet.
     #[prost(message, repeated, tag = "10")]
     pub removed: Vec<Removed>,
+    /// What a queue may have delivered.
+    #[prost(message, optional, tag = "11")]
+    pub delivered: Option<DeliveredMark>,
 }
 
 impl Cursor {
@@ -190,9 +194,21 @@ impl Cursor {
         &self.removed
     }
 
+    /// What consumers may have received; `None` if that can be any message.
+    pub fn delivered(&self) -> Option<&DeliveredMark> {
+        self.delivered.as_ref()
+    }
+
     /// Messages that limits have removed since the subscription was created.
     pub fn losses(&self) -> Losses {
         self.losses.unwrap_or_default()
+    }
+
+    /// The offsets of a set that are not acknowledged.
+    pub(crate) fn unacked_of(&self, offsets: &RoaringTreemap) -> RoaringTreemap {
+        let mut unacked = offsets - &self.acked;
+        unacked.remove_range(..self.position);
+        unacked
     }
 
     /// Number of the offsets of a range that are not acknowledged.
@@ -266,7 +282,8 @@ impl Cursors {
         };
         // No subscription has the id 0.
         let moved = update.seek.map(Cursor::at).or_else(|| self.0.get(&copied).cloned());
-        if let Some(moved) = moved {
+        if let Some(mut moved) = moved {
+            moved.delivered = self.0.get(&update.subscription).and_then(|c| c.delivered.clone());
             let seeks = seeks.unwrap_or(0) + 1;
             let losses = self.0.get(&update.subscription).and_then(|c| c.losses);
             self.0.insert(update.subscription, Cursor { seeks, losses, plan: None, ..moved });
@@ -279,6 +296,9 @@ impl Cursors {
                 cursor.set_removal(removed.offset, removed.removal());
             }
             cursor.losses = update.losses.or(cursor.losses);
+            if update.delivered.is_some() {
+                cursor.delivered.clone_from(&update.delivered);
+            }
             if update.plan.is_some() {
                 cursor.plan.clone_from(&update.plan);
             }
@@ -321,6 +341,7 @@ impl Cursor {
             seeks: self.seeks,
             rejected: self.rejected.iter().map(rejected).collect(),
             losses: self.losses,
+            delivered: self.delivered.clone(),
             removed: self
                 .removed
                 .iter()
@@ -339,6 +360,7 @@ impl Cursor {
         cursor.seeks = r.seeks;
         cursor.rejected = r.rejected.iter().map(|r| (r.offset, r.reason.clone())).collect();
         cursor.losses = r.losses;
+        cursor.delivered.clone_from(&r.delivered);
         cursor.removed = r.removed.iter().map(|one| (one.offset, one.removal())).collect();
         cursor
     }

@@ -53,7 +53,7 @@ pub(super) struct AckWriter {
 }
 
 /// Writes a change of the cursor into the log, unless another term has begun.
-fn propose(scope: &Scope, update: CursorUpdate) -> Promise<()> {
+pub(super) fn propose(scope: &Scope, update: CursorUpdate) -> Promise<()> {
     let update = CursorUpdate { subscription: scope.subscription.0, ..update };
     let control = Control { cursors: vec![update], ..Default::default() };
     scope.engine.driver.control(Leadership { group: scope.group, term: scope.term }, control)

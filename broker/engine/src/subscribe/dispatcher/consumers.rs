@@ -469,7 +469,7 @@ impl Consumers {
             messages.iter().map(|m| OffsetRange::one(m.offset)).collect()
         };
         let Some(call) = waiting.take() else {
-            return delivery.take_back(id, &offsets(&messages));
+            return delivery.take_back_unsent(id, &offsets(&messages));
         };
         let all = offsets(&messages);
         let mut parts =
@@ -480,13 +480,13 @@ impl Consumers {
         let Some(held) = call.answers.try_take(bytes) else {
             // retried with the next turn
             let credit = all.len() as u64;
-            delivery.take_back(id, &all);
+            delivery.take_back_unsent(id, &all);
             delivery.credit(id, credit);
             delivery.pause(id, true);
             *waiting = Some(call);
             return;
         };
-        delivery.take_back(id, &all[kept..]);
+        delivery.take_back_unsent(id, &all[kept..]);
         scope.count(Delivered::of(&messages));
         let dispatcher = self.running.find(scope.key());
         let release = Release::new(dispatcher, id, all[..kept].to_vec());
@@ -521,7 +521,7 @@ impl Consumers {
             }
         }
         let full = to.is_full() || full;
-        delivery.take_back(id, &returned);
+        delivery.take_back_unsent(id, &returned);
         delivery.credit(id, returned.iter().map(|r| r.end - r.start).sum());
         delivery.pause(id, full);
     }

@@ -133,7 +133,8 @@ impl Outgoing {
             partition: *partition,
             offset: grant.offset,
             delivery_attempt: grant.delivery_attempt,
-            is_redelivered: ahead.batch.term < scope.term || delivery.is_redelivered(grant.offset),
+            is_redelivered: scope.delivered_before.contains(ahead.batch.term, grant.offset)
+                || delivery.is_redelivered(grant.offset),
             append_time_ms: ahead.batch.append_time_ms,
             subscription_id: scope.subscription.0,
             lease: scope.lease_of(delivery, grant.offset).unwrap_or(0),

@@ -19,6 +19,7 @@ use weir_core::features::{LEVEL_REACH, LEVEL_SAFEGUARDS};
 use weir_core::hash::mix;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::metadata::state::{DeadLetterExchange, Queue, SubscriptionSpec};
+use weir_core::replica::deliveries::DeliveredSet;
 use weir_records::Record;
 
 /// Limit of one read from the log and of one response, in bytes.
@@ -61,6 +62,8 @@ pub(super) struct Scope {
     pub(super) policy: Policy,
     pub(super) selection: Arc<Selection>,
     pub(super) counters: DeliveryCounters,
+    /// what earlier leaders, and the earlier dispatchers of a queue, may have delivered
+    pub(super) delivered_before: DeliveredSet,
     /// distinguishes the leases of this dispatcher from those of all others
     lease_base: u64,
     begun: Instant,
@@ -90,8 +93,16 @@ impl Scope {
             positions::cursor_with_reservations(engine, group, subscription).await?;
         let policy = Policy { ready_max, ..spec.policy() };
         let meta = engine.view.metadata();
+        let queue = meta.subscription_by_id(subscription).and_then(|found| found.queue.clone());
+        let delivered_before = if queue.is_some() {
+            let partition = engine.led_partition(group).await?;
+            partition.tail.deliveries().resume(subscription.0, term, &cursor)
+        } else {
+            DeliveredSet::before(term, &cursor)
+        };
         let scope = Self {
-            queue: meta.subscription_by_id(subscription).and_then(|found| found.queue.clone()),
+            queue,
+            delivered_before,
             counters: engine.metrics.deliveries.of(&name),
             engine: engine.clone(),
             group,

@@ -84,3 +84,32 @@ fn a_new_leader_removes_no_message_that_a_consumer_reclaims() {
         assert_eq!(rig.status().await, (5, Default::default()));
     });
 }
+
+#[test]
+fn only_the_crash_of_a_leader_that_has_delivered_flags_undelivered_messages() {
+    let cases = [(0, false, [false; 3]), (1, true, [true, false, false]), (1, false, [true; 3])];
+    for (prefetch, hands_over, expected) in cases {
+        let store = Arc::default();
+        run(&store, 1, async |rig| {
+            rig.declare(Queue::default(), |_| ()).await;
+            rig.publish(3, empty).await.unwrap();
+            let (_consumer, mut inlet) = rig.attach(prefetch, None).await;
+            assert_eq!(offsets(&mut inlet).await.len() as u64, prefetch);
+
+            if hands_over {
+                // the only broker can begin a transfer only to itself
+                let metadata = rig.engine.view.metadata();
+                let group = metadata.group_of("default/s", 0).unwrap();
+                let broker = metadata.assignment(group).unwrap().replicas[0].broker;
+                rig.engine.driver.transfer_leadership(group, weir_core::ids::BrokerId(broker));
+                sleep(500).await;
+            }
+        });
+        run(&store, 9_000, async |rig| {
+            let (_consumer, mut inlet) = rig.attach(3, None).await;
+            sleep(1_000).await;
+            let messages = received(&mut inlet).await;
+            assert_eq!(Vec::from_iter(messages.iter().map(|m| m.is_redelivered)), expected);
+        });
+    }
+}

@@ -284,6 +284,10 @@ pub struct CursorUpdate {
     /// Replaces what a queue may have delivered; feature level 11.
     #[prost(message, optional, tag = "12")]
     pub delivered: Option<DeliveredMark>,
+    /// Hash of the name of a queue's single active or exclusive consumer, or 0 if it has none;
+    /// feature level 11.
+    #[prost(fixed64, optional, tag = "13")]
+    pub active_consumer: Option<u64>,
 }
 
 impl CursorUpdate {
@@ -302,6 +306,7 @@ impl CursorUpdate {
             losses,
             removed,
             delivered,
+            active_consumer,
         } = self;
         let failed = failed.iter().map(|Failed { offset: _, deliveries: _ }| LEVEL_BASE);
         let rejected = rejected.iter().map(|Rejected { offset: _, reason: _ }| LEVEL_REACH);
@@ -314,6 +319,7 @@ impl CursorUpdate {
             .chain(losses)
             .chain(removed)
             .chain(delivered)
+            .chain(active_consumer.map(|_| LEVEL_SAFEGUARDS))
             .fold(LEVEL_BASE, Ord::max)
     }
 }

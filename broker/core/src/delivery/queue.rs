@@ -71,6 +71,12 @@ impl Delivery {
         self.cursor.pending(within).next()
     }
 
+    /// Name of the consumer that has the turn or must be alone.
+    pub fn active_consumer(&self) -> Option<&str> {
+        let (_, first) = self.consumers.listening().find(|(_, one)| one.is_subscribed())?;
+        (first.precedence.sharing != Sharing::Freely).then_some(&first.name)
+    }
+
     /// Number of the consumers that are not cancelled.
     pub fn consumer_count(&self) -> usize {
         self.consumers.subscribed()

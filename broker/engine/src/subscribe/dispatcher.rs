@@ -52,6 +52,7 @@ use selectors::Selectors;
 use settle::Sorted;
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
+use succession::ActiveConsumer;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use unreadable::Unreadable;
@@ -90,6 +91,7 @@ pub(super) struct Dispatcher {
     limits: Limits,
     questions: Questions,
     selectors: Selectors,
+    active: ActiveConsumer,
     throttle: Throttle,
     filters: Filters,
     /// time of the last call of `on_tick`
@@ -147,6 +149,7 @@ impl Dispatcher {
         let dispatcher = Self {
             questions: Questions::new(earlier.term != scope.term && scope.inherits(&delivery)),
             selectors: Selectors::default(),
+            active: ActiveConsumer::new(&delivery),
             turns: [0; 2],
             delivered_end: earlier.delivered_end,
             consumers: Consumers::new(running.clone()),
@@ -199,6 +202,9 @@ impl Dispatcher {
         let mut decisions = partition.progress.clone();
         loop {
             self.turns[1] = self.turns[1].saturating_add(1);
+            for attachment in self.active.take_due() {
+                self.handle(attachment);
+            }
             self.reservations.resume(&self.scope, &mut self.delivery, &self.results);
             let (more, outgoing) = self.read_and_dispatch(&partition).await?;
             if (outgoing == TURN_MESSAGES || more)
@@ -285,6 +291,7 @@ impl Dispatcher {
             && !self.acks.is_writing()
             && self.unreadable.is_empty()
             && !self.reservations.has_waiting()
+            && !self.active.is_expected()
             && self.questions.is_idle()
             && self.consumers.are_at_rest();
         is_at_rest.then(|| {
@@ -444,6 +451,7 @@ impl Dispatcher {
     }
 
     fn handle(&mut self, command: ConsumerCommand) {
+        let Some(command) = self.active.admit(command) else { return };
         let Self { scope, delivery, consumers, acks, .. } = self;
         match command {
             ConsumerCommand::Attach { name, caller, messages, standing, mut out, reply } => {
@@ -453,7 +461,9 @@ impl Dispatcher {
             }
             ConsumerCommand::Wake => {}
             ConsumerCommand::Inspect(conditions, reply) => {
-                let is_settled = self.questions.is_idle() && self.unreadable.is_empty();
+                let is_settled = self.questions.is_idle()
+                    && !self.active.is_expected()
+                    && self.unreadable.is_empty();
                 let _ = reply.send(inspection::obstacle(scope, delivery, conditions, is_settled));
             }
             ConsumerCommand::Update(id, update) => self.update(id, update),
@@ -659,7 +669,8 @@ impl Dispatcher {
         }
         if is_asked {
             let awaits_limits = is_held && (scope.spec.has_limits() || delivery.has_expiring());
-            let is_head_known = !scans && !lacks_head && !awaits_limits;
+            let is_head_known =
+                !scans && !lacks_head && !awaits_limits && !self.active.is_expected();
             let outlook = Outlook { end, is_head_known, may_deliver };
             self.questions.answer(&mut self.delivery, &mut self.consumers, outlook);
         }
@@ -681,7 +692,8 @@ impl Dispatcher {
             self.consumers.announce(&self.scope, &mut self.delivery, &skipped, high_watermark);
         }
         let allowed = self.throttle.available().min(TURN_MESSAGES);
-        let grants = if allowed > 0 {
+        let is_recorded = self.active.record(&self.scope, &self.delivery).await?;
+        let grants = if allowed > 0 && is_recorded {
             succession::grants(&self.scope, &mut self.delivery, allowed, partition).await?
         } else {
             Vec::new()

@@ -34,6 +34,7 @@ pub struct Cursor {
     rejected: BTreeMap<u64, String>,
     /// Expired and overflowed messages that wait to become dead letters.
     removed: BTreeMap<u64, Removal>,
+    active_consumer: u64,
     delivered: Option<DeliveredMark>,
     losses: Option<Losses>,
     plan: Option<PublishIntent>,
@@ -78,6 +79,9 @@ pub struct CursorRecord {
     /// What a queue may have delivered.
     #[prost(message, optional, tag = "11")]
     pub delivered: Option<DeliveredMark>,
+    /// See [`CursorUpdate::active_consumer`].
+    #[prost(fixed64, tag = "12")]
+    pub active_consumer: u64,
 }
 
 impl Cursor {
@@ -199,6 +203,11 @@ impl Cursor {
         self.delivered.as_ref()
     }
 
+    /// See [`CursorUpdate::active_consumer`].
+    pub fn active_consumer(&self) -> u64 {
+        self.active_consumer
+    }
+
     /// Messages that limits have removed since the subscription was created.
     pub fn losses(&self) -> Losses {
         self.losses.unwrap_or_default()
@@ -283,6 +292,8 @@ impl Cursors {
         // No subscription has the id 0.
         let moved = update.seek.map(Cursor::at).or_else(|| self.0.get(&copied).cloned());
         if let Some(mut moved) = moved {
+            moved.active_consumer =
+                self.0.get(&update.subscription).map_or(0, |c| c.active_consumer);
             moved.delivered = self.0.get(&update.subscription).and_then(|c| c.delivered.clone());
             let seeks = seeks.unwrap_or(0) + 1;
             let losses = self.0.get(&update.subscription).and_then(|c| c.losses);
@@ -296,6 +307,7 @@ impl Cursors {
                 cursor.set_removal(removed.offset, removed.removal());
             }
             cursor.losses = update.losses.or(cursor.losses);
+            cursor.active_consumer = update.active_consumer.unwrap_or(cursor.active_consumer);
             if update.delivered.is_some() {
                 cursor.delivered.clone_from(&update.delivered);
             }
@@ -341,6 +353,7 @@ impl Cursor {
             seeks: self.seeks,
             rejected: self.rejected.iter().map(rejected).collect(),
             losses: self.losses,
+            active_consumer: self.active_consumer,
             delivered: self.delivered.clone(),
             removed: self
                 .removed
@@ -360,6 +373,7 @@ impl Cursor {
         cursor.seeks = r.seeks;
         cursor.rejected = r.rejected.iter().map(|r| (r.offset, r.reason.clone())).collect();
         cursor.losses = r.losses;
+        cursor.active_consumer = r.active_consumer;
         cursor.delivered.clone_from(&r.delivered);
         cursor.removed = r.removed.iter().map(|one| (one.offset, one.removal())).collect();
         cursor
@@ -436,6 +450,26 @@ mod tests {
             cursors.apply(&CursorUpdate { subscription: 1, seek, losses, ..Default::default() });
         }
         assert_eq!(Cursors::from_records(&cursors.to_records()).get(1).unwrap().losses(), losses);
+    }
+
+    proptest! {
+        #[test]
+        fn the_last_active_consumer_survives_seeks_and_checkpoints(updates: Vec<Option<u64>>) {
+            let mut cursors = Cursors::default();
+            let mut model = 0;
+            for active_consumer in updates {
+                let seek = Some(0);
+                let update = CursorUpdate { subscription: 1, seek, active_consumer, ..Default::default() };
+                cursors.apply(&update);
+                cursors = Cursors::from_records(&cursors.to_records());
+                model = active_consumer.unwrap_or(model);
+                prop_assert_eq!(cursors.get(1).unwrap().active_consumer(), model);
+
+                let control = crate::entry::Control { cursors: vec![update], ..Default::default() };
+                let is_new = control.required_level() == crate::features::LEVEL_SAFEGUARDS;
+                prop_assert_eq!(is_new, active_consumer.is_some());
+            }
+        }
     }
 
     #[test]

@@ -1,14 +1,92 @@
 //! What the leader of a queue records for its successor, and learns from its predecessor.
 
 use super::acks::propose;
+use super::command::ConsumerCommand;
+use super::consumers::CONSUMERS_MAX;
 use super::scope::Scope;
 use crate::error::{Error, ErrorKind};
 use crate::runtime::view::PartitionReader;
+use std::time::Duration;
+use tokio::time::Instant;
 use weir_core::delivery::{Delivery, Grant};
 use weir_core::entry::{CursorUpdate, DeliveredMark};
 
+/// Time for which other consumers wait until the active one of the previous leader has attached.
+const RETURNS_WITHIN: Duration = Duration::from_secs(3);
+
+/// Keeps a queue's single active or exclusive consumer through a change of its leader. The first
+/// consumer to attach has that role, so the others attach only after it.
+pub(super) struct ActiveConsumer {
+    /// hash of its name as the log has it; 0 for none
+    recorded: u64,
+    /// set until it has attached here, or its time is over
+    expected_until: Option<Instant>,
+    /// attachments of other consumers, in the order of their arrival
+    deferred: Vec<ConsumerCommand>,
+}
+
+/// The result is stored, so it must be the same in all versions.
+fn name_hash(name: &str) -> u64 {
+    name.bytes().fold(0, |hash, byte| weir_core::hash::mix(hash ^ u64::from(byte))).max(1)
+}
+
+impl ActiveConsumer {
+    pub(super) fn new(delivery: &Delivery) -> Self {
+        let recorded = delivery.cursor().active_consumer();
+        let expected_until = (recorded != 0).then(|| Instant::now() + RETURNS_WITHIN);
+        Self { recorded, expected_until, deferred: Vec::new() }
+    }
+
+    /// Returns true while the consumers of the previous leader are not all attached.
+    pub(super) fn is_expected(&self) -> bool {
+        self.expected_until.is_some() || !self.deferred.is_empty()
+    }
+
+    /// Returns a command, unless it attaches a consumer that must wait.
+    pub(super) fn admit(&mut self, command: ConsumerCommand) -> Option<ConsumerCommand> {
+        if self.expected_until.is_some()
+            && let ConsumerCommand::Attach { name, standing, .. } = &command
+        {
+            if name_hash(name) == self.recorded {
+                self.expected_until = None;
+            } else if !standing.is_passive && self.deferred.len() < CONSUMERS_MAX {
+                self.deferred.push(command);
+                return None;
+            }
+        }
+        Some(command)
+    }
+
+    /// Returns the attachments that need not wait any longer.
+    pub(super) fn take_due(&mut self) -> Vec<ConsumerCommand> {
+        self.expected_until.take_if(|until| *until <= Instant::now());
+        if self.expected_until.is_some() { Vec::new() } else { std::mem::take(&mut self.deferred) }
+    }
+
+    /// Records a change of the consumer. Returns false if it must not receive messages yet.
+    pub(super) async fn record(
+        &mut self,
+        scope: &Scope,
+        delivery: &Delivery,
+    ) -> Result<bool, Error> {
+        if scope.queue.is_none() || self.is_expected() {
+            return Ok(true);
+        }
+        let current = delivery.active_consumer().map_or(0, name_hash);
+        if current == self.recorded || !scope.has_safeguards() {
+            return Ok(true);
+        }
+
+        let update = CursorUpdate { active_consumer: Some(current), ..Default::default() };
+        if Box::pin(record(scope, update)).await? {
+            self.recorded = current;
+        }
+        Ok(self.recorded == current)
+    }
+}
+
 /// Writes a change of the cursor and waits for it. Returns false if that must be repeated.
-pub(super) async fn record(scope: &Scope, update: CursorUpdate) -> Result<bool, Error> {
+async fn record(scope: &Scope, update: CursorUpdate) -> Result<bool, Error> {
     match propose(scope, update).await {
         Ok(()) => Ok(true),
         Err(error) if error.kind == ErrorKind::Overloaded => Ok(false),

@@ -4,9 +4,21 @@ use super::leases::received;
 use super::limits::{Rig, empty, quota};
 use super::*;
 use crate::subscribe::outlet::Inlet;
+use crate::subscribe::{Consumer, Standing};
 use weir_core::machine::metadata::state::Queue;
 
 impl Rig {
+    async fn consume(&self, name: &str, is_alone: bool) -> Result<(Consumer, Inlet), ErrorKind> {
+        let answers = self.engine.budget.answers(Default::default());
+        let standing = Standing { is_alone, ..Default::default() };
+        let place = self.place("s");
+        let attach =
+            self.subscriptions.attach_as(standing, &place, name, Receives::Messages, &answers);
+        let (consumer, inlet) = attach.await.map_err(|error| error.kind)?;
+        consumer.update(credit()).await;
+        Ok((consumer, inlet))
+    }
+
     async fn declare(&self, queue: Queue, adjust: impl FnOnce(&mut SubscriptionSpec)) {
         self.engine.create_topic_named("default/s", 1).await;
         self.subscribe_as("s", Some(Box::new(queue)), adjust).await;
@@ -110,6 +122,34 @@ fn only_the_crash_of_a_leader_that_has_delivered_flags_undelivered_messages() {
             sleep(1_000).await;
             let messages = received(&mut inlet).await;
             assert_eq!(Vec::from_iter(messages.iter().map(|m| m.is_redelivered)), expected);
+        });
+    }
+}
+
+#[test]
+fn the_active_consumer_keeps_its_role_under_the_next_leader_if_it_returns() {
+    for is_alone in [false, true] {
+        let store = Arc::default();
+        run(&store, 1, async |rig| {
+            let queue = Queue { single_active_consumer: !is_alone, ..Default::default() };
+            rig.declare(queue, |_| ()).await;
+            let _active = rig.consume("active", is_alone).await.unwrap();
+            sleep(100).await;
+        });
+        run(&store, 9_000, async |rig| {
+            let (rival, active) = tokio::join!(rig.consume("rival", is_alone), async {
+                sleep(1_000).await;
+                rig.consume("active", is_alone).await
+            });
+            let (_active, mut inlet) = active.unwrap();
+            assert_eq!(rival.as_ref().err(), is_alone.then_some(&ErrorKind::Exclusive));
+
+            rig.publish(2, empty).await.unwrap();
+            assert_eq!(offsets(&mut inlet).await, [0]);
+        });
+        run(&store, 20_000, async |rig| {
+            let (_rival, mut inlet) = rig.consume("rival", is_alone).await.unwrap();
+            assert_eq!(offsets(&mut inlet).await, [0]);
         });
     }
 }

@@ -378,6 +378,9 @@ pub struct Control {
     /// Refuses further dead letters or results for some messages; feature level 9.
     #[prost(message, optional, boxed, tag = "72")]
     pub settled: Option<Box<Settled>>,
+    /// Remembers the time of this record for what its step makes visible; feature level 11.
+    #[prost(bool, tag = "73")]
+    pub dates_visibility: bool,
     /// Feature level of the record; omitted for the first one.
     #[prost(uint32, tag = "15")]
     pub level: u32,
@@ -398,6 +401,7 @@ impl Control {
             reserve,
             step,
             settled,
+            dates_visibility,
             level,
         } = self;
         let compaction =
@@ -406,6 +410,7 @@ impl Control {
         let levels =
             cursors.iter().map(CursorUpdate::required_level).chain(compaction).chain(forgetting);
         let levels = levels.chain((*forget_aborted_before > 0).then_some(LEVEL_SAFEGUARDS));
+        let levels = levels.chain(dates_visibility.then_some(LEVEL_SAFEGUARDS));
         let restore = (*skip > 0 || seal.is_some()).then_some(LEVEL_RESTORE);
         let transactions = (reserve.is_some() || step.is_some() || settled.is_some())
             .then_some(LEVEL_TRANSACTIONS);

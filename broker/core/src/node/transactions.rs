@@ -139,7 +139,9 @@ impl Node {
                 let pressure = pressure.unwrap_or(Pressure::None);
                 // The transactions are committed, so their batches may use a part of the reserve.
                 let has_space = !self.disk.is_full();
-                let bytes = replica.take_steps(source, steps, pressure, has_space, now.log_ms);
+                let level = self.meta.feature_level();
+                let bytes =
+                    replica.take_steps(source, steps, pressure, has_space, level, now.log_ms);
                 if bytes > 0 {
                     self.disk.admit_bytes(bytes as u64 + ENTRY_BYTES_MORE);
                     self.catch_up.published(bytes as u64);

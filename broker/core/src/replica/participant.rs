@@ -4,6 +4,7 @@
 use crate::batch::{BatchHeader, ProducerStamp, with_append_time, with_producer};
 use crate::effects::Refusal;
 use crate::entry::{Control, EntryKind};
+use crate::features::{FeatureLevel, LEVEL_SAFEGUARDS};
 use crate::ids::Ticket;
 use crate::machine::channel::{
     ChannelMessage, Content, Pressure, Receipt, Step, StepKind, Steps, TakenStep,
@@ -27,6 +28,7 @@ impl Replica {
         Steps { steps, later_ends }: Steps,
         pressure: Pressure,
         has_space: bool,
+        level: FeatureLevel,
         now_ms: u64,
     ) -> usize {
         let taken = |replica: &Self| {
@@ -40,11 +42,11 @@ impl Replica {
             let result = match step.kind() {
                 StepKind::Append if !has_space => {
                     let number = taken(self).expect("still leader");
-                    self.take_ends_early(source, number, new.chain(later_ends), now_ms);
+                    self.take_ends_early(source, number, new.chain(later_ends), level, now_ms);
                     break;
                 }
                 StepKind::Append => self.append_step(source, &step, now_ms),
-                _ => self.propose_step(TakenStep { source, step }, now_ms),
+                _ => self.propose_step(TakenStep { source, step }, level, now_ms),
             };
             if result.is_err() {
                 break; // the coordinator sends the rest again
@@ -66,6 +68,7 @@ impl Replica {
         source: u32,
         number: u64,
         waiting: impl Iterator<Item = Step>,
+        level: FeatureLevel,
         now_ms: u64,
     ) {
         for step in waiting {
@@ -74,7 +77,7 @@ impl Replica {
                 continue;
             }
             let step = Step { number, ..step };
-            if self.propose_step(TakenStep { source, step }, now_ms).is_err() {
+            if self.propose_step(TakenStep { source, step }, level, now_ms).is_err() {
                 return;
             }
         }
@@ -85,8 +88,15 @@ impl Replica {
         self.waiters.add(self.last_index(), Waiter::Receipt { source, receipt });
     }
 
-    fn propose_step(&mut self, taken: TakenStep, now_ms: u64) -> Result<(), Refusal> {
-        let control = Control { step: Some(Box::new(taken.clone())), ..Default::default() };
+    fn propose_step(
+        &mut self,
+        taken: TakenStep,
+        level: FeatureLevel,
+        now_ms: u64,
+    ) -> Result<(), Refusal> {
+        let dates_visibility = level >= LEVEL_SAFEGUARDS && taken.step.kind() == StepKind::End;
+        let control =
+            Control { step: Some(Box::new(taken.clone())), dates_visibility, ..Default::default() };
         self.control(Ticket::NO_REPLY, &control, now_ms)?;
         let lead = self.partition_lead_mut().expect("still leader");
         lead.transactions.take(&taken, &mut Cursors::default());
@@ -142,6 +152,7 @@ impl Replica {
     /// Tells readers which batches they must not see. This precedes each move of the high watermark.
     pub(super) fn publish_transactions(&self) {
         if let Some(state) = self.machine().partition().filter(|state| state.has_transactions()) {
+            self.log().tail().set_visible_times(&state.visible_times);
             let transactions = &state.transactions;
             self.log().tail().set_transactions(transactions.first_open(), transactions.aborted());
         }

@@ -6,6 +6,7 @@ use crate::entry::{EntryContext, EntryKind, entry_bytes};
 use crate::ids::RaftGroupId;
 use crate::machine::partition::cursor::OffsetRange;
 use crate::machine::partition::transactions::AbortedRanges;
+use crate::machine::partition::visibility::VisibleTimes;
 use crate::replica::deliveries::QueueDeliveries;
 use crate::storage::{BatchTime, Store, StoreError};
 use bytes::Bytes;
@@ -94,6 +95,7 @@ pub struct Tail {
     /// One more than the first offset of an open transaction; 0 if there is none.
     first_open: AtomicU64,
     aborted: RwLock<AbortedRanges>,
+    visible_times: RwLock<VisibleTimes>,
     start_offset: AtomicU64,
     deliveries: Mutex<QueueDeliveries>,
 }
@@ -141,6 +143,17 @@ impl Tail {
     /// Counts the offsets of aborted batches in a range.
     pub fn aborted_in(&self, range: OffsetRange) -> u64 {
         self.aborted().count(range)
+    }
+
+    /// Log time from which readers could see a batch.
+    pub fn visible_since_ms(&self, batch: &LogBatch) -> u64 {
+        let times = self.visible_times.read().unwrap_or_else(PoisonError::into_inner);
+        times.of(batch.base_offset).unwrap_or(batch.append_time_ms)
+    }
+
+    /// Precedes [`Self::set_transactions`], which makes the records visible.
+    pub(crate) fn set_visible_times(&self, times: &VisibleTimes) {
+        self.visible_times.write().unwrap_or_else(PoisonError::into_inner).clone_from(times);
     }
 
     /// Sets what transactions hide. The high watermark must move only afterwards.

@@ -7,6 +7,7 @@ pub mod message_ids;
 pub mod origins;
 pub mod producer;
 pub mod transactions;
+pub mod visibility;
 
 use crate::batch::{BatchHeader, ProducerStamp};
 use crate::entry::{CompactionLimits, Control, Cut, EntryContext, EntryKind, entry_bytes};
@@ -16,6 +17,7 @@ use crate::machine::partition::cursor::{CursorRecord, Cursors, OffsetRange};
 use crate::machine::partition::origins::{Origins, SourceRecord};
 use crate::machine::partition::producer::{ProducerRecord, ProducerTable};
 use crate::machine::partition::transactions::{PartitionTransactions, StoredTransactions};
+use crate::machine::partition::visibility::{RevealedSpan, VisibleTimes};
 use bytes::Bytes;
 use prost::Message as _;
 use raft::eraftpb::Entry;
@@ -37,6 +39,8 @@ pub struct PartitionState {
     pub sealed_by: u64,
     /// Open and aborted batches, and reservations.
     pub transactions: PartitionTransactions,
+    /// When records behind open transactions became visible.
+    pub visible_times: VisibleTimes,
     /// Highest feature level of the records applied; 0 for the first level.
     pub level: u32,
 }
@@ -72,6 +76,8 @@ struct Encoded {
     transactions: Option<StoredTransactions>,
     #[prost(message, repeated, tag = "71")]
     origins: Vec<SourceRecord>,
+    #[prost(message, repeated, tag = "72")]
+    visible_times: Vec<RevealedSpan>,
     #[prost(uint32, tag = "15")]
     level: u32,
 }
@@ -103,7 +109,12 @@ impl StateMachine for PartitionState {
                     self.compaction.advance(limits, self.next_offset);
                 }
                 control.reserve.into_iter().for_each(|one| self.transactions.reserve(*one));
+                let hidden_from = self.stable_offset();
                 control.step.iter().for_each(|s| self.transactions.take(s, &mut self.cursors));
+                if control.dates_visibility {
+                    let offsets = OffsetRange { start: hidden_from, end: self.stable_offset() };
+                    self.visible_times.reveal(offsets, context.append_time_ms, self.cut.offset);
+                }
                 control.settled.iter().for_each(|settled| self.producers.origins.settle(settled));
                 let cleaned = self.compaction.tombstones.offset.max(control.forget_aborted_before);
                 self.transactions.forget_aborted(self.cut.offset, cleaned);
@@ -127,6 +138,7 @@ impl StateMachine for PartitionState {
             compaction: Some(self.compaction).filter(|c| *c != CompactionLimits::default()),
             sealed_by: self.sealed_by,
             transactions: self.transactions.to_stored(),
+            visible_times: self.visible_times.0.to_vec(),
             level: self.level,
         };
         encoded.encode_to_vec().into()
@@ -147,6 +159,7 @@ impl StateMachine for PartitionState {
             transactions: PartitionTransactions::from_stored(transactions, cut.offset),
             compaction: encoded.compaction.unwrap_or_default(),
             sealed_by: encoded.sealed_by,
+            visible_times: VisibleTimes(encoded.visible_times.into()),
             level: encoded.level,
         })
     }
@@ -307,6 +320,36 @@ mod tests {
             assert!(ids().all(|id| state.producers.contains(id) == model.contains_key(&id)));
             assert_eq!(PartitionState::decode(&state.encode(), end + 1).unwrap(), state);
         }
+    }
+
+    #[test]
+    fn hidden_records_become_visible_when_the_last_earlier_transaction_ends() {
+        use crate::machine::channel::{Step, StepKind, TakenStep};
+        let step = |kind: StepKind, key, append_time_ms| {
+            let step = Step { kind: kind.into(), key, commits: true, ..Default::default() };
+            let step = Some(Box::new(TakenStep { source: 0, step }));
+            let data = Control { step, dates_visibility: true, ..Default::default() }.to_bytes();
+            let context =
+                EntryContext { kind: EntryKind::Control, base_offset: 4, count: 0, append_time_ms };
+            Entry { context: context.encode(), data, ..Default::default() }
+        };
+        let mut state = PartitionState { next_offset: 4, ..Default::default() };
+        for producer in 1..=3 {
+            state.apply(&step(StepKind::Join, producer, 0), LEVEL_MAX).unwrap();
+            state.transactions.record_batch(producer, OffsetRange::one(producer));
+        }
+
+        for (producer, at_ms) in [(2, 1_000), (1, 2_000), (3, 3_000)] {
+            let end = step(StepKind::End, producer, at_ms);
+            assert!(state.apply(&end, crate::features::LEVEL_QUEUES).is_err());
+            state.apply(&end, LEVEL_MAX).unwrap();
+        }
+
+        let times = PartitionState::decode(&state.encode(), 4).unwrap().visible_times;
+        assert_eq!(
+            [0, 1, 2, 3].map(|at| times.of(at)),
+            [None, Some(2_000), Some(2_000), Some(3_000)]
+        );
     }
 
     #[test]

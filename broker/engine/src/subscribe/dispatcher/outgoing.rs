@@ -113,7 +113,7 @@ impl Outgoing {
             return self.superseded.extend(ahead.index(grant.offset).err().map(|_| grant.offset));
         };
         // the exclusive and failover modes may lease a message before they decode it
-        let expiry_ms = scope.expiry_ms(record, ahead.batch.append_time_ms);
+        let expiry_ms = scope.expiry_ms(record, ahead.visible_ms);
         if expiry_ms != NEVER && expiry_ms <= scope.engine.view.stamp_ms() {
             return self.expired.push(grant.offset);
         }

@@ -41,6 +41,8 @@ const DISTANCE_MAX: u64 = 16;
 /// A batch in memory; its records are decoded if the subscription needs them.
 pub(super) struct Ahead {
     pub(super) batch: LogBatch,
+    /// log time at which the lifetime of its messages starts
+    pub(super) visible_ms: u64,
     unpacked: Option<Unpacked>,
     /// results of the filter for the first records
     judged: Vec<bool>,
@@ -331,7 +333,7 @@ impl ReadAhead {
             }
             bytes += batch.data.len() as u64;
             messages += u64::from(batch.count);
-            self.insert(batch, held);
+            self.insert(batch, held, partition);
         }
         if messages > 0 {
             self.message_bytes = bytes.div_ceil(messages).max(1);
@@ -356,10 +358,11 @@ impl ReadAhead {
         Ok(run)
     }
 
-    fn insert(&mut self, batch: LogBatch, _held: Option<Held>) {
+    fn insert(&mut self, batch: LogBatch, _held: Option<Held>, partition: &PartitionReader) {
         let at = self.batches.partition_point(|a| a.batch.base_offset < batch.base_offset);
         if self.batches.get(at).is_none_or(|a| a.batch.base_offset != batch.base_offset) {
             let ahead = Ahead {
+                visible_ms: partition.tail.visible_since_ms(&batch),
                 batch,
                 unpacked: None,
                 judged: Vec::new(),
@@ -500,8 +503,7 @@ impl ReadAhead {
                 key_hash: key.map_or(0, |k| records::hash_of(k)),
                 priority: urgency,
                 bytes: record.map_or(average, size) as u32,
-                expires_ms: record
-                    .map_or(NEVER, |r| scope.expiry_ms(r, ahead.batch.append_time_ms)),
+                expires_ms: record.map_or(NEVER, |r| scope.expiry_ms(r, ahead.visible_ms)),
             });
             wants -= 1;
         }
@@ -519,7 +521,7 @@ impl ReadAhead {
         let batches = partition.read(offset, 1).await?;
         if let Some(batch) = batches.into_iter().next().filter(|b| b.base_offset <= offset) {
             let held = self.budget.try_take(batch.data.len());
-            self.insert(batch, held);
+            self.insert(batch, held, partition);
         }
         Ok(())
     }

@@ -157,12 +157,12 @@ impl Scope {
     }
 
     /// Log time at which a message expires, in ms since the epoch.
-    pub(super) fn expiry_ms(&self, record: &Record, append_time_ms: u64) -> u64 {
+    pub(super) fn expiry_ms(&self, record: &Record, visible_ms: u64) -> u64 {
         let own = record.header(EXPIRES).and_then(|text| str::from_utf8(text).ok()?.parse().ok());
         let own = own.filter(|_| self.engine.view.metadata().feature_level() >= LEVEL_REACH);
         match self.spec.message_ttl_ms {
             0 => own.unwrap_or(NEVER),
-            ttl_ms => own.unwrap_or(NEVER).min(append_time_ms.saturating_add(ttl_ms)),
+            ttl_ms => own.unwrap_or(NEVER).min(visible_ms.saturating_add(ttl_ms)),
         }
     }
 

@@ -21,7 +21,7 @@ impl Rig {
         let term = self.engine.led_partition(group).await.unwrap().serving().unwrap();
         let step = Step { kind: kind.into(), key, commits, ..Default::default() };
         let step = Some(Box::new(TakenStep { source: 0, step }));
-        let control = Control { step, ..Default::default() };
+        let control = Control { step, dates_visibility: true, ..Default::default() };
         self.engine.driver.control(Leadership { group, term }, control).await.unwrap();
     }
 

@@ -5,6 +5,7 @@ use crate::Engine;
 use crate::subscribe::dead_letter::EXPIRES;
 use crate::subscribe::response::Message;
 use crate::subscribe::{Permitted, SubscriptionPartition};
+use weir_core::machine::channel::StepKind;
 use weir_core::machine::metadata::command::{ApplySubscription, CommandKind};
 use weir_core::machine::metadata::state::{BacklogQuota, Queue};
 use weir_core::machine::partition::cursor::Losses;
@@ -428,4 +429,57 @@ fn the_next_leader_delivers_no_message_that_is_a_dead_letter_already() {
         sleep(1_000).await;
         assert_eq!(rig.dead("maxlen").await, [1]);
     });
+}
+
+/// Returns a store whose next leader accepts a transaction of producer 7.
+fn enlisted() -> Arc<MemStore> {
+    let store = Arc::default();
+    run(&store, 1, async |rig| rig.take_step(StepKind::Join, 7, false).await);
+    store
+}
+
+/// Begins a transaction of producer 7 with one batch.
+async fn begin_transaction(rig: &Rig, all: &[Record]) {
+    const ATTRIBUTES_AT: usize = 22;
+    const TRANSACTIONAL: u8 = 0x10;
+    let stamp = records::Stamp { id: 7, epoch: 0, sequence: 0 };
+    let mut batch = records::encode(all, Compression::None, Some(stamp)).unwrap().to_vec();
+    batch[ATTRIBUTES_AT] |= TRANSACTIONAL;
+    records::seal(&mut batch);
+
+    forward::append(&rig.engine, "default/t", 0, batch.into(), Limit::Topic).await.unwrap();
+}
+
+#[test]
+fn a_lifetime_starts_when_an_open_transaction_ends_also_for_the_next_leader() {
+    let store = enlisted();
+    let committed_ms = run(&store, 9_000, async |rig| {
+        rig.subscribe("s", |spec| spec.message_ttl_ms = 10_000).await;
+        begin_transaction(rig, &[empty(0)]).await;
+        rig.publish(1, empty).await.unwrap();
+        sleep(30_000).await;
+        rig.take_step(StepKind::End, 7, true).await;
+        rig.engine.view.now().log_ms
+    });
+    run(&store, committed_ms, async |rig| {
+        sleep(5_000).await;
+        assert_eq!(rig.status().await, (2, Losses::default()));
+        sleep(6_000).await;
+        assert_eq!(rig.status().await, (0, Losses { expired: 2, overflowed: 0 }));
+    });
+}
+
+#[test]
+fn open_and_aborted_batches_displace_no_message() {
+    for limit in [quota(4, 0, false), quota(0, 500_000, false)] {
+        run(&enlisted(), 9_000, async |rig| {
+            rig.subscribe("s", |spec| spec.backlog_quota = limit).await;
+            rig.publish(3, empty).await.unwrap();
+            begin_transaction(rig, &vec![large(0); 9]).await;
+            sleep(1_000).await;
+            rig.take_step(StepKind::End, 7, false).await;
+            sleep(1_000).await;
+            assert_eq!(rig.pull_offsets().await, [0, 1, 2]);
+        });
+    }
 }

@@ -297,6 +297,12 @@ mutate "deletion: a checkpoint lacks the ranges" core/tests::deletions:: $metada
 mutate "deletion: a replica in a range remains" scenarios/only_a_range $core/node/replicas.rs 'changed.extend(self.groups.range(ids.clone()).map(|(id, _)| id));' ''
 
 sizes=$core/node/memory_topics.rs
+mutate "closing: the vote on an earlier attempt counts" core/tests::closing:: $metadata/closing.rs 'open.attempt == vote.attempt' 'open.attempt >= vote.attempt'
+mutate "closing: the first agreement deletes" core/tests::closing:: $metadata/closing.rs 'if !closing.pending.is_empty() {' 'if false {'
+mutate "closing: a queue is not sealed" engine/queues::tests::deletion broker/engine/src/subscribe/votes.rs 'if found.queue.is_none() {' 'if true {'
+mutate "closing: a consumer attaches during the vote" engine/queues::tests::deletion $dispatcher/inspection.rs 'found.open_closing().is_some()' 'found.id == 0'
+mutate "closing: dead letters are deleted with their queue" engine/queues::tests::deletion $dispatcher/inspection.rs 'may_owe && scope.has_dead_letters()' 'may_owe && false'
+mutate "bindings: the reserve is used before its feature level" core/tests::routes:: $metadata/exchanges.rs 'self.feature_level() >= LEVEL_SAFEGUARDS' 'true'
 mutate "memory: a restart keeps the id of a topic" core/tests::memory:: $metadata/brokers.rs 'if has_restarted {' 'if false {'
 mutate "memory: a repeated record of a start replaces a topic" core/tests::memory:: $metadata/brokers.rs '.start() > Incarnation(' '.start() >= Incarnation('
 mutate "memory: subscriptions stay with the lost topic" core/tests::memory:: $metadata/memory.rs 'topic_id = topic.id;' 'topic_id = old.id;'

@@ -221,6 +221,10 @@ pub(crate) fn broker_of_temporary(meta: &Metadata, topic: &Topic) -> Option<Brok
     Some(BrokerId(meta.assignment(group)?.replicas.first()?.broker))
 }
 
+fn no_controller() -> Error {
+    Error::new(ErrorKind::NoController, "the metadata group has no leader; retry")
+}
+
 /// Chooses brokers for the partitions that a topic lacks.
 pub(crate) fn placements(
     meta: &Metadata,
@@ -369,9 +373,7 @@ impl Engine {
             return Ok(self.driver.propose(command.into()).await.map_err(moved)?.number);
         }
         let meta = self.view.metadata();
-        let controller = controller.and_then(|id| meta.broker(id)).ok_or_else(|| {
-            Error::new(ErrorKind::NoController, "the metadata group has no leader; retry")
-        })?;
+        let controller = controller.and_then(|id| meta.broker(id)).ok_or_else(no_controller)?;
         let applied = tokio::select! {
             biased;
             applied = self.remote.propose(controller, command.into()) => applied,
@@ -392,13 +394,13 @@ impl Engine {
     }
 
     /// Waits for a metadata leader, but not for longer than an election takes.
-    pub(crate) async fn await_controller(&self) {
+    pub(crate) async fn await_controller(&self) -> Result<(), Error> {
         let elected = async {
             while self.view.controller().is_none() {
                 tokio::time::sleep(ELECTION_CHECK_INTERVAL).await;
             }
         };
-        let _ = tokio::time::timeout(ELECTED_WITHIN, elected).await;
+        tokio::time::timeout(ELECTED_WITHIN, elected).await.map_err(|_| no_controller())
     }
 
     /// Waits until a broker no longer leads the metadata group. A failed machine ends no call.

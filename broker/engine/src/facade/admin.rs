@@ -125,7 +125,7 @@ impl Broker {
     }
 
     async fn propose(&self, command: impl Into<Command>) -> Result<u64, Error> {
-        self.engine.await_controller().await;
+        self.engine.await_controller().await?;
         let number = self.engine.propose(command).await?;
         self.spread().await;
         Ok(number)
@@ -140,7 +140,7 @@ impl Broker {
         &self,
         decide: impl Fn(&Metadata) -> Result<Command, Error>,
     ) -> Result<u64, Error> {
-        self.engine.await_controller().await;
+        self.engine.await_controller().await?;
         self.engine.propose_with_retry(decide).await?;
         self.spread().await;
         Ok(self.engine.view.metadata().version)
@@ -187,6 +187,7 @@ impl Broker {
             self.queues.await_own_memory().await;
         }
         let object = Object::Topic { partitions: change.spec.partitions };
+        self.engine.await_controller().await?; // before the turn, or the waits would add up
         let _turn =
             self.engine.admit_declaration(session, &change.name, &change.owner_uid, object).await?;
         let act = self.act(session, "ApplyTopic", &change.name);
@@ -341,6 +342,7 @@ impl Broker {
         self.check_filter(change).await?;
         crate::subscribe::selector::Selector::parse(&spec.selector)?;
         self.engine.view.metadata().check_not_expired(change)?;
+        self.engine.await_controller().await?; // before the turn, or the waits would add up
         let object = Object::Subscription;
         self.engine.admit_declaration(session, &change.name, &change.owner_uid, object).await
     }

@@ -11,11 +11,11 @@ use crate::schedule::message::set_due;
 use bytes::Bytes;
 use weir_core::batch::{BatchHeader, ProducerStamp};
 use weir_core::delivery::Cause;
-use weir_core::ids::{RaftGroupId, SubscriptionId};
+use weir_core::ids::{RaftGroupId, SubscriptionId, TopicId};
 use weir_core::machine::channel;
 use weir_core::machine::metadata::names;
 use weir_core::machine::metadata::routing::Routed;
-use weir_core::machine::metadata::state::{DeadLetterExchange, Subscription};
+use weir_core::machine::metadata::state::{DeadLetterExchange, Subscription, Topic};
 use weir_core::machine::partition::cursor::Failed;
 use weir_core::machine::partition::origins::Origin;
 use weir_core::pattern::name::{namespace, short_text};
@@ -230,6 +230,15 @@ pub(super) fn route(
     let meta = engine.view.metadata();
     let message = Routed { keys: &keys, headers: &headers };
     let topics = meta.route(namespace(&source.subscription_name), exchange, message).into_iter();
+
+    // It would displace a message of a full queue, only to be dropped there.
+    let path = text(PATH);
+    let has_left = |topic: &Topic| {
+        let is_in_path = |id: SubscriptionId| path.split(',').any(|step| step == id.0.to_string());
+        let mut readers = meta.subscriptions_of(TopicId(topic.id));
+        readers.next().is_some_and(is_in_path) && readers.next().is_none()
+    };
+    let topics = topics.filter(|(topic, delays)| *delays && delay_ms > 0 || !has_left(topic));
     Vec::from_iter(topics.map(|(topic, delays)| Target {
         topic: topic.name.clone(),
         delay_ms: if delays { delay_ms } else { 0 },

@@ -74,3 +74,15 @@ fn a_dead_letter_that_a_client_publishes_again_is_not_taken_for_a_cycle() {
         assert_eq!(rig.taken("dead"), Some(2));
     });
 }
+
+#[test]
+fn limits_alone_do_not_lead_a_dead_letter_back_into_a_queue() {
+    run(1, async |rig| {
+        rig.declare("a", |spec| expire_to(spec, "", Some("b"))).await;
+        rig.declare("b", |spec| expire_to(spec, "", Some("a"))).await;
+
+        rig.publish("a", &[Record::default()]).await.unwrap();
+        sleep(2_000).await;
+        assert_eq!((rig.taken("a"), rig.taken("b")), (Some(1), Some(1)));
+    });
+}

@@ -107,9 +107,15 @@ pub struct Copies {
     /// Most messages have one copy, which needs no allocation.
     first: Option<Result<Receipt, Error>>,
     further: Vec<Result<Receipt, Error>>,
+    is_mandatory: bool,
 }
 
 impl Copies {
+    /// With `is_mandatory`, the message fails if all its topics are deleted before they store it.
+    pub fn mandatory(self, is_mandatory: bool) -> Self {
+        Self { is_mandatory, ..self }
+    }
+
     /// Returns true if it is known already that a copy is not stored.
     pub fn has_failed(&self) -> bool {
         self.first.iter().chain(&self.further).any(Result::is_err)
@@ -119,6 +125,7 @@ impl Copies {
     pub async fn wait(self, gateway: &Gateway) -> Result<(), Error> {
         // those of a scheduled message are complete
         let Some(to) = self.to else { return self.first.transpose().map(drop) };
+        let mut is_stored = false;
         let mut outcome = Ok(());
         for (target, receipt) in
             to.route.targets.iter().zip(self.first.into_iter().chain(self.further))
@@ -130,6 +137,7 @@ impl Copies {
                 }
                 Err(error) => Err(error),
             };
+            is_stored |= stored.is_ok();
             let Err(error) = stored else { continue };
             // a full backlog is the answer that its queue has asked for, and must hide no failure
             let has_failed =
@@ -139,6 +147,11 @@ impl Copies {
             {
                 outcome = Err(error);
             }
+        }
+
+        if self.is_mandatory && !is_stored && outcome.is_ok() {
+            let text = "the queues of the message were deleted before they could store it";
+            return Err(Error::new(ErrorKind::UnknownTopic, text));
         }
         outcome
     }

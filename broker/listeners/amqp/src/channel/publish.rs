@@ -81,7 +81,9 @@ impl Channel {
             self.send_back(client, &publish.message)?;
         }
         if self.transaction.is_none() {
-            self.confirms.add(client, copies.unwrap_or_default()).await;
+            // Its body is not kept for a later return, so a nack takes the place of that.
+            let is_mandatory = publish.is_mandatory && self.confirms.is_selected();
+            self.confirms.add(client, copies.unwrap_or_default().mandatory(is_mandatory)).await;
         }
         Ok(())
     }

@@ -212,3 +212,31 @@ async fn only_the_queues_behind_a_delayed_exchange_wait() {
     }
     broker.running.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_confirmed_mandatory_message_is_lost_to_a_deletion_if_empty() {
+    let broker = single().await;
+    let queue = short("q");
+    let publish = BasicPublish { routing_key: queue, mandatory: true, ..Default::default() };
+    let header = ContentHeader { body_bytes: 0, properties: Properties::default() };
+    let mut frames = Vec::new();
+    Frame { channel: 1, payload: Payload::Method(publish.into()) }.encode(&mut frames);
+    Frame { channel: 1, payload: Payload::Header(header) }.encode(&mut frames);
+
+    for delay_ms in 0..25 {
+        let mut publisher = connect(&broker.running).await;
+        let mut deleter = connect(&broker.running).await;
+        publisher.call(QueueDelete { queue, ..Default::default() }).await.unwrap();
+        publisher.declare("q", &[]).await.unwrap();
+        publisher.call(ConfirmSelect::default()).await.unwrap();
+
+        deleter.send(QueueDelete { queue, if_empty: true, ..Default::default() }).await;
+        tokio::time::sleep(Duration::from_millis(delay_ms)).await;
+        publisher.write(&frames).await;
+
+        let answer = publisher.next().await.unwrap();
+        let is_confirmed = matches!(answer.method(), Method::BasicAck(_));
+        assert_ne!(is_confirmed, deleter.next().await.is_ok(), "after {delay_ms} ms");
+    }
+    broker.running.stop().await;
+}

@@ -59,7 +59,7 @@ class StompClient(Client):
                 subscriber.note(
                     headers.get("ack"),
                     body,
-                    id=headers["message-id"],
+                    id=headers["message-id"].partition("@")[0],  # Weir adds a position if the client settles
                     redelivered=headers.get("redelivered") == "true",
                     priority=headers.get("priority", "4"),
                     properties={name: headers[name] for name in PROPERTY_NAMES if name in headers},

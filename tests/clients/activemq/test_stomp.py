@@ -524,7 +524,9 @@ def test_a_message_keeps_its_id_and_is_settled_by_it(connect: Callable, jobs: st
 @OF_ACTIVEMQ
 def test_stomp_and_jms_see_the_same_message_id(amqp_port: int, connect: Callable) -> None:
     client, topic = connect(), f"/topic/{unique()}"
-    client.subscribe(topic, ack="client")
+    client.subscribe(topic)
+    worker = connect()
+    worker.subscribe(topic, ack="client")
     with contextlib.closing(BlockingConnection(f"127.0.0.1:{amqp_port}", PATIENCE)) as jms:
         receiver = jms.create_receiver(topic)
         client.send(topic, "a", "b", message_id="copied from a received message")
@@ -532,6 +534,7 @@ def test_stomp_and_jms_see_the_same_message_id(amqp_port: int, connect: Callable
         ids = [receiver.receive().id for _ in range(3)]
     headers = [client.next().headers for _ in range(3)]
     assert [each["message-id"] for each in headers] == ids and len(set(ids)) == 3
+    assert [worker.next().headers["message-id"].partition("@")[0] for _ in range(3)] == ids
     assert [each.get("amqp-message-id") for each in headers] == [None, None, "ID:of-jms"]
 
 

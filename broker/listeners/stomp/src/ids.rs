@@ -87,8 +87,7 @@ impl DeliveryIds {
         let stable = match (settled_by, of_jms) {
             (SettledBy::CumulativeMessageId, _) => return self.ack(delivery).into(),
             (SettledBy::Nothing, _) => return of_jms.map_or_else(placed, Arc::from),
-            (SettledBy::AckHeader, Some(id)) if !self.unsettled.contains_key(id) => id.into(),
-            _ => placed(),
+            (SettledBy::AckHeader | SettledBy::MessageId, _) => placed(),
         };
         match self.unsettled.entry(stable) {
             Entry::Vacant(free) => free.insert_entry(delivery).key().clone(),
@@ -141,7 +140,8 @@ mod tests {
 
     #[test]
     fn a_late_acknowledgement_by_message_id_settles_no_other_message() {
-        for (settled_by, next_offset) in [(MessageId, 1), (CumulativeMessageId, 0)] {
+        for (settled_by, next_offset) in [(AckHeader, 1), (MessageId, 1), (CumulativeMessageId, 0)]
+        {
             let former = DeliveryIds::new().assign((1, 1), Some("ID:a"), &at(0), settled_by);
             let mut ids = DeliveryIds::new();
             ids.assign((1, 1), Some("ID:a"), &at(next_offset), settled_by);

@@ -203,6 +203,11 @@ async fn the_data_of_feature_level_10_opens_whole() {
 }
 
 #[tokio::test]
+async fn the_data_of_feature_level_11_opens_whole() {
+    opens_whole_and_is_finalized("level-11", "2\n").await;
+}
+
+#[tokio::test]
 async fn the_data_of_c185fc4_opens_whole_and_is_finalized() {
     opens_whole_and_is_finalized("c185fc4", "1\n").await;
 }

@@ -118,6 +118,7 @@ class Contents:
         self.store_groups()
         self.store_transactions()
         self.store_queues()
+        self.store_safeguards()
         self.store_memory()
         self.store_pubsub()
         self.store_security()
@@ -491,6 +492,30 @@ class Contents:
         self.uses.append(f"weir consume --subscription {tasks} --nack --max 1 -o json")
         self.uses.append(f"weir consume --subscription {failed} --max 1 -o json | jq .value")
         self.uses.append(backlog(tasks))
+
+    def store_safeguards(self) -> None:
+        """A queue with an active consumer and an overflow, and a conditional deletion."""
+        single, overflow, empty = map(self.named, ["single-active", "overflow", "empty-queue"])
+        arguments = {"x-single-active-consumer": True, "x-max-length": 2}
+        letters = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": overflow}
+        with self.connect() as connection:
+            channel = connection.channel()
+            channel.confirm_delivery()
+            channel.queue_declare(overflow, durable=True)
+            channel.queue_declare(single, durable=True, arguments=arguments | letters)
+            for number in range(3):
+                channel.basic_publish("", single, b"job %d" % number)
+            self.wait_for(f"weir subscription describe {overflow} -o json | jq .backlog", 1)
+            channel.basic_ack(next(channel.consume(single))[0].delivery_tag)
+            channel.cancel()
+
+            channel.queue_declare(empty, durable=True)
+            channel.queue_delete(empty, if_empty=True, if_unused=True)
+        self.wait_for(f"weir subscription describe {single} -o json | jq .backlog", 1)
+
+        for name in [single, overflow]:
+            self.reads.append(f"weir subscription describe {name} -o json")
+            self.uses.append(f"weir consume --subscription {name} --max 1 -o json | jq .value")
 
     def store_memory(self) -> None:
         """A memory topic, which each start replaces, and its subscription."""

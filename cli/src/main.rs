@@ -40,7 +40,6 @@ mod verify;
 use clap::{CommandFactory as _, Parser, Subcommand};
 pub(crate) use outcome::{Exit, Output, counted, usage};
 use serde_json::json;
-use std::process::ExitCode;
 use std::time::Duration;
 use weir_admin::redrive;
 use weir_client::Client;
@@ -172,7 +171,7 @@ The exit code is 1 if a check fails or the cluster is unhealthy.")]
     Man(man::Man),
 }
 
-fn main() -> ExitCode {
+fn main() {
     let mut arguments: Vec<std::ffi::OsString> = std::env::args_os().collect();
     // `weir serve` starts its broker processes with this argument. It is not a command for users.
     let code = if arguments.get(1).is_some_and(|first| first == serve::BROKER) {
@@ -182,8 +181,7 @@ fn main() -> ExitCode {
         let output = if asks_for_json(&arguments) { Output::Json } else { Output::Text };
         report(execute(arguments), output)
     };
-    output::flush();
-    code
+    output::exit(code)
 }
 
 /// Returns true if the arguments contain `-o json`, even if other arguments are invalid.
@@ -217,8 +215,9 @@ fn execute(arguments: Vec<std::ffi::OsString>) -> anyhow::Result<()> {
     done?
 }
 
-fn report(done: anyhow::Result<()>, output: Output) -> ExitCode {
-    let Err(mut error) = done else { return ExitCode::SUCCESS };
+/// Prints the error of a command, and returns the exit code.
+fn report(done: anyhow::Result<()>, output: Output) -> u8 {
+    let Err(mut error) = done else { return 0 };
     if let Some(wrong) = error.downcast_mut::<clap::Error>()
         && wrong.kind() == clap::error::ErrorKind::ValueValidation
     {
@@ -227,10 +226,10 @@ fn report(done: anyhow::Result<()>, output: Output) -> ExitCode {
         *wrong = raw.format(&mut Cli::command());
     }
     if error.downcast_ref().is_some_and(Unwritten::is_unread) {
-        return ExitCode::from(output::UNREAD);
+        return output::UNREAD;
     }
     if let Some(Exit(code)) = error.downcast_ref() {
-        return ExitCode::from(*code);
+        return *code;
     }
     let usage = error.downcast_ref::<clap::Error>();
     if let Some(help) = usage.filter(|usage| !usage.use_stderr()) {
@@ -245,7 +244,7 @@ fn report(done: anyhow::Result<()>, output: Output) -> ExitCode {
         (_, None) => output::error(format_args!("weir: {error:#}")),
     }
     let is_address = matches!(error.downcast_ref(), Some(weir_client::Error::Address(_)));
-    if usage.is_some() || is_address { ExitCode::from(WRONG_USAGE) } else { ExitCode::FAILURE }
+    if usage.is_some() || is_address { WRONG_USAGE } else { 1 }
 }
 
 /// Returns the stable reason of an error: that of the broker, or one of this program.

@@ -15,6 +15,7 @@ mod contexts;
 mod delivery;
 mod diagnosis;
 mod differential;
+mod exits;
 mod faults;
 mod full_disk;
 mod http;

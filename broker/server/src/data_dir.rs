@@ -24,7 +24,7 @@ use weir_store::rocks::RocksStore;
 use weir_store::{space, synced, torn};
 
 /// Exit code that requests a restart; EX_TEMPFAIL of sysexits.h.
-pub const EXIT_RESTART: i32 = 75;
+pub const EXIT_RESTART: u8 = 75;
 
 /// Format of the files in a data folder. A folder of a newer format is refused; it grows with each
 /// change that an older version cannot read.

@@ -83,8 +83,7 @@ fn main() -> ExitCode {
     if let Err(error) = &done {
         output::error(verify::Output::Text.error(error));
     }
-    output::flush();
-    if done.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    output::exit(done.is_err().into())
 }
 
 /// Replaces this process by one with the variables of a folder, unless it has them all.

@@ -1,6 +1,6 @@
 //! Output of commands. Results are written to standard output, and an error ends the command. Notes
 //! are written to standard error, and errors are ignored. `println!` and `eprintln!` panic on
-//! errors. A program that logs must call [`flush`] before it ends. Lines and notes may contain the
+//! errors. A program that logs must call [`flush`] or [`exit`] at its end. Lines and notes may contain the
 //! text of any user, so their control characters are escaped.
 
 pub use crate::flush;
@@ -68,6 +68,13 @@ pub fn write(bytes: &[u8]) -> Result<(), Unwritten> {
 /// Writes a line to standard output; [`outln!`](crate::outln) formats it.
 pub fn line(text: impl Display) -> Result<(), Unwritten> {
     write(escaped(format!("{text}\n")).as_bytes())
+}
+
+/// Ends the process once its log is written, without the exit handlers of C and C++. RocksDB's
+/// handlers wait for its background work, and destroy locks that other threads may still use.
+pub fn exit(code: u8) -> ! {
+    flush();
+    signal_hook::low_level::exit(code.into())
 }
 
 /// Writes a formatted line to standard output.

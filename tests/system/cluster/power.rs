@@ -24,17 +24,25 @@ pub(crate) struct Cut {
     pub(crate) torn_files: u32,
 }
 
+/// Compiles C into `NAME.so` in a folder, for `LD_PRELOAD`.
+pub(crate) fn compile_library(folder: &Path, name: &str, code: &str) -> PathBuf {
+    requires(Need::Program("cc"));
+    let source = folder.join(format!("{name}.c"));
+    let library = source.with_extension("so");
+    fs::write(&source, code).unwrap();
+
+    let built = Command::new("cc")
+        .args(["-shared", "-fPIC", "-O1", "-o"])
+        .args([&library, &source])
+        .status();
+    assert!(built.unwrap().success());
+    library
+}
+
 impl Power {
     pub(crate) fn new() -> Self {
-        requires(Need::Program("cc"));
         let folder = tempfile::tempdir().unwrap();
-        let (source, library) = (folder.path().join("power.c"), folder.path().join("power.so"));
-        fs::write(&source, include_str!("power.c")).unwrap();
-        let built = Command::new("cc")
-            .args(["-shared", "-fPIC", "-O1", "-o"])
-            .args([&library, &source])
-            .status();
-        assert!(built.unwrap().success());
+        compile_library(folder.path(), "power", include_str!("power.c"));
         Self { folder }
     }
 

@@ -3,27 +3,15 @@
 
 use std::fmt::Display;
 use std::future::Future;
-use std::time::Duration;
 use tokio::task::JoinHandle;
 
+pub use weir_stderr::output::exit;
+
 /// Exit code after a failed write or sync, and after a panic; EX_IOERR of sysexits.h.
-pub const FAILED: i32 = 74;
+pub const FAILED: u8 = 74;
 
 /// Exit code of a program that is older than the data or the cluster; EX_PROTOCOL of sysexits.h.
-pub const TOO_OLD: i32 = 76;
-
-/// Limit of the time that RocksDB may wait for its background work at exit.
-const EXIT_WITHIN: Duration = Duration::from_secs(1);
-
-/// Exits with a code; aborts if that takes longer than [`EXIT_WITHIN`].
-pub fn exit(code: i32) -> ! {
-    weir_stderr::flush();
-    std::thread::spawn(|| {
-        std::thread::sleep(EXIT_WITHIN);
-        std::process::abort();
-    });
-    std::process::exit(code);
-}
+pub const TOO_OLD: u8 = 76;
 
 fn report(why: impl Display) {
     weir_stderr::output::error(format_args!("weir-broker: {why}"));
@@ -70,7 +58,7 @@ mod tests {
     use super::*;
     use crate::testing;
     use std::process::{Command, Stdio};
-    use std::time::Instant;
+    use std::time::{Duration, Instant};
 
     /// Environment variable with the name of the part that panics in [`victim`], a child process of
     /// the test.
@@ -106,7 +94,7 @@ mod tests {
                 .env(VICTIM, name);
             let begun = Instant::now();
             let status = child.stdout(Stdio::null()).stderr(Stdio::piped()).status().unwrap();
-            assert_eq!(status.code(), Some(FAILED), "{name}, after {:?}", begun.elapsed());
+            assert_eq!(status.code(), Some(FAILED.into()), "{name}, after {:?}", begun.elapsed());
         }
     }
 }

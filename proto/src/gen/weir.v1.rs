@@ -797,6 +797,15 @@ pub struct Outstanding {
     /// Size from which it receives no further message; 0 for no limit.
     #[prost(uint64, tag = "2")]
     pub bytes: u64,
+    /// The consumer moves its credit to the partitions that need it. It receives a LeaseReport, with
+    /// the last number that it has asked for, whenever `messages` or `needs_credit` of the report
+    /// changes. This and the next field require feature level 11.
+    #[prost(bool, tag = "3")]
+    pub floats: bool,
+    /// The consumer answers `needs_credit` with a higher limit, or by clearing this field. Drains, and
+    /// for a second the bound of a backlog, wait for that answer.
+    #[prost(bool, tag = "4")]
+    pub may_grow: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseDuration {
@@ -955,6 +964,9 @@ pub struct LeaseReport {
     pub messages: u64,
     #[prost(uint64, tag = "3")]
     pub bytes: u64,
+    /// A further message is ready for a consumer with `Outstanding.floats`.
+    #[prost(bool, tag = "4")]
+    pub needs_credit: bool,
 }
 /// A skipped range of records that cannot be decoded.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

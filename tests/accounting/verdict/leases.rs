@@ -2,7 +2,6 @@
 
 use super::ledger::{Finding, Ledger};
 use crate::history::{Delivery, Ending, Time};
-use crate::scenario::arrangement::Node;
 use crate::scenario::steps::{Fault, Protocol, Reaction, Worker};
 use weir_checker::{Event, LeaseKey, RecordPosition, Verdict};
 use weir_client::proto::SubscriptionMode;
@@ -24,15 +23,6 @@ fn settled_at(delivery: &Delivery) -> Time {
     if let Some((time, Reaction::Settle(_))) = delivery.reaction { time } else { Time::MAX }
 }
 
-/// Each partition may always have one unsettled message, whatever the others have.
-fn allowance(ledger: &Ledger<'_>, worker: &Worker) -> usize {
-    let node = ledger.arrangement.subscriptions[worker.subscription].node;
-    match ledger.arrangement.nodes[node] {
-        Node::Topic { partitions } => usize::from(worker.prefetch) + partitions as usize - 1,
-        _ => worker.prefetch.into(),
-    }
-}
-
 /// A consumer never has more unsettled messages than its prefetch allows.
 pub(super) fn over_prefetch(ledger: &Ledger<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -43,7 +33,7 @@ pub(super) fn over_prefetch(ledger: &Ledger<'_>) -> Vec<Finding> {
         held.push(delivery);
 
         let worker = ledger.history.worker_of(delivery);
-        if held.len() > allowance(ledger, worker) && keeps_leases(ledger, worker) {
+        if held.len() > usize::from(worker.prefetch) && keeps_leases(ledger, worker) {
             let text = format!("consumer {} holds {} messages", delivery.consumer, held.len());
             let messages = [held[0].content.message, delivery.content.message];
             findings.push(Finding::new(worker.subscription, &messages, text));

@@ -39,6 +39,18 @@ pub struct Outstanding {
     pub bytes: u64,
 }
 
+/// Whether the limit of a consumer follows the demand, see `floating.rs`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum CreditMode {
+    /// It does not.
+    #[default]
+    Fixed,
+    /// The limit rises once the consumer learns that a message is ready.
+    Floating,
+    /// As `Floating`, but all credit is in use for now.
+    Exhausted,
+}
+
 /// Which other consumers one allows beside it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Sharing {
@@ -93,6 +105,9 @@ pub(super) struct AttachedConsumer {
     pub(super) gate: Gate,
     /// Number of further messages that the consumer accepts.
     pub(super) credit: u64,
+    pub(super) credit_mode: CreditMode,
+    /// Time until which its turn waits for floating credit; `None` before such a turn.
+    pub(super) turn_kept_until_ms: Option<u64>,
     /// True while the consumer receives nothing because it does not read its responses.
     pub(super) paused: bool,
     /// Whether the consumer holds at most one message of each lane.
@@ -126,6 +141,14 @@ impl AttachedConsumer {
 
     fn receives(&self) -> bool {
         matches!(self.role, Role::Active | Role::Getting)
+    }
+
+    /// Returns true if it would take a further message with more of its floating credit.
+    pub(super) fn could_grow(&self, policy: &Policy) -> bool {
+        self.credit_mode != CreditMode::Fixed
+            && self.receives()
+            && self.leased < policy.leased_by_consumer_max
+            && self.leased_bytes < self.leased_bytes_max
     }
 
     /// Returns true unless it is cancelled, or only gets single messages.
@@ -167,6 +190,8 @@ pub(super) struct Consumers {
     last_served: ConsumerId,
     /// Number of consumers that are passed over for the first message.
     pub(super) first_turn: usize,
+    /// Number of the consumers whose credit is not [`CreditMode::Fixed`].
+    floating: u64,
 }
 
 impl Consumers {
@@ -178,6 +203,7 @@ impl Consumers {
             by_id: BTreeMap::new(),
             last_served: 0,
             first_turn: 0,
+            floating: 0,
         }
     }
 
@@ -188,6 +214,8 @@ impl Consumers {
             role: Role::Active,
             gate: Gate::Open,
             credit: 0,
+            credit_mode: CreditMode::Fixed,
+            turn_kept_until_ms: None,
             paused: false,
             one_per_lane: false,
             leased: 0,
@@ -204,6 +232,7 @@ impl Consumers {
     }
 
     pub(super) fn remove(&mut self, id: ConsumerId) -> Option<AttachedConsumer> {
+        self.set_credit_mode(id, CreditMode::Fixed);
         let removed = self.by_id.remove(&id)?;
         if removed.precedence.sharing == Sharing::InTurn {
             self.pass_turn();
@@ -269,6 +298,18 @@ impl Consumers {
             consumer.leased_max = limits.messages.min(self.leased_max);
             consumer.leased_bytes_max = if limits.bytes == 0 { u64::MAX } else { limits.bytes };
         }
+    }
+
+    pub(super) fn set_credit_mode(&mut self, id: ConsumerId, mode: CreditMode) {
+        let Some(consumer) = self.by_id.get_mut(&id) else { return };
+        self.floating -= u64::from(consumer.credit_mode != CreditMode::Fixed);
+        self.floating += u64::from(mode != CreditMode::Fixed);
+        consumer.credit_mode = mode;
+        consumer.turn_kept_until_ms = None;
+    }
+
+    pub(super) fn floating(&self) -> u64 {
+        self.floating
     }
 
     /// Returns true if the leases of a consumer last as long as it is attached.

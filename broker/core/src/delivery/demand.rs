@@ -42,14 +42,19 @@ impl Delivery {
 
     /// Returns true if a consumer has asked for further messages.
     pub fn has_room(&self) -> bool {
-        self.free_leases() > 0 && self.consumers.listening().any(|(_, one)| one.room() > 0)
+        let mut consumers = self.consumers.listening();
+        self.free_leases() > 0
+            && consumers.any(|(id, consumer)| consumer.room() > 0 || self.may_raise_limit(id))
     }
 
     /// Upper bound of the messages before `end` that consumers are about to receive. A consumer
-    /// whose connection is full counts only `with_blocked`.
+    /// whose connection is full, or whose credit is on its way, counts only `with_blocked`.
     pub fn awaited(&self, end: u64, with_blocked: bool) -> u64 {
         let has_unread = self.next() < end;
         let rooms = self.consumers.listening().filter_map(|(id, consumer)| {
+            if with_blocked && self.awaits_credit(id, end) {
+                return Some(u64::MAX);
+            }
             let is_served = if consumer.is_blocked() {
                 with_blocked && (has_unread || self.has_ready_for(id, consumer))
             } else {
@@ -65,7 +70,8 @@ impl Delivery {
     }
 
     fn wants_for_consumers(&self) -> u64 {
-        let credit = self.consumers.capacity().saturating_add(self.probes);
+        let credit =
+            self.consumers.capacity().saturating_add(self.probes + self.consumers.floating());
         let demand = credit.min(self.free_leases());
         let ready = self.window.ready();
         let wanted = if self.policy.priorities && (demand > 0 || self.parked.len() > 0) {
@@ -86,7 +92,9 @@ impl Delivery {
     /// Returns true if a consumer may be asking for messages, and none is ready for it.
     fn has_starved_consumer(&self) -> bool {
         self.consumers.in_turn().any(|(id, consumer)| {
-            (consumer.capacity() > 0 || self.probes > 0) && !self.has_ready_for(id, consumer)
+            let is_asking =
+                consumer.capacity() > 0 || self.probes > 0 || consumer.could_grow(&self.policy);
+            is_asking && !self.has_ready_for(id, consumer)
         })
     }
 }

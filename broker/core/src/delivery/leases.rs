@@ -92,16 +92,25 @@ impl Delivery {
     fn grants_from_pool(&mut self, now_ms: u64, max: usize) -> Vec<Grant> {
         let mut out = Vec::new();
         let mut round = VecDeque::new();
-        while out.len() < max && self.free_leases() > 0 && self.has_ready() {
+        // consumers whose credit is on its way; one message waits for each
+        let mut awaited = BTreeSet::new();
+        while out.len() < max && self.free_leases() > 0 && self.ready() > awaited.len() as u64 {
             if round.is_empty() {
-                let is_able =
-                    |id, one: &AttachedConsumer| one.capacity() > 0 && self.has_ready_for(id, one);
+                let is_able = |id, one: &AttachedConsumer| {
+                    (one.capacity() > 0 || self.keeps_turn(id, one, now_ms))
+                        && self.has_ready_for(id, one)
+                };
                 let able = || self.consumers.in_turn().filter(move |(id, one)| is_able(*id, one));
                 let highest = able().map(|(_, one)| one.precedence.rank).max();
                 let first = able().filter(|(_, one)| Some(one.precedence.rank) == highest);
-                round.extend(first.map(|(id, _)| id));
+                round.extend(first.map(|(id, _)| id).filter(|id| !awaited.contains(id)));
             }
             let Some(id) = round.pop_front() else { break };
+            if self.consumers.floating() > 0 && self.capacity_of(id) == 0 {
+                self.keep_turn(id, now_ms);
+                awaited.insert(id);
+                continue;
+            }
             if self.has_suspects() && self.holds_back(id, self.pool.peek(id), now_ms) {
                 continue;
             }

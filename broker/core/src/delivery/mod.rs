@@ -14,6 +14,7 @@
 mod change;
 mod consumers;
 mod demand;
+mod floating;
 mod lanes;
 mod leases;
 mod parked;
@@ -27,7 +28,9 @@ mod selective;
 mod suspects;
 mod window;
 
-pub use consumers::{ConsumerId, ExclusiveConflict, Lease, Outstanding, Precedence, Sharing};
+pub use consumers::{
+    ConsumerId, CreditMode, ExclusiveConflict, Lease, Outstanding, Precedence, Sharing,
+};
 pub use demand::Stall;
 pub use policy::{
     Arrival, EXHAUSTED_MAX, Mode, OLDEST_EVERY, PRIORITY_AHEAD, PRIORITY_MAX, Policy, WAIT_MS_MAX,

@@ -58,12 +58,17 @@ impl Delivery {
     pub fn may_receive(&self, id: ConsumerId, end: u64) -> bool {
         let is_gated =
             self.consumers.get(id).is_some_and(|one| one.is_gated() && self.has_ready_for(id, one));
-        let may_come = self.is_ready_for(id)
-            || is_gated
+        let may_come = self.is_ready_for(id) || is_gated || self.may_become_ready(id, end);
+        let has_credit =
+            self.consumers.get(id).is_some_and(|one| one.credit > 0 && !one.is_at_limit());
+        has_credit && may_come || self.awaits_credit(id, end)
+    }
+
+    /// Returns true while messages before `end` are still being read or judged for a consumer.
+    pub(super) fn may_become_ready(&self, id: ConsumerId, end: u64) -> bool {
+        self.next() < end && self.wants() > 0
             || self.unjudged(id).is_some()
             || self.has_parked_for_selectors()
-            || self.next() < end && self.wants() > 0;
-        self.consumers.get(id).is_some_and(|one| one.credit > 0 && !one.is_at_limit()) && may_come
     }
 
     /// For a browser: the first offsets within a range that are not acknowledged.
@@ -107,6 +112,7 @@ impl Delivery {
         !self.has_waiting()
             && !self.window.may_have_expired(u64::MAX - 1)
             && self.exhausted.is_empty()
+            && self.consumers.floating() == 0
             && !self.consumers.listening().any(|(_, consumer)| consumer.is_gated())
     }
 

@@ -82,7 +82,7 @@ impl Delivery {
     }
 
     fn needs_more(&self, id: ConsumerId, choice: &Choice) -> bool {
-        let wanted = match self.capacity_of(id) {
+        let wanted = match self.capacity_of(id).saturating_add(self.could_grow(id).into()) {
             1.. if self.policy.priorities => SELECTED_AHEAD,
             capacity => capacity.min(SELECTED_AHEAD),
         };

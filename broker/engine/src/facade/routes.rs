@@ -4,6 +4,7 @@ use super::broker::Broker;
 use crate::error::Error;
 use crate::publish::TopicRoute;
 use std::time::Duration;
+use weir_core::features::LEVEL_SAFEGUARDS;
 use weir_core::ids::{BrokerId, RaftGroupId, TopicId};
 use weir_security::{Action, Resource, Session};
 
@@ -117,5 +118,10 @@ impl Broker {
     /// Changes whenever the partitions that a session may consume can have changed.
     pub fn routes_version(&self) -> (u64, u64) {
         (self.engine.view.metadata.borrow().version, self.engine.access.generation())
+    }
+
+    /// Returns true if every leader knows [`CreditMode::Floating`](crate::model::CreditMode).
+    pub fn has_floating_credit(&self) -> bool {
+        self.engine.view.metadata.borrow().feature_level() >= LEVEL_SAFEGUARDS
     }
 }

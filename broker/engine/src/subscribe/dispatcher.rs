@@ -15,6 +15,7 @@ mod limits;
 mod outgoing;
 mod questions;
 mod read_ahead;
+mod reports;
 mod reservations;
 mod results;
 mod scope;
@@ -45,6 +46,7 @@ use limits::Limits;
 use outgoing::Outgoing;
 use questions::{Outlook, Questions};
 use read_ahead::ReadAhead;
+use reports::Reports;
 use reservations::Reservations;
 use results::Results;
 use scope::{Scope, TURN, TURN_MESSAGES};
@@ -90,6 +92,7 @@ pub(super) struct Dispatcher {
     unreadable: Unreadable,
     limits: Limits,
     questions: Questions,
+    reports: Reports,
     selectors: Selectors,
     active: ActiveConsumer,
     throttle: Throttle,
@@ -148,6 +151,7 @@ impl Dispatcher {
         }
         let dispatcher = Self {
             questions: Questions::new(earlier.term != scope.term && scope.inherits(&delivery)),
+            reports: Reports::default(),
             selectors: Selectors::default(),
             active: ActiveConsumer::new(&delivery),
             turns: [0; 2],
@@ -526,6 +530,8 @@ impl Dispatcher {
         }
         if let Some(limits) = update.outstanding {
             self.delivery.set_outstanding(id, limits);
+            self.delivery.set_credit_mode(id, update.credit_mode);
+            self.reports.set_mode(id, update.credit_mode);
         }
         self.delivery.credit(id, update.credit);
         let now_ms = self.scope.now_ms();
@@ -546,11 +552,8 @@ impl Dispatcher {
         let extensions = self.delivery.held_by(id, extensions);
         self.adjust(nacks, extensions, now_ms);
         self.unreadable.report(&update.unreadable);
-        if update.report > 0
-            && let Some(leased) = self.delivery.outstanding(id)
-        {
-            let content = Content::Report(update.report, leased);
-            self.send(id, vec![Response::new(0, content)]);
+        if update.report > 0 {
+            self.reports.ask(&self.delivery, &mut self.consumers, id, update.report);
         }
         if update.cancel {
             self.delivery.cancel(id);
@@ -639,6 +642,7 @@ impl Dispatcher {
     async fn read_and_dispatch(&mut self, at: &PartitionReader) -> Result<(bool, usize), Error> {
         let Self { scope, delivery, consumers, ahead, acks, unreadable, limits, .. } = self;
         if ahead.awaits_permit() {
+            self.reports.send_changes(delivery, consumers);
             return Ok((false, 0));
         }
         let first = delivery.next();
@@ -667,6 +671,7 @@ impl Dispatcher {
         } else {
             scans |= limits.finish_turn(scope, delivery, acks, !may_deliver, at);
         }
+        self.reports.send_changes(delivery, &mut self.consumers);
         if is_asked {
             let awaits_limits = is_held && (scope.spec.has_limits() || delivery.has_expiring());
             let is_head_known =

@@ -184,8 +184,9 @@ impl Outlet {
         self.forget_taken();
         let Ok(place) = self.to.try_reserve() else { return false };
         let bytes = response.bytes_max();
-        // a consumer keeps the messages before an answer until it has that answer
-        let held = if matches!(response.content, Content::Answer(_)) {
+        // A consumer keeps the messages before an answer until it has that answer, and its other
+        // partitions wait for a report.
+        let held = if matches!(response.content, Content::Answer(_) | Content::Report(_)) {
             self.answers.nothing()
         } else {
             let held = self.try_take(bytes);

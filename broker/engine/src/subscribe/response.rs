@@ -78,10 +78,21 @@ pub enum Content {
     Messages(Vec<Message>),
     /// Ranges that were skipped since the previous response.
     PassedOver(Vec<PassedOver>),
-    /// The number of a requested report, and the messages that the consumer holds.
-    Report(u64, Outstanding),
+    /// The leases of the consumer.
+    Report(Report),
     /// The answer to a question.
     Answer(Counts),
+}
+
+/// The leases of a consumer, after the earlier requests of its stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Report {
+    /// The last number that the consumer has asked for.
+    pub number: u64,
+    /// The messages that it holds.
+    pub leased: Outstanding,
+    /// Whether its credit floats, and a further message is ready for it.
+    pub needs_credit: bool,
 }
 
 /// The counts of a partition, after the earlier requests of a stream.

@@ -1,6 +1,6 @@
 //! The stream between a consumer and the leader of one partition, here or at another broker.
 
-use super::shares::{Amount, Credit, Order};
+use super::shares::{Credit, Order};
 use crate::leader::{Leader, request};
 use crate::links::{from_peer, unreachable};
 use crate::received::{Received, Source};
@@ -11,10 +11,10 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::model::{BrokerId, Lease, OffsetRange, Outstanding};
+use weir_engine::model::{BrokerId, CreditMode, Lease, OffsetRange, Outstanding};
 use weir_engine::subscribe::dispatcher::Update;
 use weir_engine::subscribe::outlet::Inlet;
-use weir_engine::subscribe::response::{Content, Counts};
+use weir_engine::subscribe::response::{Content, Counts, Report};
 use weir_engine::subscribe::{Consumer, Question, Receives, Settlement, Standing};
 use weir_proto::v1::{self, lease_duration::Kind};
 use weir_rpc::small_buffers::streaming_pull;
@@ -50,8 +50,7 @@ pub struct OfQueue {
 
 pub(super) enum Event {
     Messages(Box<Received>),
-    /// The number of a report, and the leases that the consumer holds.
-    Report(u64, Amount),
+    Report(Report),
     Answer(Counts),
 }
 
@@ -65,15 +64,28 @@ pub(super) enum Requests {
 
 impl Requests {
     /// Sends an order. If the stream has ended, its events have the reason.
-    pub(super) async fn send(&self, Order { window: [messages, bytes], report }: Order) {
+    pub(super) async fn send(
+        &self,
+        Order { window: [messages, bytes], credit_mode, report }: Order,
+    ) {
         match self {
             Self::Local(consumer) => {
                 let outstanding = Some(Outstanding { messages, bytes });
-                Box::pin(consumer.update(Update { outstanding, report, ..Default::default() }))
-                    .await;
+                Box::pin(consumer.update(Update {
+                    outstanding,
+                    credit_mode,
+                    report,
+                    ..Default::default()
+                }))
+                .await;
             }
             Self::Remote(to) => {
-                let outstanding = Some(v1::Outstanding { messages, bytes });
+                let outstanding = Some(v1::Outstanding {
+                    messages,
+                    bytes,
+                    floats: credit_mode != CreditMode::Fixed,
+                    may_grow: credit_mode == CreditMode::Floating,
+                });
                 let request =
                     Box::new(v1::PullRequest { outstanding, report, ..Default::default() });
                 let _ = to.send(request).await;
@@ -221,7 +233,7 @@ fn local_events(source: Arc<Source>, inlet: Inlet) -> Events {
                 let received = Box::new(source.received(messages, held, leases));
                 return std::future::ready(Ok(Some(Event::Messages(received))));
             }
-            Content::Report(number, of) => Some(Event::Report(number, [of.messages, of.bytes])),
+            Content::Report(report) => Some(Event::Report(report)),
             Content::Answer(answer) => Some(Event::Answer(answer)),
             Content::Batches { .. } | Content::PassedOver(_) => None,
         };
@@ -237,8 +249,10 @@ fn remote_events(source: Arc<Source>, responses: tonic::Streaming<v1::PullRespon
         let _until_the_end = &open;
         let source = source.clone();
         async move {
-            if let Some(v1::LeaseReport { number, messages, bytes }) = response.report {
-                return Ok(Some(Event::Report(number, [messages, bytes])));
+            if let Some(v1::LeaseReport { number, messages, bytes, needs_credit }) = response.report
+            {
+                let leased = Outstanding { messages, bytes };
+                return Ok(Some(Event::Report(Report { number, leased, needs_credit })));
             }
             if let Some(answer) = response.answer {
                 let v1::PullAnswer { number, available, consumers, purged, pending } = answer;

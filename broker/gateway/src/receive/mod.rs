@@ -223,6 +223,7 @@ impl Shared {
     fn divide_after(&self, change: impl FnOnce(&mut Shares)) {
         self.shares.send_if_modified(|shares| {
             change(shares);
+            shares.may_float = self.caller.broker().has_floating_credit();
             shares.divide()
         });
     }
@@ -329,7 +330,7 @@ impl Shared {
                 while let Some(update) = self.ledger.next_update(key) {
                     requests.post(update).await;
                 }
-                requests.send(Order { window: [0; 2], report: LAST_REPORT }).await;
+                requests.send(Order { report: LAST_REPORT, ..Order::default() }).await;
                 self.deliver(key, &mut events, turns).await;
                 drop(turns.acquire_many(TURNS).await);
             };
@@ -360,9 +361,11 @@ impl Shared {
                     self.ledger.answered(key, answer);
                 }
                 Ok(Event::Answer(answer)) => drop(self.out.send(Ok(Item::Answer(key, answer)))),
-                Ok(Event::Report(LAST_REPORT, _)) => return Error::stopping(),
-                Ok(Event::Report(number, leased)) => {
-                    self.shares.send_if_modified(|shares| shares.reported(key, number, leased));
+                Ok(Event::Report(report)) if report.number == LAST_REPORT => {
+                    return Error::stopping();
+                }
+                Ok(Event::Report(report)) => {
+                    self.shares.send_if_modified(|shares| shares.reported(key, report));
                 }
                 Err(error) => return error,
             }

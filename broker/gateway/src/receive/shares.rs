@@ -1,8 +1,18 @@
 //! Division of a consumer's credit among partitions; pure. Each leader limits the consumer's leases
 //! to a window, so credit returns wherever a lease ends. A smaller window ends no lease. Its credit
 //! is therefore given to other partitions only after the leader has reported that it is free.
+//!
+//! Each partition has a share of the messages, unless there are too few; see `floating.rs`.
+
+mod floating;
 
 use std::collections::BTreeMap;
+use weir_engine::model::CreditMode;
+use weir_engine::subscribe::response::Report;
+
+/// The indexes of an [`Amount`].
+const MESSAGES: usize = 0;
+const BYTES: usize = 1;
 
 /// A number of messages and a number of bytes.
 pub(super) type Amount = [u64; 2];
@@ -12,8 +22,8 @@ pub(crate) type Key = (u64, u32);
 /// Limit of a consumer's unsettled messages in all partitions together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Credit {
-    /// Number of messages, by default 1,000. Each partition may deliver at least one, unless the
-    /// number is 0.
+    /// Number of messages, by default 1,000. Below feature level 11, each partition may deliver at
+    /// least one, unless the number is 0.
     pub messages: u32,
     /// Size of the messages. Each partition may exceed its share by one message.
     pub bytes: Option<u64>,
@@ -30,6 +40,7 @@ impl Default for Credit {
 pub(super) struct Order {
     /// Limit of leases; 0 bytes are no limit.
     pub(super) window: Amount,
+    pub(super) credit_mode: CreditMode,
     /// Number of the report that is wanted; 0 for none.
     pub(super) report: u64,
 }
@@ -44,15 +55,44 @@ struct Share {
     delivered: u64,
     /// messages in the last interval in which any partition delivered
     recent: u64,
+    /// the round in which the window last shrank; earlier reports say nothing about the bound
+    shrunk_in: u64,
+    /// whether its leader has not reported since
+    awaits_report: bool,
+    /// messages in its last report
+    leased: u64,
+    /// whether its last report has asked for floating credit
+    needs_credit: bool,
+    /// place in the order in which the shares have last received floating credit
+    served_at: u64,
+}
+
+impl Share {
+    /// Returns true if the window changes.
+    fn set_window(&mut self, unit: usize, window: u64, round: u64) -> bool {
+        if window < self.window[unit] {
+            self.shrunk_in = round;
+            self.awaits_report = true;
+        }
+        std::mem::replace(&mut self.window[unit], window) != window
+    }
 }
 
 /// The shares of the partitions to which a consumer is attached.
 #[derive(Debug, Default)]
 pub(super) struct Shares {
     pub(super) credit: Credit,
+    /// Whether the leaders know floating credit.
+    pub(super) may_float: bool,
     open: BTreeMap<Key, Share>,
     /// number of divisions, which identifies reports
     round: u64,
+    /// whether the last division has let the credit float
+    floats: bool,
+    /// whether floating credit is free, or is returning from a partition that does not use it
+    has_spare: bool,
+    /// number of the times that a share has received floating credit
+    served: u64,
 }
 
 impl Shares {
@@ -71,14 +111,25 @@ impl Shares {
     }
 
     pub(super) fn order(&self, key: Key) -> Order {
-        let Some(&Share { mut window, bound, .. }) = self.open.get(&key) else {
-            return Order::default();
-        };
-        let report = if bound == window { 0 } else { self.round };
-        if self.credit.bytes.is_some() && window[1] == 0 {
-            window[0] = 0;
+        let Some(share) = self.open.get(&key) else { return Order::default() };
+        let mut window = share.window;
+        if self.credit.bytes.is_some() && window[BYTES] == 0 {
+            window[MESSAGES] = 0;
         }
-        Order { window, report }
+
+        if !self.floats {
+            let report = if share.bound == share.window { 0 } else { self.round };
+            return Order { window, credit_mode: CreditMode::Fixed, report };
+        }
+        // Only partitions that need credit learn of its exhaustion, so few orders change.
+        let may_grow = self.has_spare || !share.needs_credit;
+        let credit_mode = if may_grow { CreditMode::Floating } else { CreditMode::Exhausted };
+        Order { window, credit_mode, report: share.shrunk_in }
+    }
+
+    /// The units of which each partition has a share.
+    fn divided_units(&self) -> &'static [usize] {
+        if self.floats { &[BYTES] } else { &[MESSAGES, BYTES] }
     }
 
     fn total(&self) -> Amount {
@@ -87,10 +138,25 @@ impl Shares {
         [messages, self.credit.bytes].map(|limit| limit.map_or(0, |limit| limit.max(least)))
     }
 
-    /// Divides four fifths of the credit by the most recent deliveries. The rest is
-    /// divided equally, so that a small share can grow. Returns true if an order may have changed.
+    /// Divides the credit anew. Returns true if an order may have changed.
     pub(super) fn divide(&mut self) -> bool {
         self.round += 1;
+        let floats =
+            self.may_float && (1..self.open.len()).contains(&(self.credit.messages as usize));
+        let mut has_changed = std::mem::replace(&mut self.floats, floats) != floats;
+
+        self.set_targets();
+        has_changed |= self.approach();
+        if floats {
+            has_changed |= self.end_turn();
+            return self.follow_demand() || has_changed;
+        }
+        has_changed || self.open.values().any(|share| share.bound != share.window)
+    }
+
+    /// Divides four fifths of the credit by the most recent deliveries. The rest is divided
+    /// equally, so that a small share can grow.
+    fn set_targets(&mut self) {
         let count = self.open.len() as u64;
         if self.open.values().any(|share| share.delivered > 0) {
             for share in self.open.values_mut() {
@@ -103,112 +169,57 @@ impl Shares {
         let total = self.total();
         let mut rest = total.map(|total| total.saturating_sub(count));
         for share in self.open.values_mut() {
-            for unit in 0..2 {
+            for unit in [MESSAGES, BYTES] {
                 let part = (u128::from(rest[unit]) * weight(share) / weights) as u64;
                 rest[unit] -= part;
                 share.target[unit] = part + total[unit].min(1);
             }
             weights -= weight(share);
         }
-        self.approach() || self.open.values().any(|share| share.bound != share.window)
     }
 
-    /// Records a leader's report of its leases. Returns true if a window has changed.
-    pub(super) fn reported(&mut self, key: Key, report: u64, leased: Amount) -> bool {
-        // windows only grow within a round, so the leases are at most the report or the window
-        let Some(share) = self.open.get_mut(&key).filter(|_| report == self.round) else {
+    /// Records a leader's report of its leases. Returns true if an order has changed.
+    pub(super) fn reported(&mut self, key: Key, report: Report) -> bool {
+        let before = self.order(key).credit_mode;
+        let Some(share) = self.open.get_mut(&key).filter(|share| report.number >= share.shrunk_in)
+        else {
             return false;
         };
-        share.bound = [0, 1].map(|unit| leased[unit].clamp(share.window[unit], share.bound[unit]));
-        self.approach()
+
+        // The window has only grown since, so the leases are at most the report or the window.
+        // Only the messages can exceed the bound, by those that a consumer has reclaimed.
+        share.bound[MESSAGES] = report.leased.messages.max(share.window[MESSAGES]);
+        share.bound[BYTES] = report.leased.bytes.clamp(share.window[BYTES], share.bound[BYTES]);
+        share.awaits_report = false;
+        share.leased = report.leased.messages;
+        share.needs_credit = report.needs_credit;
+
+        let has_grown = self.approach();
+        let has_moved = self.floats && self.follow_demand();
+        has_grown || has_moved || self.order(key).credit_mode != before
     }
 
     /// Moves the windows to their targets, as far as credit is free.
     fn approach(&mut self) -> bool {
         let mut has_changed = false;
-        for (unit, total) in self.total().into_iter().enumerate() {
-            let bounds = self.open.values().map(|share| share.bound[unit]);
-            let mut free = bounds.fold(total, u64::saturating_sub);
+        for &unit in self.divided_units() {
+            let mut free = self.free(unit, self.total()[unit]);
             for share in self.open.values_mut() {
                 let more = share.target[unit].saturating_sub(share.bound[unit]).min(free);
                 free -= more;
                 share.bound[unit] += more;
                 let window = share.target[unit].min(share.bound[unit]);
-                has_changed |= std::mem::replace(&mut share.window[unit], window) != window;
+                has_changed |= share.set_window(unit, window, self.round);
             }
         }
         has_changed
     }
+
+    /// The part of `total` that no leader may have leased.
+    fn free(&self, unit: usize, total: u64) -> u64 {
+        self.open.values().map(|share| share.bound[unit]).fold(total, u64::saturating_sub)
+    }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use proptest::prelude::*;
-    use std::collections::VecDeque;
-
-    fn four(messages: u32, bytes: Option<u64>) -> Shares {
-        let mut shares = Shares { credit: Credit { messages, bytes }, ..Default::default() };
-        (0..4).for_each(|partition| shares.open((1, partition)));
-        shares.divide();
-        shares
-    }
-
-    fn windows(shares: &Shares) -> [u64; 4] {
-        [0, 1, 2, 3].map(|partition| shares.order((1, partition)).window[0])
-    }
-
-    #[test]
-    fn credit_moves_to_a_busy_partition_once_the_others_have_reported() {
-        let mut shares = four(100, Some(u64::MAX));
-        shares.delivered((1, 0), 25);
-        shares.divide();
-        assert_eq!(windows(&shares), [25, 6, 6, 6]);
-        for key in [(1, 1), (1, 2), (1, 3)] {
-            shares.reported(key, shares.order(key).report, [0, 0]);
-        }
-        assert_eq!(windows(&shares), [82, 6, 6, 6]);
-        shares.close((1, 0));
-        shares.divide();
-        assert_eq!(windows(&shares), [0, 33, 33, 34]);
-        assert_eq!((windows(&four(1, Some(1))), windows(&four(0, None))), ([1; 4], [0; 4]));
-    }
-
-    /// A leader, with the messages that are on their way to it and from it.
-    #[derive(Default)]
-    struct Leader {
-        window: u64,
-        leased: u64,
-        orders: VecDeque<Order>,
-        reports: VecDeque<(u64, u64)>,
-    }
-
-    proptest! {
-        #[test]
-        fn leaders_together_never_lease_more_than_the_credit(
-            steps in prop::collection::vec((0..4u32, 0..12), 0..600),
-        ) {
-            let (mut shares, mut leaders) = (four(50, None), <[Leader; 4]>::default());
-            for (partition, step) in steps {
-                let (key, leader) = ((1, partition), &mut leaders[partition as usize]);
-                match step {
-                    0 => drop(shares.divide()),
-                    1 => leader.leased /= 2,
-                    2 | 3 => {
-                        shares.delivered(key, leader.window.saturating_sub(leader.leased) as usize);
-                        leader.leased = leader.leased.max(leader.window);
-                    }
-                    4 | 5 => leader.orders.push_back(shares.order(key)),
-                    6..9 => if let Some(order) = leader.orders.pop_front() {
-                        leader.window = order.window[0];
-                        leader.reports.push_back((order.report, leader.leased));
-                    },
-                    _ => if let Some((report, leased)) = leader.reports.pop_front() {
-                        shares.reported(key, report, [leased, 0]);
-                    },
-                }
-                prop_assert!(leaders.iter().map(|l| l.leased.max(l.window)).sum::<u64>() <= 50);
-            }
-        }
-    }
-}
+mod tests;

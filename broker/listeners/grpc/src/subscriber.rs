@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tonic::{Request, Response, Status, Streaming};
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::model::{OffsetRange, Outstanding};
+use weir_engine::model::{CreditMode, OffsetRange, Outstanding};
 use weir_engine::subscribe::dispatcher::Update;
 use weir_engine::subscribe::outlet::Inlet;
 use weir_engine::subscribe::response::{self as engine, Content, Message};
@@ -27,6 +27,14 @@ use weir_security::Action;
 
 /// Longest wait of a pull call.
 const WAIT_MAX: Duration = Duration::from_secs(30);
+
+fn credit_mode(limits: v1::Outstanding) -> CreditMode {
+    match (limits.floats, limits.may_grow) {
+        (false, _) => CreditMode::Fixed,
+        (true, true) => CreditMode::Floating,
+        (true, false) => CreditMode::Exhausted,
+    }
+}
 
 fn update(request: v1::PullRequest) -> Update {
     let range = |v1::OffsetRange { start, end }| OffsetRange { start, end };
@@ -50,6 +58,7 @@ fn update(request: v1::PullRequest) -> Update {
         outstanding: request
             .outstanding
             .map(|o| Outstanding { messages: o.messages, bytes: o.bytes }),
+        credit_mode: request.outstanding.map(credit_mode).unwrap_or_default(),
         lease: request.lease.and_then(leases::duration),
         one_per_key: request.one_per_key,
         settlements: settlements(&request.acks, &request.nacks, &request.extensions),
@@ -91,8 +100,9 @@ fn response(response: engine::Response) -> v1::PullResponse {
             let messages = messages.into_iter().map(message).collect();
             v1::PullResponse { messages, ..empty }
         }
-        Content::Report(number, leased) => {
-            let report = v1::LeaseReport { number, messages: leased.messages, bytes: leased.bytes };
+        Content::Report(engine::Report { number, leased, needs_credit }) => {
+            let Outstanding { messages, bytes } = leased;
+            let report = v1::LeaseReport { number, messages, bytes, needs_credit };
             v1::PullResponse { report: Some(report), ..empty }
         }
         Content::Answer(engine::Counts { number, available, consumers, purged, pending }) => {

@@ -390,6 +390,33 @@ async fn credit_moves_to_a_new_topic_and_returns_with_settlements_at_another_bro
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_busy_consumer_leaves_the_messages_of_all_partitions_to_idle_ones() {
+    let (trio, clients) = start(6, 1, SubscriptionMode::Shared).await;
+    let mut first = clients[0].open("first", 1).await.unwrap();
+    clients[1].publish(TOPIC, (0..40).map(keyed)).await;
+    let held = receive(&mut first, 1).await;
+
+    let mut second = clients[2].open("second", 2).await.unwrap();
+    let mut count = 0;
+    while count < 39 {
+        let messages = receive(&mut second, 1).await;
+        assert_eq!(clients[1].ack(&messages).await, vec![None; messages.len()]);
+        count += messages.len();
+    }
+    assert_eq!((held.len(), count), (1, 39));
+    assert!(first.next().now_or_never().is_none());
+
+    second.close().await;
+    assert_eq!(clients[1].ack(&held).await, [None]);
+    for key in 0..12 {
+        clients[1].publish(TOPIC, [keyed(key)]).await;
+        let messages = receive(&mut first, 1).await;
+        assert_eq!(clients[0].ack(&messages).await, [None]);
+    }
+    trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_a_lost_consumer_counts_deliveries_and_only_those_that_it_was_handed() {
     let (trio, clients) = start(1, 1, SubscriptionMode::Exclusive).await;
     for client in &clients {

@@ -1,6 +1,7 @@
 //! Tests of single properties. `model.rs` compares random operations with a model.
 
 mod change;
+mod floating;
 mod limits;
 mod model;
 mod prefetch;

@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
-use weir_core::delivery::{ConsumerId, Lease, Outstanding};
+use weir_core::delivery::{ConsumerId, CreditMode, Lease, Outstanding};
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::metadata::state::{Conditions, Obstacle};
 use weir_core::machine::partition::cursor::OffsetRange;
@@ -61,6 +61,8 @@ pub struct Update {
     pub unreadable: Vec<u64>,
     /// New limits, which replace the credit.
     pub outstanding: Option<Outstanding>,
+    /// Whether those limits follow the demand. The consumer then gets reports without asking.
+    pub credit_mode: CreditMode,
     /// Duration of the leases; it should not follow the first credit.
     pub lease: Option<Lease>,
     /// If true, the consumer holds at most one message of each lane from now on.

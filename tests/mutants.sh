@@ -306,6 +306,8 @@ mutate "closing: the first agreement deletes" core/tests::closing:: $metadata/cl
 mutate "closing: a queue is not sealed" engine/queues::tests::deletion broker/engine/src/subscribe/votes.rs 'if found.queue.is_none() {' 'if true {'
 mutate "closing: a consumer attaches during the vote" engine/queues::tests::deletion $dispatcher/inspection.rs 'found.open_closing().is_some()' 'found.id == 0'
 mutate "closing: dead letters are deleted with their queue" engine/queues::tests::deletion $dispatcher/inspection.rs 'may_owe && scope.has_dead_letters()' 'may_owe && false'
+mutate "closing: a deletion gives up refused dead letters" engine/queues::tests::deletion broker/engine/src/queues/delete.rs 'obstacle != Obstacle::Undecided &&' 'false &&'
+mutate "closing: a busy queue is never sealed" engine/queues::tests::deletion broker/engine/src/subscribe/votes.rs 'is_late && is_requested &&' 'false && is_requested &&'
 mutate "bindings: the reserve is used before its feature level" core/tests::routes:: $metadata/exchanges.rs 'self.feature_level() >= LEVEL_SAFEGUARDS' 'true'
 mutate "memory: a restart keeps the id of a topic" core/tests::memory:: $metadata/brokers.rs 'if has_restarted {' 'if false {'
 mutate "memory: a repeated record of a start replaces a topic" core/tests::memory:: $metadata/brokers.rs '.start() > Incarnation(' '.start() >= Incarnation('

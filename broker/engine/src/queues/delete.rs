@@ -10,7 +10,7 @@ use crate::subscribe::closing;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use weir_core::features::LEVEL_SAFEGUARDS;
 use weir_core::ids::SubscriptionId;
 use weir_core::machine::metadata::command::{CommandKind, DeleteQueue};
@@ -19,14 +19,21 @@ use weir_security::Session;
 
 /// Number of queues that are deleted at a time.
 pub(super) const DELETIONS_MAX: usize = 64;
-/// Time for which a deletion waits for the queue's leader and its dead letters.
-const VOTE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time for which a deletion waits for the queue's leader, or for a target of its dead letters.
+pub(super) const VOTE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time for which it waits while dead letters are moving.
+const MOVING_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn refusal(name: &str, obstacle: Obstacle) -> Error {
     let (kind, why) = match obstacle {
         Obstacle::InUse => (ErrorKind::Locked, "has consumers"),
         Obstacle::NotEmpty => (ErrorKind::Conflict, "is not empty"),
-        Obstacle::DeadLetters => (ErrorKind::Conflict, "has dead letters that are not moved yet"),
+        Obstacle::DeadLetters => (
+            ErrorKind::Invalid,
+            "has dead letters that their target does not take; make room there, or discard them \
+             with `weir topic delete`",
+        ),
+        Obstacle::MovingDeadLetters => (ErrorKind::Invalid, "is still moving dead letters; retry"),
         Obstacle::Undecided => (ErrorKind::NoAnswer, "has no leader that answers; retry"),
     };
     Error::new(kind, format!("queue {name} {why}"))
@@ -41,13 +48,22 @@ impl Queues {
         }
 
         let conditions = Conditions { if_unused: true, ..Default::default() };
-        match self.delete_if(&Session::broker(), found, conditions).await {
-            Err(error) if error.kind == ErrorKind::Locked => Ok(()),
-            outcome => outcome,
+        let queues = self.clone();
+        let found = found.clone();
+        let deletion =
+            tokio::spawn(
+                async move { queues.delete_if(&Session::broker(), &found, conditions).await },
+            );
+
+        // The consumer's connection must not wait for all dead letters.
+        match timeout(VOTE_TIMEOUT, deletion).await {
+            Ok(Ok(Err(error))) if error.kind != ErrorKind::Locked => Err(error),
+            _ => Ok(()),
         }
     }
 
-    /// Deletes a queue that was found for `Manage`, with its messages and bindings.
+    /// Deletes a queue that was found for `Manage`, with its messages and bindings. Unless it is
+    /// temporary, this fails with [`ErrorKind::Invalid`] while it owes dead letters.
     pub fn delete<'a>(
         &'a self,
         session: &'a Session,
@@ -100,26 +116,46 @@ impl Queues {
         }
         let delete = |(id, name): (u64, String)| async move {
             self.owners.remove(owner, id);
-            let _ = self.remove(&name, id).await;
+            if let Ok(Err(error)) = timeout(VOTE_TIMEOUT, self.remove(&name, id)).await {
+                tracing::debug!(queue = name, %error, "a temporary queue is deleted later");
+            }
         };
         futures::stream::iter(owned).for_each_concurrent(DELETIONS_MAX, delete).await;
         visibility::spread(&self.engine).await;
     }
 
-    /// Deletes the queue whose subscription has an id. Its dead letters are moved first, but cannot
-    /// prevent that: a queue without a leader, or with a full target, must be able to end.
+    /// Deletes the queue whose subscription has an id, once its dead letters are moved. They cannot
+    /// keep a temporary queue, which must end with its connection. A queue without a leader must be
+    /// able to end, too.
     pub(super) async fn remove(&self, name: &str, id: u64) -> Result<(), Error> {
+        self.remove_within(name, id, MOVING_TIMEOUT).await
+    }
+
+    /// As [`Self::remove`], with another limit of the time for which dead letters may be moving.
+    pub(super) async fn remove_within(
+        &self,
+        name: &str,
+        id: u64,
+        moving_timeout: Duration,
+    ) -> Result<(), Error> {
         let meta = self.engine.view.metadata();
         let queue = meta.subscription_by_id(SubscriptionId(id));
         if meta.feature_level() >= LEVEL_SAFEGUARDS
-            && queue.is_some_and(Subscription::has_dead_letters)
+            && let Some(queue) = queue.filter(|queue| queue.has_dead_letters())
         {
-            let Some(obstacle) = Box::pin(self.close(id, Conditions::default())).await? else {
-                return Ok(());
-            };
+            let closed = Box::pin(self.close(id, Conditions::default(), moving_timeout)).await?;
+            let Some(obstacle) = closed else { return Ok(()) };
+            if obstacle != Obstacle::Undecided && queue.owner().is_none() {
+                return Err(refusal(name, obstacle));
+            }
             tracing::warn!(queue = name, ?obstacle, "deleting a queue that may owe dead letters");
         }
 
+        self.discard(name, id).await
+    }
+
+    /// Deletes a queue without asking its leader.
+    pub(super) async fn discard(&self, name: &str, id: u64) -> Result<(), Error> {
         self.change(|_| Ok(CommandKind::DeleteQueue(DeleteQueue { name: name.into(), id }))).await
     }
 
@@ -128,22 +164,36 @@ impl Queues {
         if !has_votes || conditions == Conditions::default() {
             return self.remove(name, id).await;
         }
-        self.close(id, conditions).await?.map_or(Ok(()), |obstacle| Err(refusal(name, obstacle)))
+
+        let obstacle = self.close(id, conditions, MOVING_TIMEOUT).await?;
+        obstacle.map_or(Ok(()), |obstacle| Err(refusal(name, obstacle)))
     }
 
-    /// Repeats attempts while their obstacle may pass. Returns `None` once the queue is gone.
-    async fn close(&self, id: u64, conditions: Conditions) -> Result<Option<Obstacle>, Error> {
-        let deadline = Instant::now() + VOTE_TIMEOUT;
+    /// Repeats attempts while their obstacle may pass. Returns `None` once the queue is gone, and
+    /// otherwise the last obstacle that a leader has named.
+    async fn close(
+        &self,
+        id: u64,
+        conditions: Conditions,
+        moving_timeout: Duration,
+    ) -> Result<Option<Obstacle>, Error> {
+        let begun = Instant::now();
+        let mut deadline = begun + VOTE_TIMEOUT;
+        let mut named = Obstacle::Undecided;
         loop {
-            let obstacle = match closing::attempt(&self.engine, SubscriptionId(id), conditions)
-                .await
-            {
-                Err(error) if error.kind.class() == Class::Unavailable => Some(Obstacle::Undecided),
-                outcome => outcome?,
-            };
-            let may_pass = matches!(obstacle, Some(Obstacle::Undecided | Obstacle::DeadLetters));
-            if !may_pass || Instant::now() >= deadline {
-                return Ok(obstacle);
+            match closing::attempt(&self.engine, SubscriptionId(id), conditions).await {
+                Err(error) if error.kind.class() == Class::Unavailable => {}
+                Ok(Some(Obstacle::Undecided)) => {}
+                Ok(Some(Obstacle::DeadLetters)) => named = Obstacle::DeadLetters,
+                Ok(Some(Obstacle::MovingDeadLetters)) => {
+                    named = Obstacle::MovingDeadLetters;
+                    deadline = (Instant::now() + VOTE_TIMEOUT).min(begun + moving_timeout);
+                }
+                outcome => return outcome,
+            }
+
+            if Instant::now() >= deadline {
+                return Ok(Some(named));
             }
             sleep(PAUSE).await;
         }

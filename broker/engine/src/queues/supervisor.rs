@@ -2,16 +2,17 @@
 //! those that keep publishers waiting for a lost broker. It also tells connections about queues
 //! that they have lost.
 
-use super::delete::DELETIONS_MAX;
+use super::delete::{DELETIONS_MAX, VOTE_TIMEOUT};
 use super::state::Queues;
 use super::visibility::is_unreachable;
 use crate::engine::broker_of_temporary;
 use crate::error::{Error, ErrorKind};
 use crate::runtime::clock;
 use futures::StreamExt as _;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tokio::task::JoinSet;
 use weir_core::ids::{BrokerId, RaftGroupId, SubscriptionId, TopicId};
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::state::Subscription;
@@ -25,10 +26,24 @@ const SILENCE_MS_MAX: u64 = 3_000;
 /// Time within which a silent broker must answer a call to keep those queues.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// Why a temporary queue is deleted.
+#[derive(Clone, Copy)]
+enum End {
+    /// Its connection has ended.
+    Orphaned,
+    /// It is full. Its memory must be freed soon, also if dead letters are still moving.
+    Full,
+    /// Its broker is lost, and its dead letters with it.
+    Lost,
+}
+
 impl Queues {
     /// Runs for as long as the broker does.
     pub async fn supervise(self) {
         let mut reviewed = None;
+        // A deletion may wait for dead letters, and must not delay the later ones.
+        let mut deletions = JoinSet::<Vec<(u64, bool)>>::new();
+        let mut under_way = BTreeSet::new();
         for round in (0..REVIEW_INTERVALS).cycle() {
             tokio::select! {
                 () = clock::pause(INTERVAL) => {}
@@ -38,20 +53,53 @@ impl Queues {
             let (full, is_low) = self.engine.driver.inspect(read).await.unwrap_or_default();
             self.is_any_disk_low.store(is_low, Ordering::Relaxed);
             let Ok(meta) = self.engine.view.recent_metadata() else { continue };
-            let mut ended = Vec::from_iter(full.iter().filter_map(|id| self.give_up(&meta, *id)));
+
+            while let Some(outcomes) = deletions.try_join_next() {
+                for (id, is_deleted) in outcomes.expect("a deletion does not panic") {
+                    under_way.remove(&id);
+                    reviewed = reviewed.filter(|_| is_deleted);
+                }
+            }
+
+            let mut ended = Vec::new();
+            let full = full.iter().filter_map(|group| queue_of(&meta, *group));
+            for queue in full.filter(|queue| under_way.insert(queue.id)) {
+                self.report_full(queue);
+                ended.push((queue, End::Full));
+            }
             if reviewed.replace(meta.version) != Some(meta.version) || round == 0 {
                 self.owners.review(|id, name| end_of(&meta, id, name));
-                ended.extend(meta.subscriptions.values().filter(|queue| self.is_orphan(queue)));
+                let orphans = meta.subscriptions.values().filter(|queue| self.is_orphan(queue));
+                let orphans = orphans.filter(|queue| under_way.insert(queue.id));
+                ended.extend(orphans.map(|queue| (queue, End::Orphaned)));
             }
-            ended.extend(self.awaited_in_vain(&meta).await);
-            let deletions = ended.into_iter().map(|queue| self.remove(&queue.name, queue.id));
-            let deletions = futures::stream::iter(Vec::from_iter(deletions));
-            let outcomes: Vec<_> = deletions.buffer_unordered(DELETIONS_MAX).collect().await;
-            reviewed = reviewed.filter(|_| outcomes.iter().all(Result::is_ok));
+            let lost = self.awaited_in_vain(&meta).await;
+            let lost = lost.into_iter().filter(|queue| under_way.insert(queue.id));
+            ended.extend(lost.map(|queue| (queue, End::Lost)));
+            if !ended.is_empty() {
+                let ended =
+                    ended.into_iter().map(|(queue, end)| (queue.name.clone(), queue.id, end));
+                deletions.spawn(self.clone().delete_all(ended.collect()));
+            }
+
             if round == 0 {
                 self.engine.metrics.forget_deleted(&|| self.engine.view.metadata());
             }
         }
+    }
+
+    /// Deletes queues by their names and ids. Returns each id, and whether that queue is gone.
+    async fn delete_all(self, ended: Vec<(String, u64, End)>) -> Vec<(u64, bool)> {
+        let queues = &self;
+        let delete = |(name, id, end): (String, u64, End)| async move {
+            let deleted = match end {
+                End::Orphaned => queues.remove(&name, id).await,
+                End::Full => queues.remove_within(&name, id, VOTE_TIMEOUT).await,
+                End::Lost => queues.discard(&name, id).await,
+            };
+            (id, deleted.is_ok())
+        };
+        futures::stream::iter(ended).map(delete).buffer_unordered(DELETIONS_MAX).collect().await
     }
 
     /// Returns true if a topic is that of a temporary queue. It is not authorized.
@@ -121,18 +169,21 @@ impl Queues {
         queue.owner().is_some_and(|owner| owner.broker == here && !self.owners.is_open(owner))
     }
 
-    /// Tells the owner of a full queue, and returns that queue.
-    fn give_up<'a>(&self, meta: &'a Metadata, group: RaftGroupId) -> Option<&'a Subscription> {
-        let queue = meta.subscriptions.get(&meta.topic_of(group)?.name)?;
+    /// Tells the owner of a full queue.
+    fn report_full(&self, queue: &Subscription) {
+        let Some(owner) = queue.owner() else { return };
         let text = format!(
             "the temporary queue {} is full, and is deleted; consume faster, or use a queue that \
              is not exclusive",
             queue.name
         );
-        self.owners.report(queue.owner()?, Error::new(ErrorKind::BacklogFull, text));
+        self.owners.report(owner, Error::new(ErrorKind::BacklogFull, text));
         self.engine.metrics.rejected.with_label_values(&["QUEUE_FULL"]).inc();
-        Some(queue)
     }
+}
+
+fn queue_of(meta: &Metadata, group: RaftGroupId) -> Option<&Subscription> {
+    meta.subscriptions.get(&meta.topic_of(group)?.name).filter(|queue| queue.owner().is_some())
 }
 
 /// Returns the temporary queue of a topic, with the broker that has its only replica.

@@ -19,15 +19,18 @@ pub(crate) async fn attempt(
     id: SubscriptionId,
     conditions: Conditions,
 ) -> Result<Option<Obstacle>, Error> {
+    let other = |meta: &Metadata| Some(meta.subscription_by_id(id)?.open_closing()?.attempt);
+    if let Some(other) = other(&engine.view.metadata()) {
+        await_end(engine, id, other).await;
+    }
+
     let meta = engine.view.metadata();
     let Some(found) = meta.subscription_by_id(id) else { return Ok(None) };
     let groups = partitions(&meta, found).into_iter().map(|group| group.0).collect();
     let begin = BeginClosing { name: found.name.clone(), id: id.0, conditions, groups };
     let attempt = engine.propose(CommandKind::BeginClosing(begin)).await?;
 
-    let mut versions = engine.view.metadata.subscribe();
-    let ended = versions.wait_for(|meta| meta.last_id >= attempt && !is_open(meta, id, attempt));
-    if tokio::time::timeout(2 * ATTEMPT_TIMEOUT, ended).await.is_err() {
+    if !await_end(engine, id, attempt).await {
         return Ok(Some(Obstacle::Undecided));
     }
 
@@ -35,6 +38,13 @@ pub(crate) async fn attempt(
         let own = kept.closing.as_ref().filter(|closing| closing.attempt == attempt);
         own.map_or(Obstacle::Undecided, |closing| closing.obstacle())
     }))
+}
+
+/// Returns false if an attempt has not ended in time.
+async fn await_end(engine: &Engine, id: SubscriptionId, attempt: u64) -> bool {
+    let mut versions = engine.view.metadata.subscribe();
+    let ended = versions.wait_for(|meta| meta.last_id >= attempt && !is_open(meta, id, attempt));
+    tokio::time::timeout(2 * ATTEMPT_TIMEOUT, ended).await.is_ok()
 }
 
 fn is_open(meta: &Metadata, id: SubscriptionId, attempt: u64) -> bool {

@@ -468,7 +468,10 @@ impl Dispatcher {
                 let is_settled = self.questions.is_idle()
                     && !self.active.is_expected()
                     && self.unreadable.is_empty();
-                let _ = reply.send(inspection::obstacle(scope, delivery, conditions, is_settled));
+                let are_stuck = self.dead_letters.are_stuck(scope);
+                let obstacle =
+                    inspection::obstacle(scope, delivery, are_stuck, conditions, is_settled);
+                let _ = reply.send(obstacle);
             }
             ConsumerCommand::Update(id, update) => self.update(id, update),
             ConsumerCommand::Settle { items, reply } => self.settle(items, reply),

@@ -16,6 +16,9 @@ use weir_core::machine::metadata::state::{Closing, Conditions, Obstacle, Subscri
 const PAUSE: Duration = Duration::from_millis(20);
 /// Time for which an attempt waits for dead letters.
 const DEAD_LETTERS_TIMEOUT: Duration = Duration::from_millis(250);
+/// The same if a client deletes the queue and they are moving. A busy queue always has some, so it
+/// is sealed for the rest of that time.
+const SEALED_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Subscriptions {
     /// Takes part in every attempt. Never returns.
@@ -70,13 +73,17 @@ impl Subscriptions {
 
         let pending = closing.pending.iter().copied().map(RaftGroupId);
         let led = Vec::from_iter(pending.filter(|group| self.engine.view.serves(*group)));
-        let checks = led.iter().map(|group| self.check(found, closing, *group));
+        let is_late = begun.elapsed() >= DEAD_LETTERS_TIMEOUT;
+        let is_requested = closing.conditions.if_expired_at_ms.is_none();
+        let seals_early = is_late && is_requested && begun.elapsed() < SEALED_TIMEOUT;
+        let checks = led.iter().map(|group| self.check(found, closing, *group, seals_early));
         let outcomes = timeout(ATTEMPT_TIMEOUT, futures::future::join_all(checks)).await;
         for (group, outcome) in led.iter().zip(outcomes.unwrap_or_default()) {
             match outcome {
                 Ok(()) => vote.agreed.push(group.0),
                 Err(Obstacle::Undecided) => {}
-                Err(Obstacle::DeadLetters) if begun.elapsed() < DEAD_LETTERS_TIMEOUT => {}
+                Err(Obstacle::DeadLetters) if !is_late => {}
+                Err(Obstacle::MovingDeadLetters) if !is_late || seals_early => {}
                 Err(obstacle) => vote.set_obstacle(obstacle),
             }
         }
@@ -90,8 +97,12 @@ impl Subscriptions {
         found: &Subscription,
         closing: &Closing,
         group: RaftGroupId,
+        seals_early: bool,
     ) -> Result<(), Obstacle> {
-        self.inspect(found, closing.conditions, group).await?;
+        match self.inspect(found, closing.conditions, group).await {
+            Err(Obstacle::MovingDeadLetters) if seals_early => {}
+            outcome => outcome?,
+        }
         if found.queue.is_none() {
             return Ok(());
         }

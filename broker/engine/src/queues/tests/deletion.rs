@@ -103,6 +103,62 @@ fn a_deletion_moves_the_dead_letters_first() {
 }
 
 #[test]
+fn only_a_temporary_queue_is_deleted_while_a_target_refuses_its_dead_letters() {
+    for is_temporary in [false, true] {
+        run(1, async |rig| {
+            let quota = BacklogQuota { messages: 1, bytes: 0, refuse_publish: true };
+            let target =
+                rig.declare("target", |spec| spec.subscription.backlog_quota = Some(quota)).await;
+            let adjust = |spec: &mut QueueSpec| {
+                expire_to(spec, "", Some("target"));
+                spec.is_temporary = is_temporary;
+            };
+            let queue = rig.declare("q", adjust).await;
+            rig.publish("q", &vec![Record::default(); 3]).await.unwrap();
+
+            let delete = || rig.delete(&queue, Conditions::default());
+            let expected = if is_temporary { Ok(()) } else { Err(ErrorKind::Invalid) };
+            assert_eq!(tokio::join!(delete(), delete()), (expected, expected));
+            assert_eq!(rig.taken("q").is_none(), is_temporary);
+
+            rig.delete(&target, Conditions::default()).await.unwrap();
+            assert_eq!((delete().await, rig.taken("q")), (Ok(()), None));
+        });
+    }
+}
+
+#[test]
+fn a_queue_that_keeps_making_dead_letters_is_deleted_and_loses_none() {
+    for (is_temporary, backlog) in [(false, 0), (false, 3_000), (true, 3_000)] {
+        run(1, async |rig| {
+            rig.declare("target", |_| ()).await;
+            let adjust = |spec: &mut QueueSpec| {
+                expire_to(spec, "", Some("target"));
+                spec.is_temporary = is_temporary;
+            };
+            let queue = rig.declare("q", adjust).await;
+            for _ in 0..backlog / 1_000 {
+                rig.publish("q", &vec![Record::default(); 1_000]).await.unwrap();
+            }
+
+            let mut confirmed = backlog;
+            let publish = async {
+                while rig.taken("q").is_some() {
+                    confirmed += u64::from(rig.publish("q", &[Record::default()]).await.is_ok());
+                    sleep(1).await;
+                }
+            };
+            let delete = async {
+                sleep(100).await;
+                rig.delete(&queue, Conditions::default()).await.unwrap();
+            };
+            tokio::join!(publish, delete);
+            assert_eq!(rig.taken("target"), Some(confirmed));
+        });
+    }
+}
+
+#[test]
 fn an_attempt_that_a_leader_never_answers_ends_and_frees_its_queue() {
     run(1, async |rig| {
         let id = rig.declare("q", |_| ()).await.subscription.id;

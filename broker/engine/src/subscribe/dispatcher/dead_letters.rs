@@ -88,6 +88,11 @@ impl DeadLetters {
         }
     }
 
+    /// Returns true if none can be moved, or if the last move has failed.
+    pub(super) fn are_stuck(&self, scope: &Scope) -> bool {
+        are_held(scope) || !self.backoff.is_zero()
+    }
+
     pub(super) fn is_moving(&self, offset: u64) -> bool {
         self.offsets.contains(&offset)
     }
@@ -115,9 +120,7 @@ impl DeadLetters {
         results: &Results,
         partition: &PartitionReader,
     ) -> Result<(), Error> {
-        // a restore pauses a queue until the bindings of its exchange exist
-        let is_held = scope.spec.paused && scope.dead_letter_exchange().is_some();
-        if is_held || delivery.exhausted(0).next().is_none() {
+        if are_held(scope) || delivery.exhausted(0).next().is_none() {
             return Ok(());
         }
         let keeps_order = scope.dead_letter_exchange().is_some()
@@ -228,6 +231,11 @@ impl DeadLetters {
             );
         }
     }
+}
+
+/// A restore pauses a queue until the bindings of its exchange exist.
+fn are_held(scope: &Scope) -> bool {
+    scope.spec.paused && scope.dead_letter_exchange().is_some()
 }
 
 fn drop_message(scope: &Scope, delivery: &mut Delivery, acks: &mut AckWriter, offset: u64) {

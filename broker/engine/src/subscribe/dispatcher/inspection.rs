@@ -20,10 +20,12 @@ pub(super) fn check_open(scope: &Scope) -> Result<(), Error> {
 }
 
 /// Returns what stands against a deletion now. `is_settled` is false while consumers of an earlier
-/// leader may return, or undecodable batches are being moved.
+/// leader may return, or undecodable batches are being moved. `are_stuck` is true if dead letters
+/// cannot be moved now.
 pub(super) fn obstacle(
     scope: &Scope,
     delivery: &Delivery,
+    are_stuck: bool,
     conditions: Conditions,
     is_settled: bool,
 ) -> Option<Obstacle> {
@@ -47,7 +49,7 @@ pub(super) fn obstacle(
     let has_expired = delivery.next_expiry_ms().is_some_and(|ms| ms <= engine.view.stamp_ms());
     let may_owe = is_reading || has_expired || delivery.exhausted(0).next().is_some();
     if may_owe && scope.has_dead_letters() {
-        return Some(Obstacle::DeadLetters);
+        return Some(if are_stuck { Obstacle::DeadLetters } else { Obstacle::MovingDeadLetters });
     }
     (!is_settled).then_some(Obstacle::Undecided)
 }

@@ -6,7 +6,7 @@ use weir_amqp_client::methods::*;
 use weir_amqp_client::{
     ContentHeader, Frame, Method, Payload, Properties, Table, Value, short, table,
 };
-use weir_harness::eventually_is;
+use weir_harness::{eventually, eventually_is};
 use weir_security::settings::Declare;
 
 const MIB: &[u8] = &[0; 1 << 20];
@@ -238,5 +238,32 @@ async fn no_confirmed_mandatory_message_is_lost_to_a_deletion_if_empty() {
         let is_confirmed = matches!(answer.method(), Method::BasicAck(_));
         assert_ne!(is_confirmed, deleter.next().await.is_ok(), "after {delay_ms} ms");
     }
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_queue_whose_dead_letters_are_refused_is_deleted_only_as_a_topic() {
+    let broker = single().await;
+    let mut client = connect(&broker.running).await;
+    let bounded = [("x-max-length", Value::I32(1)), ("x-overflow", Value::Text(b"reject-publish"))];
+    client.declare("full", &bounded).await.unwrap();
+    store(&mut client, "full", "first").await;
+    let expiring = [
+        ("x-message-ttl", Value::I32(0)),
+        ("x-dead-letter-exchange", Value::Text(b"")),
+        ("x-dead-letter-routing-key", Value::Text(b"full")),
+    ];
+    client.declare("q", &expiring).await.unwrap();
+    store(&mut client, "q", "owed").await;
+    eventually("it has expired", async || client.declare("q", &expiring).await.unwrap() == 0).await;
+
+    let refusal =
+        client.call(QueueDelete { queue: short("q"), ..Default::default() }).await.err().unwrap();
+    assert!(refusal.0 == 406 && refusal.1.contains("`weir topic delete`"), "{refusal:?}");
+
+    let mut admin = weir_proto::v1::admin_client::AdminClient::new(broker.operator().await);
+    let request = weir_proto::v1::DeleteRequest { name: "default/q".into(), ..Default::default() };
+    admin.delete_topic(request).await.unwrap();
+    assert!(!broker.running.view.metadata().subscriptions.contains_key("default/q"));
     broker.running.stop().await;
 }

@@ -25,8 +25,10 @@ pub enum Obstacle {
     InUse = 1,
     /// A message waits for a consumer.
     NotEmpty = 2,
-    /// A dead letter is not stored in its target yet.
+    /// The target of a dead letter does not take it.
     DeadLetters = 3,
+    /// Dead letters are being moved.
+    MovingDeadLetters = 4,
 }
 
 /// The last attempt to delete a subscription.

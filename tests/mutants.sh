@@ -308,6 +308,8 @@ mutate "closing: a consumer attaches during the vote" engine/queues::tests::dele
 mutate "closing: dead letters are deleted with their queue" engine/queues::tests::deletion $dispatcher/inspection.rs 'may_owe && scope.has_dead_letters()' 'may_owe && false'
 mutate "closing: a deletion gives up refused dead letters" engine/queues::tests::deletion broker/engine/src/queues/delete.rs 'obstacle != Obstacle::Undecided &&' 'false &&'
 mutate "closing: a busy queue is never sealed" engine/queues::tests::deletion broker/engine/src/subscribe/votes.rs 'is_late && is_requested &&' 'false && is_requested &&'
+mutate "closing: delayed messages do not count" engine/queues::tests::deletion $metadata/closing.rs '[groups, schedule].concat()' '[groups, &schedule[..0]].concat()'
+mutate "closing: a new log of delayed messages is ignored" engine/queues::tests::deletion $metadata/closing.rs 'log.id > vote.attempt' 'log.id == vote.attempt'
 mutate "bindings: the reserve is used before its feature level" core/tests::routes:: $metadata/exchanges.rs 'self.feature_level() >= LEVEL_SAFEGUARDS' 'true'
 mutate "memory: a restart keeps the id of a topic" core/tests::memory:: $metadata/brokers.rs 'if has_restarted {' 'if false {'
 mutate "memory: a repeated record of a start replaces a topic" core/tests::memory:: $metadata/brokers.rs '.start() > Incarnation(' '.start() >= Incarnation('

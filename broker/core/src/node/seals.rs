@@ -8,10 +8,12 @@ use crate::machine::metadata::index::Metadata;
 use crate::node::Node;
 use crate::replica::Replica;
 
-/// Id of the open attempt to delete the queue of a partition.
+/// Id of the open attempt to delete the queue whose messages, or delayed ones, a partition has.
 fn closing_attempt(meta: &Metadata, group: RaftGroupId) -> Option<u64> {
-    let queue = meta.subscriptions.get(&meta.topic_of(group)?.name)?;
-    Some(queue.open_closing()?.attempt)
+    let topic = meta.topic_of(group)?;
+    let is_schedule = !topic.spec.schedule_for.is_empty();
+    let name = if is_schedule { &topic.spec.schedule_for } else { &topic.name };
+    Some(meta.subscriptions.get(name)?.open_closing()?.attempt)
 }
 
 /// Returns true if a holder may rely on a seal. A seal names only the latest of its holders.

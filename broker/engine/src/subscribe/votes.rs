@@ -3,6 +3,7 @@
 use super::Subscriptions;
 use super::closing::ATTEMPT_TIMEOUT;
 use super::dispatcher::{ConsumerCommand, Resolved};
+use super::positions;
 use crate::auth::access::Needs;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -41,14 +42,16 @@ impl Subscriptions {
     /// Votes until an attempt has ended.
     async fn take_part(self, id: SubscriptionId, attempt: u64) {
         let begun = Instant::now();
-        let mut sealed = None;
+        let mut sealed = BTreeSet::new();
         loop {
             let meta = self.engine.view.metadata();
             let Some(found) = meta.subscription_by_id(id) else { break };
             let Some(closing) = found.open_closing().filter(|c| c.attempt == attempt) else {
                 break;
             };
-            sealed = found.queue.as_ref().and_then(|_| meta.group_of(&found.name, 0));
+            if found.queue.is_some() {
+                sealed.extend(closing.pending.iter().copied().map(RaftGroupId));
+            }
 
             let vote = self.vote(found, closing, begun).await;
             let has_vote = vote.obstacle.is_some() || !vote.agreed.is_empty();
@@ -58,7 +61,7 @@ impl Subscriptions {
         }
 
         // The core would do this only at its next check. The call fails if the broker stops.
-        if let Some(group) = sealed {
+        for group in sealed {
             let _ = self.engine.driver.update(move |node| node.lift_seal(group)).await;
         }
     }
@@ -119,6 +122,11 @@ impl Subscriptions {
     ) -> Result<(), Obstacle> {
         let meta = self.engine.view.recent_metadata().or(Err(Obstacle::Undecided))?;
         let topic = meta.topic_of(group).ok_or(Obstacle::Undecided)?;
+        if !topic.spec.schedule_for.is_empty() {
+            let position = meta.subscriptions.get(&topic.name).ok_or(Obstacle::Undecided)?;
+            return self.inspect_schedule(group, SubscriptionId(position.id)).await;
+        }
+
         // Without its grants a subscription delivers and moves nothing, and must still expire.
         let needs = Needs::of(&meta, found, &topic.name);
         if conditions.if_expired_at_ms.is_some()
@@ -139,5 +147,19 @@ impl Subscriptions {
         let sent = dispatcher.send(ConsumerCommand::Inspect(conditions, reply)).await;
         sent.or(Err(Obstacle::Undecided))?;
         answer.await.unwrap_or(Some(Obstacle::Undecided)).map_or(Ok(()), Err)
+    }
+
+    /// Fails if a delayed message is neither published nor cancelled.
+    async fn inspect_schedule(
+        &self,
+        group: RaftGroupId,
+        position: SubscriptionId,
+    ) -> Result<(), Obstacle> {
+        let cursor = positions::cursor(&self.engine, group, position).await;
+        let (_, cursor) = cursor.or(Err(Obstacle::Undecided))?;
+        let log = self.engine.view.partition(group).ok_or(Obstacle::Undecided)?;
+
+        let is_empty = cursor.next_unacked(cursor.position()) >= log.tail.high_watermark();
+        if is_empty { Ok(()) } else { Err(Obstacle::NotEmpty) }
     }
 }

@@ -4,9 +4,14 @@
 use super::command::{
     Answer, BeginClosing, DeleteQueue, ExpireSubscription, MetadataError, VoteOnClosing, invalid,
 };
-use super::state::{Closing, MetadataState, Obstacle};
+use super::state::{Closing, Conditions, MetadataState, Obstacle, Topic};
 
 impl MetadataState {
+    /// The log of a queue's delayed messages, if they count for the conditions of its deletion.
+    pub fn counted_schedule(&self, queue: &str, conditions: Conditions) -> Option<&Topic> {
+        self.schedule_of(self.topics.get(queue)?).filter(|_| conditions.if_empty)
+    }
+
     pub(super) fn begin_closing(&mut self, change: &BeginClosing) -> Result<Answer, MetadataError> {
         let BeginClosing { name, id, conditions, groups } = change;
         if groups.is_empty() {
@@ -19,11 +24,14 @@ impl MetadataState {
             self.check_only_a_queue(found)?;
         }
 
+        let schedule = self.counted_schedule(name, *conditions).map_or(&[][..], |log| &log.groups);
+        let pending = [groups, schedule].concat();
+
         let attempt = self.take_id();
         self.subscriptions[name].closing = Some(Box::new(Closing {
             attempt,
             conditions: *conditions,
-            pending: groups.clone(),
+            pending,
             obstacle: Obstacle::Undecided.into(),
         }));
         Ok(Answer::Closing(attempt))
@@ -46,7 +54,13 @@ impl MetadataState {
 
         let name = vote.name.clone();
         let id = found.id;
-        let deleted = match closing.conditions.if_expired_at_ms {
+        let conditions = closing.conditions;
+        // Nobody has inspected a log of delayed messages that is newer than the attempt.
+        if self.counted_schedule(&name, conditions).is_some_and(|log| log.id > vote.attempt) {
+            return Answer::Done;
+        }
+
+        let deleted = match conditions.if_expired_at_ms {
             Some(at_ms) => self.expire_subscription(&ExpireSubscription { name, at_ms }),
             None => self.delete_queue(&DeleteQueue { name, id }),
         };

@@ -1,6 +1,7 @@
 //! Deletions on conditions, and the dead letters that a queue owes when it ends.
 
 use super::*;
+use crate::schedule;
 use crate::subscribe::{Receives, SubscriptionPartition};
 use std::collections::BTreeSet;
 use weir_core::machine::metadata::command::{BeginClosing, CommandKind};
@@ -40,6 +41,41 @@ fn of_a_publish_and_a_deletion_if_empty_exactly_one_succeeds() {
         })
     };
     assert_eq!(BTreeSet::from_iter((0..60).map(race)).len(), 2, "each wins at times");
+}
+
+#[test]
+fn of_a_delayed_publish_and_a_deletion_if_empty_at_most_one_succeeds() {
+    let if_empty = Conditions { if_empty: true, ..Default::default() };
+    let race = |has_log: bool, delay_ms| {
+        run(delay_ms, async |rig| {
+            let queue = rig.declare("q", |_| ()).await;
+            let session = Session::default();
+            let schedule = |due_ms| {
+                let messages = vec![(Record::default(), due_ms)];
+                rig.broker.schedules.add(&session, "default/q", 0, 0, messages, None)
+            };
+            if has_log {
+                let topic_id = queue.subscription.topic_id;
+                schedule::log::prepare(&rig.broker.engine, "default/q", topic_id).await.unwrap();
+                sleep(1_000).await;
+            }
+
+            let publish = async {
+                sleep(delay_ms).await;
+                schedule(rig.broker.engine.view.stamp_ms() + 60_000).await.is_ok()
+            };
+            let (is_published, deleted) = tokio::join!(publish, rig.delete(&queue, if_empty));
+            assert_eq!(deleted.err(), is_published.then_some(ErrorKind::Conflict), "{delay_ms} ms");
+            if is_published {
+                schedule(0).await.unwrap();
+            }
+            is_published
+        })
+    };
+    for has_log in [false, true] {
+        let winners = BTreeSet::from_iter((0..60).map(|delay_ms| race(has_log, delay_ms)));
+        assert_eq!(winners.len(), 2, "each wins at times");
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ pub struct Conditions {
     /// No consumer is attached.
     #[prost(bool, tag = "1")]
     pub if_unused: bool,
-    /// No message waits for a consumer.
+    /// No message waits for a consumer, or for its delivery time.
     #[prost(bool, tag = "2")]
     pub if_empty: bool,
     /// The subscription has expired at this time, ms since the epoch. Without it, the subscription
@@ -23,7 +23,7 @@ pub enum Obstacle {
     Undecided = 0,
     /// The subscription has a consumer, or had one too recently to expire.
     InUse = 1,
-    /// A message waits for a consumer.
+    /// A message waits for a consumer, or for its delivery time.
     NotEmpty = 2,
     /// The target of a dead letter does not take it.
     DeadLetters = 3,

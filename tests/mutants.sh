@@ -279,6 +279,7 @@ mutate "floating credit: nothing is read without a window" core/tests::floating:
 mutate "floating credit: a drain does not wait for it" core/tests::floating:: $core/delivery/queue.rs '|| self.awaits_credit(id, end)' ''
 mutate "floating credit: each partition has a window" gateway/a_busy_consumer_leaves broker/gateway/src/receive/shares.rs 'self.may_float &&' 'self.may_float && false &&'
 mutate "floating credit: an idle partition keeps it" gateway/a_busy_consumer_leaves broker/gateway/src/receive/shares/floating.rs 'self.open.values_mut().filter(|share| is_chosen(share))' 'self.open.values_mut().filter(|share| is_chosen(share) && false)'
+mutate "queue: an unsettled message returns without doubt" core/delivery::tests::queue:: $core/delivery/window.rs 'slot.is_in_doubt = true;' 'slot.is_in_doubt = false;' 
 mutate "queue: a burst overflows before it is delivered" engine/subscribe::tests::queues $dispatcher/limits.rs 'if !self.serves_first {' 'if true {'
 mutate "transaction: a reservation overtakes its key" core/delivery:: $core/delivery/lanes.rs '*first < offset' '*first > offset'
 mutate "suspects are delivered together" core/delivery:: $core/delivery/suspects.rs 'consumer.gate == Gate::Removed' 'consumer.gate != Gate::Removed'

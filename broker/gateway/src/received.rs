@@ -31,6 +31,8 @@ pub struct ReceivedMessage {
     pub delivery_attempt: u32,
     /// Whether it may have been delivered before.
     pub is_redelivered: bool,
+    /// Whether an earlier consumer may have processed it without settling it.
+    pub is_in_doubt: bool,
     /// Time at which the leader appended the message, in ms since the epoch.
     pub append_time_ms: u64,
     /// The message.
@@ -169,6 +171,7 @@ impl Source {
             lease: message.lease,
             delivery_attempt: message.delivery_attempt,
             is_redelivered: message.redelivered,
+            is_in_doubt: message.in_doubt,
             append_time_ms: message.append_time_ms,
             record: message.message.unwrap_or_default().into(),
             ..Default::default()
@@ -191,6 +194,7 @@ impl Source {
                 offset,
                 delivery_attempt,
                 is_redelivered: message.is_redelivered,
+                is_in_doubt: message.is_in_doubt,
                 append_time_ms,
                 record,
             }

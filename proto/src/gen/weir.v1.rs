@@ -421,6 +421,10 @@ pub struct ReceivedMessage {
     /// True if the message may have been delivered before. Only StreamingPull sets it.
     #[prost(bool, tag = "70")]
     pub redelivered: bool,
+    /// True if a consumer may have processed the message, although that did not count as a failed
+    /// delivery. Unlike `redelivered`, it is not set by a release.
+    #[prost(bool, tag = "71")]
+    pub in_doubt: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReceiveRequest {

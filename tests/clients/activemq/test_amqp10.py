@@ -13,7 +13,7 @@ from proton.utils import (
     SendException,
     SyncRequestResponse,
 )
-from servers import IS_WEIR, PATIENCE, unique
+from servers import IS_WEIR, PATIENCE, port_of, unique, weir
 
 
 @pytest.fixture
@@ -73,6 +73,27 @@ def test_a_modified_delivery_counts_as_failed_and_a_released_one_does_not(connec
     receiver.fetcher.unsettled[0].local.failed = True
     receiver.settle(Delivery.MODIFIED)
     assert receiver.receive().delivery_count == 1
+
+
+@pytest.mark.differs("ActiveMQ also counts what a closed connection has only prefetched")
+def test_a_message_counts_as_redelivered_after_a_stop_but_not_after_its_consumer_has_closed(tmp_path):
+    def receive(broker):
+        connection = BlockingConnection(f"amqp://127.0.0.1:{port_of(broker['amqp'])}", timeout=PATIENCE)
+        return connection, connection.create_receiver("jobs")
+
+    with weir(tmp_path, "--amqp=0") as [broker]:
+        connection, receiver = receive(broker)
+        fill(connection, "jobs", "job")
+        for _ in range(2):
+            assert receiver.receive().delivery_count == 0
+            connection.close()
+            connection, receiver = receive(broker)
+        assert receiver.receive().delivery_count == 0
+
+    with weir(tmp_path, "--amqp=0") as [broker]:
+        connection, receiver = receive(broker)
+        assert receiver.receive().delivery_count == 1
+        connection.close()
 
 
 def test_a_selector_and_a_browser_leave_messages_in_their_queue(connect):

@@ -252,6 +252,9 @@ impl Delivery {
         let Some(consumer) = self.consumers.remove(id) else { return };
         self.pool.choices.remove(&id);
         let is_held = |slot: &Slot| slot.is_leased_to(id);
+        if consumer.leased > 0 {
+            self.window.mark_in_doubt(|slot| is_held(slot) && slot.is_started);
+        }
         match (consumer.lease, how) {
             (Lease::Lasting { .. }, _) => {}
             (_, Return::Failed { delay_ms }) => self.end_lost(id, delay_ms),
@@ -337,6 +340,7 @@ impl Delivery {
             rank,
             is_started: false,
             is_suspect: false,
+            is_in_doubt: false,
             suspicion: Suspicion::None,
         });
         self.add_ready(offset);

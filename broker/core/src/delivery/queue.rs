@@ -188,6 +188,11 @@ impl Delivery {
         self.take_back(id, ranges);
     }
 
+    /// Returns true if an earlier consumer may have processed a message without settling it.
+    pub fn is_in_doubt(&self, offset: u64) -> bool {
+        offset < self.assumed_end || self.window.get(offset).is_some_and(|slot| slot.is_in_doubt)
+    }
+
     /// Returns true if a leased message may have been delivered before this lease.
     pub fn is_redelivered(&self, offset: u64) -> bool {
         let is_repeated =

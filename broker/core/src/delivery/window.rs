@@ -62,6 +62,8 @@ pub(super) struct Slot {
     pub(super) is_started: bool,
     /// True if one of its leases has expired or lost its connection under this leader.
     pub(super) is_suspect: bool,
+    /// True if a consumer has left without settling it, under this leader.
+    pub(super) is_in_doubt: bool,
     pub(super) suspicion: Suspicion,
 }
 
@@ -223,6 +225,12 @@ impl Window {
         for slot in self.slots.iter_mut().filter(|slot| !slot.is_suspect && is_chosen(slot)) {
             slot.is_suspect = true;
             self.suspects += 1;
+        }
+    }
+
+    pub(super) fn mark_in_doubt(&mut self, is_chosen: impl Fn(&Slot) -> bool) {
+        for slot in self.slots.iter_mut().filter(|slot| is_chosen(slot)) {
+            slot.is_in_doubt = true;
         }
     }
 

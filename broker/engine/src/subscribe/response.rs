@@ -31,6 +31,8 @@ pub struct Message {
     pub delivery_attempt: u32,
     /// Whether it may have been delivered before.
     pub is_redelivered: bool,
+    /// Whether an earlier consumer may have processed it without settling it.
+    pub is_in_doubt: bool,
     /// Time at which the leader appended the message, in ms since the epoch.
     pub append_time_ms: u64,
     /// Id of the subscription.

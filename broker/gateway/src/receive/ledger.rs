@@ -86,6 +86,17 @@ impl Ledger {
         }
     }
 
+    /// Returns all unsettled deliveries as ones that nobody has seen.
+    pub fn release_all(&self) {
+        for account in self.state.lock().accounts.values_mut() {
+            let mut ranges = Vec::new();
+            for offset in std::mem::take(&mut account.held) {
+                OffsetRange::one(offset).push_to(&mut ranges);
+            }
+            account.unsent.extend(Settlement::Release.of(ranges));
+        }
+    }
+
     /// Forgets a delivery that a transaction has acknowledged.
     pub fn forget(&self, id: &AckId) {
         if let Some(account) = self.state.lock().accounts.get_mut(&key(id)) {

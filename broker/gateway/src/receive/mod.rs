@@ -327,6 +327,7 @@ impl Shared {
             // Messages that were never handed out are released first, so that they do not count.
             // The report follows the last of them.
             let released = async {
+                requests.send(Order::default()).await; // or released messages would return at once
                 while let Some(update) = self.ledger.next_update(key) {
                     requests.post(update).await;
                 }

@@ -323,12 +323,10 @@ impl Outbox {
         };
         while let Some((message, held)) = flow.waiting.pop_front_if(|_| flow.credit > 0) {
             bytes.clear();
-            write_message(
-                &message.record,
-                message.delivery_attempt.saturating_sub(1),
-                !message.is_redelivered,
-                &mut bytes,
-            );
+            // JMS derives `JMSRedelivered` from this count alone.
+            let failures =
+                message.delivery_attempt.saturating_sub(1).max(message.is_in_doubt.into());
+            write_message(&message.record, failures, !message.is_redelivered, &mut bytes);
             let id = self.transfer(wire, (handle, flow), &bytes, Some(&held), &mut frames);
             if !flow.is_presettled {
                 flow.held += 1;

@@ -191,6 +191,8 @@ impl Outgoing {
         outbox.close_flow(self.handle);
         if let Origin::Consumer(consumer) = self.origin {
             consumer.sync().await;
+            // JMS settles what its application has seen before it closes a link.
+            let how = if how == Leaving::Asked { Leaving::Released } else { how };
             let _ = consumer.close(how).await;
         }
         self.tied

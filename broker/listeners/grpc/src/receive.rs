@@ -162,6 +162,7 @@ fn encode(
 pub(crate) fn received(message: ReceivedMessage) -> v1::ReceivedMessage {
     v1::ReceivedMessage {
         redelivered: message.is_redelivered,
+        in_doubt: message.is_in_doubt,
         partition: message.partition,
         offset: message.offset,
         delivery_attempt: message.delivery_attempt,

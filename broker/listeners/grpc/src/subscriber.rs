@@ -79,6 +79,7 @@ fn message(message: Message) -> v1::ReceivedMessage {
         ack_id: String::new(),
         lease: message.lease,
         redelivered: message.is_redelivered,
+        in_doubt: message.is_in_doubt,
     }
 }
 
@@ -365,7 +366,7 @@ mod tests {
             let record = Record { key, value, headers, timestamp_ms };
             Message {
                 topic, partition, offset, delivery_attempt, append_time_ms, subscription_id, record,
-                lease: u64::MAX, is_redelivered: true,
+                lease: u64::MAX, is_redelivered: true, is_in_doubt: true,
             }
         }
     }

@@ -27,6 +27,8 @@ pub trait Sink: Clone + Send + 'static {
 pub enum Leaving {
     /// Its client has asked for that.
     Asked,
+    /// As `Asked`, and its client has only prefetched the messages that it leaves unsettled.
+    Released,
     /// Its connection is lost, so its unsettled deliveries count as failed.
     Lost,
     /// The broker stops. Its client is expected at another one, so the queue remains.
@@ -156,6 +158,9 @@ async fn pass_on(
             }
         }
     };
+    if how == Leaving::Released {
+        receiver.ledger().release_all();
+    }
     receiver.set_clean(how != Leaving::Lost);
     receiver.detach().await;
     how

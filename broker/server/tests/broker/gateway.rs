@@ -429,6 +429,7 @@ async fn only_a_lost_consumer_counts_deliveries_and_only_those_that_it_was_hande
             assert_eq!(client.open("other", 1).await.err().unwrap().kind, ErrorKind::Exclusive);
             let received = receiver.next().await.unwrap();
             assert_eq!(received.messages[0].delivery_attempt, attempt, "{step}");
+            assert_eq!(received.messages[0].is_in_doubt, step != "close", "{step}");
             receiver.set_clean(step == "close");
             match step {
                 "unseen" => drop((receiver, received)),

@@ -108,6 +108,16 @@ fn only_a_first_delivery_is_not_marked_as_redelivered() {
 }
 
 #[test]
+fn a_message_is_in_doubt_if_its_consumer_leaves_without_releasing_it() {
+    let mut d = attached(plain(Mode::Shared));
+    (0..2).for_each(|_| d.feed(0, 0));
+    d.grants(0, 100);
+    d.take_back(1, &[range(1, 2)]);
+    d.leave(1);
+    assert_eq!([0, 1].map(|offset| d.is_in_doubt(offset)), [true, false]);
+}
+
+#[test]
 fn a_passive_consumer_is_not_counted_and_receives_nothing() {
     let mut d = with(&[sharing(Sharing::Alone)], 3);
     d.attach_passive(2, "c2");

@@ -128,13 +128,14 @@ impl Outgoing {
             let has_topic = pattern::is_pattern(&scope.spec.topic);
             (scope.partition(), if has_topic { scope.topic.clone() } else { String::new() })
         });
+        let is_inherited = scope.delivered_before.contains(ahead.batch.term, grant.offset);
         self.messages.push(Message {
             topic: topic.clone(),
             partition: *partition,
             offset: grant.offset,
             delivery_attempt: grant.delivery_attempt,
-            is_redelivered: scope.delivered_before.contains(ahead.batch.term, grant.offset)
-                || delivery.is_redelivered(grant.offset),
+            is_redelivered: is_inherited || delivery.is_redelivered(grant.offset),
+            is_in_doubt: is_inherited || delivery.is_in_doubt(grant.offset),
             append_time_ms: ahead.batch.append_time_ms,
             subscription_id: scope.subscription.0,
             lease: scope.lease_of(delivery, grant.offset).unwrap_or(0),

@@ -122,6 +122,7 @@ fn only_the_crash_of_a_leader_that_has_delivered_flags_undelivered_messages() {
             sleep(1_000).await;
             let messages = received(&mut inlet).await;
             assert_eq!(Vec::from_iter(messages.iter().map(|m| m.is_redelivered)), expected);
+            assert_eq!(Vec::from_iter(messages.iter().map(|m| m.is_in_doubt)), expected);
         });
     }
 }

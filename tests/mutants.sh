@@ -312,6 +312,8 @@ mutate "closing: a busy queue is never sealed" engine/queues::tests::deletion br
 mutate "closing: delayed messages do not count" engine/queues::tests::deletion $metadata/closing.rs '[groups, schedule].concat()' '[groups, &schedule[..0]].concat()'
 mutate "closing: a new log of delayed messages is ignored" engine/queues::tests::deletion $metadata/closing.rs 'log.id > vote.attempt' 'log.id == vote.attempt'
 mutate "bindings: the reserve is used before its feature level" core/tests::routes:: $metadata/exchanges.rs 'self.feature_level() >= LEVEL_SAFEGUARDS' 'true'
+mutate "bindings: a checkpoint forgets the readers" core/tests::routes:: $metadata/state/routes.rs 'routes.bind(binding, BoundBy::Reader)' 'routes.bind(binding, BoundBy::Client)'
+mutate "bindings: a reader makes a topic optional for others" core/tests::routes:: $metadata/routing.rs 'common.is_optional &= way.is_optional' 'common.is_optional |= way.is_optional'
 mutate "memory: a restart keeps the id of a topic" core/tests::memory:: $metadata/brokers.rs 'if has_restarted {' 'if false {'
 mutate "memory: a repeated record of a start replaces a topic" core/tests::memory:: $metadata/brokers.rs '.start() > Incarnation(' '.start() >= Incarnation('
 mutate "memory: subscriptions stay with the lost topic" core/tests::memory:: $metadata/memory.rs 'topic_id = topic.id;' 'topic_id = old.id;'
@@ -335,6 +337,7 @@ mutate "memory: a single large message never yields" scenarios/memory:: $sizes '
 
 queues=broker/listeners/queues/src
 mutate "confirm: a refused message is confirmed" gateway/a_burst_to_a_full_queue $queues/publisher.rs 'outcome = Err(error);' 'outcome = Ok(());'
+mutate "confirm: a message that only optional topics refuse is confirmed" gateway/what_a_reader_has_bound $queues/publisher.rs 'outcome = outcome.and(Err(error));' '' 
 mutate "confirm: a connection that has lost a message closes in good order" gateway/has_lost_a_message $queues/conversation.rs '(End::Asked | End::Lost, Err(why))' '(End::Lost, Err(why))'
 mutate "settlement: a cumulative one takes later deliveries" queues/unsettled:: $queues/unsettled.rs 'self.take_range(..tag)' 'self.take_range(..)'
 mutate "commit: it lacks its acknowledgements" gateway/gets_rejections_and_transactions $queues/transaction.rs 'acks.push(ack);' 'drop(ack);'

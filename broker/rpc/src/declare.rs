@@ -281,9 +281,11 @@ pub async fn check_forwarded(command: &Command, filters: &Filters) -> Result<(),
         Some(CommandKind::DeleteQueue(change)) => full_name(&change.name).map(drop),
         Some(CommandKind::RetractExchange(change)) => full_name(&change.name).map(drop),
         Some(CommandKind::DeclareExchange(change)) => full_name(&change.name).map(drop),
-        Some(CommandKind::Bind(binding) | CommandKind::Unbind(binding)) => {
-            full_name(&binding.source).and_then(|_| full_name(&binding.destination)).map(drop)
-        }
+        Some(
+            CommandKind::Bind(binding)
+            | CommandKind::BindAsReader(binding)
+            | CommandKind::Unbind(binding),
+        ) => full_name(&binding.source).and_then(|_| full_name(&binding.destination)).map(drop),
         Some(CommandKind::CreateCoordinators(change)) => {
             spec_of(COORDINATORS, change.placements.len() == COORDINATORS_COUNT as usize)
         }

@@ -66,6 +66,7 @@ impl World {
             7 => CommandKind::RetractExchange(RetractExchange { name: exchange, if_unused: false }),
             8 => CommandKind::Bind(self.any_binding(exchange, true)),
             9 => CommandKind::Unbind(self.any_binding(name, false)),
+            10 => CommandKind::BindAsReader(self.any_binding(name, false)),
             _ => CommandKind::Bind(self.any_binding(name, false)),
         };
         self.propose(controller, Asked::Administer, kind);

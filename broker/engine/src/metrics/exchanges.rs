@@ -2,7 +2,7 @@
 
 use super::series::table;
 use parking_lot::Mutex;
-use prometheus::{IntCounterVec, IntGauge};
+use prometheus::{IntCounter, IntCounterVec, IntGauge};
 use std::collections::HashSet;
 use weir_core::machine::metadata::state::Routes;
 
@@ -21,6 +21,9 @@ table! {
         /// Unroutable messages by exchange. The default exchange is `NAMESPACE/`, and all
         /// exchanges after the first 200 are `other`
         unroutable: IntCounterVec = "weir_exchange_unroutable_messages_total" ["exchange"],
+        /// Messages that a topic has missed because of its own limits. A client without `Manage`
+        /// on the exchange has bound it, and other topics have stored them
+        missed: IntCounter = "weir_exchange_missed_messages_total",
     }
     and {
         /// the exchanges that have a series
@@ -36,6 +39,10 @@ impl ExchangeMetrics {
         }
         let label = if named.contains(exchange) { exchange } else { "other" };
         self.unroutable.with_label_values(&[label]).inc();
+    }
+
+    pub(super) fn count_missed(&self) {
+        self.missed.inc();
     }
 
     /// Sets the gauges, and removes the series of deleted exchanges.

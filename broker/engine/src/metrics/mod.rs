@@ -177,6 +177,19 @@ impl Default for Metrics {
 }
 
 impl Metrics {
+    /// Counts and logs a message that an optional target of an exchange has refused.
+    pub fn missed_by(&self, topic: &str, why: &str) {
+        self.exchanges.count_missed();
+        if let Some(left_out) = self.log_limiter.admit("missed message", topic) {
+            tracing::warn!(
+                topic,
+                why,
+                left_out,
+                "a topic that a reader has bound misses a message"
+            );
+        }
+    }
+
     /// Describes all metrics of a broker, by name.
     pub fn descriptions(&self) -> Vec<Description> {
         let mut all = self.series.descriptions.lock().clone();

@@ -116,6 +116,11 @@ pub async fn send(
     tokio::time::timeout(FORWARD_TIMEOUT, sent).await.unwrap_or_else(|_| Err(late()))
 }
 
+/// Returns true if a topic has refused a batch because of its own settings.
+pub(crate) fn is_beyond_limits(error: &Error) -> bool {
+    matches!(error.kind, ErrorKind::TooLarge | ErrorKind::InvalidRecords | ErrorKind::BacklogFull)
+}
+
 async fn try_send(
     engine: &Engine,
     topic: &str,
@@ -132,11 +137,11 @@ async fn try_send(
     let leader = leader.ok_or_else(|| engine.view.not_leader(group))?;
     let forwarded = Forwarded { topic: topic.to_owned(), partition, batch, limit };
     engine.remote.forward(leader, forwarded).await.map_err(|error| {
-        use ErrorKind::{InvalidBatch, TooLarge, UnknownPartition, UnknownTopic};
+        use ErrorKind::{InvalidBatch, UnknownPartition, UnknownTopic};
         // refusals that a repetition would meet again
-        let is_final =
-            matches!(error.kind, TooLarge | InvalidBatch | UnknownTopic | UnknownPartition)
-                || error.kind.is_sequence();
+        let is_final = matches!(error.kind, InvalidBatch | UnknownTopic | UnknownPartition)
+            || is_beyond_limits(&error)
+            || error.kind.is_sequence();
         let kind = if is_final { error.kind } else { ErrorKind::LeaderUnreachable };
         Error::new(kind, error.message)
     })

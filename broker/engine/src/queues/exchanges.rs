@@ -8,6 +8,7 @@ use super::visibility;
 use super::visibility::PATIENCE;
 use crate::declarations::Object;
 use crate::error::{Error, ErrorKind};
+use weir_core::features::LEVEL_SAFEGUARDS;
 use weir_core::ids::TopicId;
 use weir_core::machine::metadata::command::{
     ApplyExchange, CommandKind, DeclareExchange, Delete, RetractExchange,
@@ -153,7 +154,11 @@ impl Queues {
             return Err(not_found(ErrorKind::UnknownTopic, "topic", destination));
         }
         let resource = format!("{source} to {destination}");
+        let read = selected_by(source, &binding.key);
+        let is_reader = meta.feature_level() >= LEVEL_SAFEGUARDS
+            && !self.engine.access.shows(session, Action::Manage, Resource::Topic(&read));
         let (action, command) = match is_wanted {
+            true if is_reader => ("Bind", CommandKind::BindAsReader(binding)),
             true => ("Bind", CommandKind::Bind(binding)),
             false => ("Unbind", CommandKind::Unbind(binding)),
         };

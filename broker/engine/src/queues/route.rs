@@ -6,7 +6,7 @@ use crate::publish::TopicRoute;
 use std::sync::atomic::Ordering;
 use weir_core::ids::{RaftGroupId, TopicId};
 use weir_core::machine::metadata::index::Metadata;
-use weir_core::machine::metadata::routing::Routed;
+use weir_core::machine::metadata::routing::{Routed, Way};
 use weir_core::machine::metadata::state::Topic;
 use weir_core::pattern::name::{encode, namespace};
 use weir_security::{Action, Resource, Session};
@@ -22,6 +22,8 @@ pub struct Target {
     pub may_refuse: bool,
     /// Whether it is behind an exchange that lets a header delay the message.
     pub delays: bool,
+    /// Whether it misses a message that exceeds its limits, provided that another topic stores it.
+    pub is_optional: bool,
 }
 
 /// The result of routing a message.
@@ -34,11 +36,12 @@ pub struct Route {
 }
 
 fn find_route(meta: &Metadata, namespace: &str, exchange: &str, message: Routed<'_>) -> Route {
-    let target = |(topic, delays): (&Topic, bool)| Target {
+    let target = |(topic, Way { delays, is_optional }): (&Topic, Way)| Target {
         topic: topic.name.clone(),
         route: TopicRoute::of(topic),
         may_refuse: meta.may_refuse(TopicId(topic.id)),
         delays,
+        is_optional,
     };
     let targets = Vec::from_iter(meta.route(namespace, exchange, message).into_iter().map(target));
     Route { delays: targets.iter().any(|target| target.delays), targets }

@@ -50,6 +50,14 @@ pub(super) struct Target {
     topic: String,
     /// 0 for none
     delay_ms: u64,
+    /// see [`Way::is_optional`](weir_core::machine::metadata::routing::Way::is_optional)
+    is_optional: bool,
+}
+
+impl Target {
+    fn dead_letter_topic(source: &Source) -> Self {
+        Self { topic: source.dead_letter_topic.clone(), delay_ms: 0, is_optional: false }
+    }
 }
 
 /// Origin of dead letters: a subscription in one partition.
@@ -213,7 +221,7 @@ pub(super) fn route(
     letter: &DeadLetter,
 ) -> Vec<Target> {
     let Some(DeadLetterExchange { exchange, .. }) = exchange else {
-        return vec![Target { topic: source.dead_letter_topic.clone(), delay_ms: 0 }];
+        return vec![Target::dead_letter_topic(source)];
     };
 
     let record = &letter.record;
@@ -238,10 +246,11 @@ pub(super) fn route(
         let mut readers = meta.subscriptions_of(TopicId(topic.id));
         readers.next().is_some_and(is_in_path) && readers.next().is_none()
     };
-    let topics = topics.filter(|(topic, delays)| *delays && delay_ms > 0 || !has_left(topic));
-    Vec::from_iter(topics.map(|(topic, delays)| Target {
+    let topics = topics.filter(|(topic, way)| way.delays && delay_ms > 0 || !has_left(topic));
+    Vec::from_iter(topics.map(|(topic, way)| Target {
         topic: topic.name.clone(),
-        delay_ms: if delays { delay_ms } else { 0 },
+        delay_ms: if way.delays { delay_ms } else { 0 },
+        is_optional: way.is_optional,
     }))
 }
 
@@ -349,12 +358,40 @@ pub async fn publish(
     letter: DeadLetter,
     offset: u64,
 ) -> Result<(), Error> {
-    let to = Target { topic: source.dead_letter_topic.clone(), delay_ms: 0 };
-    publish_to(engine, &to, source, letter, offset).await
+    publish_to(engine, &Target::dead_letter_topic(source), source, letter, offset).await
 }
 
-/// As [`publish`], to any topic.
-pub(super) async fn publish_to(
+/// As [`publish`], to all targets. One that fails does not keep the dead letter from the others.
+pub(super) async fn publish_to_all(
+    engine: &Engine,
+    targets: &[Target],
+    source: &Source,
+    letter: &DeadLetter,
+    offset: u64,
+) -> Result<(), Error> {
+    let mut outcome = Ok(());
+    let mut missed = Vec::new();
+    for to in targets {
+        match publish_to(engine, to, source, letter.clone(), offset).await {
+            Err(error) if to.is_optional && forward::is_beyond_limits(&error) => {
+                missed.push((to, error))
+            }
+            moved => outcome = outcome.and(moved),
+        }
+    }
+    outcome?;
+
+    let is_stored = missed.len() < targets.len();
+    for (to, error) in missed {
+        if !is_stored {
+            return Err(error);
+        }
+        engine.metrics.missed_by(&to.topic, &error.message);
+    }
+    Ok(())
+}
+
+async fn publish_to(
     engine: &Engine,
     to: &Target,
     source: &Source,

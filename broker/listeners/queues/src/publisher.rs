@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use weir_client::producer::Receipt;
 use weir_engine::error::{Error, ErrorKind};
+use weir_engine::metrics::Metrics;
 use weir_engine::model::Routed;
 use weir_engine::queues::{Route, Target};
 use weir_gateway::message::PRIORITY;
@@ -78,15 +79,33 @@ impl Destination {
     /// Refuses a message that one of the topics would refuse. Returns the size of its batch.
     pub fn check(&self, record: &Record) -> Result<usize, Error> {
         let bytes = records::batch_bytes_max(std::slice::from_ref(record));
-        for Target { topic, route, .. } in &self.route.targets {
-            route.check_keys(topic, std::slice::from_ref(record))?;
-            if bytes > route.batch_bytes_max {
-                let most = route.batch_bytes_max;
-                let text = format!("the message has {bytes} bytes, topic {topic} accepts {most}");
-                return Err(Error::new(ErrorKind::TooLarge, text));
-            }
-        }
+        self.route.targets.iter().try_for_each(|target| check_limits(target, record, bytes))?;
         Ok(if self.jms_topics.is_empty() { bytes } else { bytes + JMS_PRIORITY_BYTES })
+    }
+
+    /// Leaves out the optional topics that would refuse a message, if another topic accepts it.
+    pub(crate) fn without_refusing(
+        self: Arc<Self>,
+        record: &Record,
+        metrics: &Metrics,
+    ) -> Arc<Self> {
+        let targets = &self.route.targets;
+        if targets.len() == 1 || !targets.iter().any(|target| target.is_optional) {
+            return self;
+        }
+
+        let bytes = records::batch_bytes_max(std::slice::from_ref(record));
+        let refusal = |target| Some((target, check_limits(target, record, bytes).err()?));
+        let refusals: Vec<(&Target, Error)> = targets.iter().filter_map(refusal).collect();
+        let may_omit = refusals.iter().all(|(target, _)| target.is_optional);
+        if !may_omit || refusals.is_empty() || refusals.len() == targets.len() {
+            return self;
+        }
+
+        for (target, error) in &refusals {
+            metrics.missed_by(&target.topic, &error.message);
+        }
+        self.only(|target| check_limits(target, record, bytes).is_ok())
     }
 
     /// The record that one of the topics stores.
@@ -99,6 +118,21 @@ impl Destination {
     }
 }
 
+/// Refuses a message with a batch of `bytes` as the leaders of a topic would.
+fn check_limits(
+    Target { topic, route, .. }: &Target,
+    record: &Record,
+    bytes: usize,
+) -> Result<(), Error> {
+    route.check_keys(topic, std::slice::from_ref(record))?;
+    if bytes > route.batch_bytes_max {
+        let most = route.batch_bytes_max;
+        let text = format!("the message has {bytes} bytes, topic {topic} accepts {most}");
+        return Err(Error::new(ErrorKind::TooLarge, text));
+    }
+    Ok(())
+}
+
 /// The copies of a message on their way. They are published even if this is dropped.
 #[derive(Default)]
 pub struct Copies {
@@ -108,12 +142,18 @@ pub struct Copies {
     first: Option<Result<Receipt, Error>>,
     further: Vec<Result<Receipt, Error>>,
     is_mandatory: bool,
+    is_stored_elsewhere: bool,
 }
 
 impl Copies {
     /// With `is_mandatory`, the message fails if all its topics are deleted before they store it.
     pub fn mandatory(self, is_mandatory: bool) -> Self {
         Self { is_mandatory, ..self }
+    }
+
+    /// Notes that a commit has stored the message in further topics.
+    pub(crate) fn stored_elsewhere(self) -> Self {
+        Self { is_stored_elsewhere: true, ..self }
     }
 
     /// Returns true if it is known already that a copy is not stored.
@@ -125,8 +165,9 @@ impl Copies {
     pub async fn wait(self, gateway: &Gateway) -> Result<(), Error> {
         // those of a scheduled message are complete
         let Some(to) = self.to else { return self.first.transpose().map(drop) };
-        let mut is_stored = false;
+        let mut is_stored = self.is_stored_elsewhere;
         let mut outcome = Ok(());
+        let mut missed = Vec::new();
         for (target, receipt) in
             to.route.targets.iter().zip(self.first.into_iter().chain(self.further))
         {
@@ -139,6 +180,10 @@ impl Copies {
             };
             is_stored |= stored.is_ok();
             let Err(error) = stored else { continue };
+            if target.is_optional && error.kind == ErrorKind::BacklogFull {
+                missed.push((target, error));
+                continue;
+            }
             // a full backlog is the answer that its queue has asked for, and must hide no failure
             let has_failed =
                 outcome.as_ref().is_err_and(|e: &Error| e.kind != ErrorKind::BacklogFull);
@@ -149,6 +194,13 @@ impl Copies {
             }
         }
 
+        for (target, error) in missed {
+            if is_stored {
+                gateway.broker().metrics().missed_by(&target.topic, &error.message);
+            } else {
+                outcome = outcome.and(Err(error));
+            }
+        }
         if self.is_mandatory && !is_stored && outcome.is_ok() {
             let text = "the queues of the message were deleted before they could store it";
             return Err(Error::new(ErrorKind::UnknownTopic, text));

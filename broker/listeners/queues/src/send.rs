@@ -102,6 +102,7 @@ impl QueueClient {
             self.publisher.count_unroutable(&to);
             return Ok(None);
         }
+        let to = to.without_refusing(record, self.broker().metrics());
         if self.queues().lacks_space(to.route()).await {
             Box::pin(self.wait_for_space(&to, peer)).await?;
         }

@@ -174,8 +174,10 @@ impl Transaction {
         }
         if !postponed.is_empty() {
             Box::pin(self.publish_postponed(by, &postponed)).await.map_err(|error| {
-                let text =
-                    format!("a temporary queue may lack a committed message: {}", error.message);
+                let text = format!(
+                    "a queue of a subscriber may lack a committed message: {}",
+                    error.message
+                );
                 Error::new(ErrorKind::LeaderUnreachable, text)
             })?;
         }
@@ -199,7 +201,8 @@ impl Transaction {
     }
 
     /// Returns the topic ids of the temporary queues if their copies are too much for a coordinator.
-    /// They then follow the commit, so that no number of subscribers can make it fail.
+    /// They then follow the commit, so that no number of subscribers can make it fail. So do the
+    /// copies for optional topics if one of them is full.
     async fn store(&self, by: &QueueClient) -> Result<BTreeSet<u64>, Error> {
         let acks = self.acks();
         self.authorize(by, &acks).await?;
@@ -213,11 +216,43 @@ impl Transaction {
             postponed.extend(ids.filter(|id| by.queues().is_temporary(*id)));
         }
 
-        let publishes = self.publishes(by, &postponed);
-        let commit = NativeCommit { publishes, acks, waits: true, ..Default::default() };
-        let committing = by.transaction_ids.commit(by.broker(), &by.session, &by.namespace, commit);
-        waiting_for(by.broker(), &targets, committing).await?;
+        let commit = async |postponed: &BTreeSet<u64>| {
+            let publishes = self.publishes(by, postponed);
+            let commit =
+                NativeCommit { publishes, acks: acks.clone(), waits: true, ..Default::default() };
+            let committing =
+                by.transaction_ids.commit(by.broker(), &by.session, &by.namespace, commit);
+            waiting_for(by.broker(), &targets, committing).await
+        };
+        match commit(&postponed).await {
+            // A coordinator refuses a full backlog before it reserves or stores anything.
+            Err(error) if error.kind == ErrorKind::BacklogFull => {
+                let optional = self.optional_bounded();
+                if optional.is_subset(&postponed) {
+                    return Err(error);
+                }
+                postponed.extend(optional);
+                commit(&postponed).await?;
+            }
+            outcome => outcome?,
+        }
         Ok(postponed)
+    }
+
+    /// Ids of the optional topics with a bound, if another topic receives each of their messages.
+    fn optional_bounded(&self) -> BTreeSet<u64> {
+        let is_candidate = |target: &Target| target.is_optional && target.may_refuse;
+        let mut optional = BTreeSet::new();
+        let mut required = BTreeSet::new();
+        for targets in self.messages.iter().map(|(to, _)| &to.route().targets) {
+            let has_other = !targets.iter().all(is_candidate);
+            for target in targets {
+                let ids =
+                    if has_other && is_candidate(target) { &mut optional } else { &mut required };
+                ids.insert(target.route.id);
+            }
+        }
+        &optional - &required
     }
 
     /// The topics of its messages, each once.
@@ -266,7 +301,8 @@ impl Transaction {
             for together in records.chunks(POSTPONED_IN_FLIGHT) {
                 let mut pending = Vec::new();
                 for record in together {
-                    pending.push(by.publisher.publish(to.clone(), record).await?);
+                    pending
+                        .push(by.publisher.publish(to.clone(), record).await?.stored_elsewhere());
                 }
                 for copies in pending {
                     match copies.wait(&by.gateway).await {

@@ -3,7 +3,7 @@
 use super::check::check;
 use super::command::{Answer, Command, CommandKind, MetadataError};
 use super::security::{Policy, User};
-use super::state::{MetadataState, SubscriptionSpec, TopicSpec};
+use super::state::{BoundBy, MetadataState, SubscriptionSpec, TopicSpec};
 use crate::batch::OWN_PRODUCERS;
 use crate::features::FeatureLevel;
 
@@ -92,7 +92,8 @@ impl MetadataState {
             CommandKind::RetractExchange(c) => self.retract_exchange(c),
             CommandKind::ApplyExchange(c) => self.apply_exchange(c),
             CommandKind::DeleteExchange(c) => self.delete_exchange(c),
-            CommandKind::Bind(binding) => self.bind(binding),
+            CommandKind::Bind(binding) => self.bind(binding, BoundBy::Client),
+            CommandKind::BindAsReader(binding) => self.bind(binding, BoundBy::Reader),
             CommandKind::Unbind(binding) => self.unbind(binding),
             CommandKind::BeginClosing(c) => self.begin_closing(c),
             CommandKind::VoteOnClosing(c) => Ok(self.vote_on_closing(c)),

@@ -261,7 +261,7 @@ pub struct Command {
     #[prost(
         oneof = "CommandKind",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, \
-                25, 26, 27, 28, 35, 50, 60, 70, 71, 72, 73, 74, 75, 76, 77, 78, 85, 86"
+                25, 26, 27, 28, 35, 50, 60, 70, 71, 72, 73, 74, 75, 76, 77, 78, 85, 86, 87"
     )]
     pub kind: Option<CommandKind>,
     /// Feature level of the command; omitted for the first level. An older broker would otherwise
@@ -407,6 +407,9 @@ pub enum CommandKind {
     /// See [`VoteOnClosing`].
     #[prost(message, tag = "86")]
     VoteOnClosing(VoteOnClosing),
+    /// As `Bind`, for a client that may not manage the source.
+    #[prost(message, tag = "87")]
+    BindAsReader(Binding),
 }
 
 impl Command {

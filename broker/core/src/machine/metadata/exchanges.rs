@@ -131,13 +131,13 @@ impl MetadataState {
         Ok(Answer::Done)
     }
 
-    pub(super) fn bind(&mut self, binding: &Binding) -> Result<Answer, MetadataError> {
+    pub(super) fn bind(&mut self, binding: &Binding, by: BoundBy) -> Result<Answer, MetadataError> {
         if self.routes.bindings().contains_key(binding) {
             return Ok(Answer::Done);
         }
         self.check_binding(binding)?;
         self.change_routes(&binding.source, |state| {
-            state.routes.bind(binding, BoundBy::Client);
+            state.routes.bind(binding, by);
             Ok(())
         })
     }

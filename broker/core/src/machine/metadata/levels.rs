@@ -53,6 +53,7 @@ impl CommandKind {
                 bindings.iter().map(of_binding).fold(of_exchange(spec), Ord::max)
             }
             Self::Bind(binding) | Self::Unbind(binding) => of_binding(binding),
+            Self::BindAsReader(binding) => of_binding(binding).max(LEVEL_SAFEGUARDS),
             Self::DeleteQueue(DeleteQueue { name: _, id: _ })
             | Self::LoseMemory(LoseMemory { broker: _, successors: _ })
             | Self::RetractExchange(RetractExchange { name: _, if_unused: _ })

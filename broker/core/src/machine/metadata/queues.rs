@@ -6,7 +6,7 @@ use super::command::{
     Answer, ApplySubscription, ApplyTopic, CommandKind, DeclareQueue, DeleteQueue, MetadataError,
     Placement, invalid,
 };
-use super::state::{MetadataState, Start, Subscription};
+use super::state::{BoundBy, MetadataState, Start, Subscription};
 
 impl DeclareQueue {
     /// The commands for its two parts.
@@ -56,7 +56,10 @@ impl MetadataState {
             state.apply_subscription(&subscription)?;
             state.topics[name].is_temporary = change.queue.owner.is_some();
             state.subscriptions[name].queue = Some(Box::new(change.queue.clone()));
-            change.binding.iter().try_for_each(|binding| state.bind(binding).map(drop))
+            change
+                .binding
+                .iter()
+                .try_for_each(|binding| state.bind(binding, BoundBy::Client).map(drop))
         })
     }
 

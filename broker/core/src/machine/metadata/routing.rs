@@ -1,7 +1,7 @@
 //! Routing: the topics that receive a message which is published to an exchange. The rules are
 //! RabbitMQ's, except that headers are compared as bytes, without their types.
 
-use super::state::{Argument, Binding, ExchangeKind, MetadataState, Routes, Topic};
+use super::state::{Argument, Binding, BoundBy, ExchangeKind, MetadataState, Routes, Topic};
 use crate::pattern;
 use crate::pattern::name::encode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +18,16 @@ pub struct Routed<'a> {
     pub headers: &'a [(&'a str, &'a [u8])],
 }
 
+/// What all ways from an exchange to a topic have in common.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Way {
+    /// They pass an exchange that delays messages.
+    pub delays: bool,
+    /// They pass the binding of a [reader](BoundBy::Reader). The limits of the topic must then not
+    /// keep a message from the other topics, so it misses what it refuses.
+    pub is_optional: bool,
+}
+
 impl MetadataState {
     /// As [`Routes::route`], for publishes and dead letters alike. `exchange` is empty for the
     /// default exchange of `namespace`, whose keys name topics.
@@ -26,17 +36,15 @@ impl MetadataState {
         namespace: &str,
         exchange: &str,
         message: Routed<'_>,
-    ) -> Vec<(&Topic, bool)> {
+    ) -> Vec<(&Topic, Way)> {
         if !exchange.is_empty() {
             let names = self.routes.route(exchange, message).into_iter();
-            return names
-                .filter_map(|(name, delays)| Some((self.topics.get(name)?, delays)))
-                .collect();
+            return names.filter_map(|(name, way)| Some((self.topics.get(name)?, way))).collect();
         }
 
         let names = message.keys.iter().map(|key| format!("{namespace}/{}", encode(key)));
         let named = names.filter_map(|name| self.topics.get(&name)).filter(|t| !t.is_internal());
-        let mut topics = Vec::from_iter(named.map(|topic| (topic, false)));
+        let mut topics = Vec::from_iter(named.map(|topic| (topic, Way::default())));
         topics.sort_by_key(|(topic, _)| topic.id);
         topics.dedup_by_key(|(topic, _)| topic.id);
         topics
@@ -44,27 +52,30 @@ impl MetadataState {
 }
 
 impl Routes {
-    /// Returns the full names of the topics for a message. The value is true if every way to that
-    /// topic passes an exchange that delays messages.
-    pub fn route<'a>(&'a self, exchange: &'a str, message: Routed<'_>) -> BTreeMap<&'a str, bool> {
+    /// Returns the full names of the topics for a message.
+    pub fn route<'a>(&'a self, exchange: &'a str, message: Routed<'_>) -> BTreeMap<&'a str, Way> {
         let mut topics = BTreeMap::new();
-        let mut visited = BTreeSet::from([(exchange, false)]);
-        let mut waiting = vec![(exchange, false)];
-        while let Some((source, is_delayed)) = waiting.pop() {
+        let mut visited = BTreeSet::from([(exchange, Way::default())]);
+        let mut waiting = vec![(exchange, Way::default())];
+        while let Some((source, mut way)) = waiting.pop() {
             let spec = self.exchanges().get(source).map(|found| &found.spec);
-            let delays = is_delayed || spec.is_some_and(|spec| spec.delays);
+            way.delays |= spec.is_some_and(|spec| spec.delays);
             let selected = self.select(source, message);
 
-            let alternate = spec.map(|spec| (spec.alternate.as_str(), delays));
+            let alternate = spec.map(|spec| (spec.alternate.as_str(), way));
             let alternate = alternate.filter(|(name, _)| selected.is_empty() && !name.is_empty());
             waiting.extend(alternate.filter(|next| visited.insert(*next)));
 
             for binding in selected {
                 let destination = binding.destination.as_str();
+                let is_of_reader = self.bindings()[binding] == BoundBy::Reader;
+                let way = Way { is_optional: way.is_optional || is_of_reader, ..way };
                 if !binding.to_exchange {
-                    *topics.entry(destination).or_insert(true) &= delays;
-                } else if visited.insert((destination, delays)) {
-                    waiting.push((destination, delays));
+                    let common = topics.entry(destination).or_insert(way);
+                    common.delays &= way.delays;
+                    common.is_optional &= way.is_optional;
+                } else if visited.insert((destination, way)) {
+                    waiting.push((destination, way));
                 }
             }
         }

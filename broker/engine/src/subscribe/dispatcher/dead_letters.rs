@@ -176,13 +176,9 @@ impl DeadLetters {
                     Some(permit) => permit,
                     None => engine.budget.publishes.take(bytes).await,
                 };
-                let mut outcome = Ok(());
-                for to in &topics {
-                    let copy = letter.clone();
-                    let moved = dead_letter::publish_to(&engine, to, &source, copy, failed.offset);
-                    outcome = outcome.and(moved.await);
-                }
-                (failed, outcome)
+                let moved =
+                    dead_letter::publish_to_all(&engine, &topics, &source, &letter, failed.offset);
+                (failed, moved.await)
             });
         }
         acks.write(scope, delivery);

@@ -12,6 +12,7 @@ use tokio_rustls::client::TlsStream;
 use weir_amqp_client::methods::*;
 use weir_amqp_client::{Client, Closed, Method, Properties, Value, short};
 use weir_broker::Running;
+use weir_harness::eventually;
 use weir_proto::v1::revocation::Of;
 use weir_proto::v1::{self, Action};
 use weir_security::Subject;
@@ -175,5 +176,79 @@ async fn each_method_needs_its_grant_and_an_exchange_stands_for_its_queues() {
     assert_eq!(worker.next().await.unwrap().body, b"m");
     trio.grant("default/p", vec![owner]).await;
     assert_eq!(code(worker.next().await), 403);
+    trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_limits_of_what_a_reader_has_bound_fail_no_message_that_another_queue_stores() {
+    let trio = Trio::start(with_amqp(secured::settings(&[Mechanism::Certificate]))).await;
+    let all = [Action::Manage, Action::Publish, Action::Read, Action::Consume];
+    let rules = vec![
+        rule("owner", &all, &["#"]),
+        rule("reader", &all, &["own", "full", "tiny"]),
+        rule("reader", &[Action::Read], &["x"]),
+    ];
+    trio.grant("default/p", rules).await;
+    let message_bytes_max = Some(1_024);
+    let tiny =
+        v1::TopicSpec { partitions: 1, replicas: 3, message_bytes_max, ..Default::default() };
+    trio.topic_of("tiny", tiny).await;
+    let mut owner = log_in(&trio.brokers[0], &trio.files, "owner", None).await.unwrap();
+    let mut reader = log_in(&trio.brokers[1], &trio.files, "reader", None).await.unwrap();
+    let fanout = |name| ExchangeDeclare {
+        exchange: short(name),
+        kind: short("fanout"),
+        ..Default::default()
+    };
+
+    owner.call(fanout("x")).await.unwrap();
+    owner.declare("healthy", &[]).await.unwrap();
+    owner.bind("healthy", "x", "").await.unwrap();
+    let expiring =
+        [("x-message-ttl", Value::I32(0)), ("x-dead-letter-exchange", Value::Text(b"x"))];
+    owner.declare("expiring", &expiring).await.unwrap();
+
+    reader.call(fanout("own")).await.unwrap();
+    let bounded = [("x-max-length", Value::I32(1)), ("x-overflow", Value::Text(b"reject-publish"))];
+    reader.declare("full", &bounded).await.unwrap();
+    reader.bind("full", "own", "").await.unwrap();
+    let link = ExchangeBind { source: short("x"), destination: short("own"), ..Default::default() };
+    reader.call(link).await.unwrap();
+    reader.bind("tiny", "x", "").await.unwrap();
+
+    let large = [0; 2_000];
+    for _ in 0..3 {
+        assert!(owner.store(("x", ""), Properties::default(), &large).await.unwrap());
+    }
+    assert_eq!(owner.declare("healthy", &[]).await.unwrap(), 3);
+    assert_eq!(trio.metric(0, "weir_exchange_missed_messages_total").await, 5.0);
+    assert!(owner.store(("", "expiring"), Properties::default(), b"dead").await.unwrap());
+    eventually("the dead letter is moved", async || {
+        owner.declare("healthy", &[]).await.unwrap() == 4
+    })
+    .await;
+    owner.call(QueueDelete { queue: short("expiring"), ..Default::default() }).await.unwrap();
+
+    let mut transacted = log_in(&trio.brokers[0], &trio.files, "owner", None).await.unwrap();
+    transacted.call(TxSelect {}).await.unwrap();
+    let missed = async || trio.metric(0, "weir_exchange_missed_messages_total").await;
+    let before = missed().await;
+    // A transaction can exceed the length of a queue until its coordinator learns that it is full.
+    eventually("the full queue misses a committed message", async || {
+        transacted.publish(("x", ""), Properties::default(), b"committed").await;
+        transacted.call(TxCommit {}).await.unwrap();
+        missed().await > before
+    })
+    .await;
+
+    owner.call(QueueDelete { queue: short("healthy"), ..Default::default() }).await.unwrap();
+    let is_confirmed = owner.store(("x", ""), Properties::default(), &large).await.unwrap();
+    assert!(!is_confirmed, "no topic has stored it");
+
+    let mut owner = log_in(&trio.brokers[2], &trio.files, "owner", None).await.unwrap();
+    let (queue, exchange) = (short("tiny"), short("x"));
+    owner.call(QueueUnbind { queue, exchange, ..Default::default() }).await.unwrap();
+    owner.bind("tiny", "x", "").await.unwrap();
+    assert_eq!(code(owner.store(("x", ""), Properties::default(), &large).await), 406);
     trio.stop().await;
 }

@@ -99,6 +99,8 @@ pub struct Binding {
 pub enum BoundBy {
     /// A client of a queue protocol.
     Client,
+    /// A client that may read the source, but not manage it; feature level 11.
+    Reader,
     /// The list that was applied with its exchange.
     List,
 }
@@ -122,6 +124,8 @@ pub(crate) struct StoredRoutes {
     of_clients: Vec<Binding>,
     #[prost(message, repeated, tag = "3")]
     listed: Vec<Binding>,
+    #[prost(message, repeated, tag = "4")]
+    of_readers: Vec<Binding>,
 }
 
 /// Returns the kind of an exchange that every namespace has without a declaration.
@@ -250,6 +254,7 @@ impl From<&Routes> for StoredRoutes {
             exchanges: routes.exchanges.values().cloned().collect(),
             of_clients: made_by(BoundBy::Client),
             listed: made_by(BoundBy::List),
+            of_readers: made_by(BoundBy::Reader),
         }
     }
 }
@@ -260,6 +265,7 @@ impl From<StoredRoutes> for Routes {
         stored.exchanges.into_iter().for_each(|exchange| routes.set_exchange(exchange));
         stored.of_clients.iter().for_each(|binding| routes.bind(binding, BoundBy::Client));
         stored.listed.iter().for_each(|binding| routes.bind(binding, BoundBy::List));
+        stored.of_readers.iter().for_each(|binding| routes.bind(binding, BoundBy::Reader));
         routes
     }
 }

@@ -2,8 +2,9 @@
 
 use super::queues::{declaration, declare, delete, without_effect};
 use super::*;
+use crate::features::{LEVEL_QUEUES, LEVEL_SAFEGUARDS};
 use crate::machine::metadata::exchanges::{BINDINGS_MAX, ROUTES_BYTES_MAX};
-use crate::machine::metadata::routing::{MATCH, Routed};
+use crate::machine::metadata::routing::{MATCH, Routed, Way};
 use crate::pattern;
 use ExchangeKind::{Direct, Fanout, Headers, Topic};
 use proptest::prelude::*;
@@ -65,10 +66,21 @@ fn a_topic_is_delayed_if_every_way_to_it_passes_a_delaying_exchange() {
         CommandKind::Bind(binding("back", "", "q")),
     ]);
     let message = Routed { keys: &[""], headers: &[] };
-    assert_eq!(state.routes.route("default/front", message), [("default/q", true)].into());
+    let delayed = Way { delays: true, ..Way::default() };
+    assert_eq!(state.routes.route("default/front", message), [("default/q", delayed)].into());
 
     apply(&mut state, link("front", "back")).unwrap();
-    assert_eq!(state.routes.route("default/front", message), [("default/q", false)].into());
+    assert_eq!(
+        state.routes.route("default/front", message),
+        [("default/q", Way::default())].into()
+    );
+}
+
+#[test]
+fn the_binding_of_a_reader_needs_feature_level_11() {
+    let command = Command::from(CommandKind::BindAsReader(binding("x", "", "q"))).to_bytes();
+    assert!(Command::read(&command, LEVEL_QUEUES).is_err());
+    assert!(Command::read(&command, LEVEL_SAFEGUARDS).is_ok());
 }
 
 #[test]
@@ -212,7 +224,8 @@ enum Change {
     DeleteQueue(String),
     Exchange(String, ExchangeSpec),
     Retract(String, bool),
-    Bind(Binding),
+    /// With true, for a reader.
+    Bind(Binding, bool),
     /// Removes the binding at this place of the model.
     Unbind(prop::sample::Index),
 }
@@ -222,6 +235,7 @@ struct Model {
     queues: BTreeSet<String>,
     exchanges: BTreeMap<String, ExchangeSpec>,
     bindings: Vec<Binding>,
+    of_readers: BTreeSet<Binding>,
 }
 
 impl Model {
@@ -253,10 +267,14 @@ impl Model {
                 self.exchanges.retain(|known, _| !succeeds || *known != full(&name));
                 (retract(&name, if_unused), succeeds)
             }
-            Change::Bind(binding) => {
+            Change::Bind(binding, is_of_reader) => {
                 let succeeds = self.has_ends(&binding);
+                if is_of_reader && !self.bindings.contains(&binding) {
+                    self.of_readers.insert(binding.clone());
+                }
                 self.bindings.extend(succeeds.then(|| binding.clone()));
-                (CommandKind::Bind(binding), succeeds)
+                let bind = if is_of_reader { CommandKind::BindAsReader } else { CommandKind::Bind };
+                (bind(binding), succeeds)
             }
             Change::Unbind(at) => {
                 let all = &self.bindings;
@@ -272,10 +290,18 @@ impl Model {
                 !spec.auto_delete || is_used || !sources.contains(name)
             });
         }
+        self.of_readers.retain(|binding| self.bindings.contains(binding));
         done
     }
 
-    fn route(&self, source: &str, keys: &[&str], seen: &mut BTreeSet<String>) -> BTreeSet<&str> {
+    /// Follows all bindings but the `ignored` ones.
+    fn route(
+        &self,
+        source: &str,
+        keys: &[&str],
+        ignored: &BTreeSet<Binding>,
+        seen: &mut BTreeSet<String>,
+    ) -> BTreeSet<&str> {
         let Some(spec) = self.exchanges.get(source).filter(|_| seen.insert(source.into())) else {
             return BTreeSet::new();
         };
@@ -286,15 +312,15 @@ impl Model {
         };
         let mut selected = self.bindings.iter().filter(|b| b.source == source).filter(matches);
         if selected.clone().next().is_none() {
-            return self.route(&spec.alternate, keys, seen);
+            return self.route(&spec.alternate, keys, ignored, seen);
         }
         let further = |binding: &'_ Binding| match binding.to_exchange {
-            true => self.route(&binding.destination, keys, seen),
+            true => self.route(&binding.destination, keys, ignored, seen),
             false => {
                 self.queues.get(&binding.destination).map(String::as_str).into_iter().collect()
             }
         };
-        selected.by_ref().flat_map(further).collect()
+        selected.by_ref().filter(|binding| !ignored.contains(binding)).flat_map(further).collect()
     }
 }
 
@@ -308,14 +334,14 @@ fn change() -> impl Strategy<Value = Change> {
         let alternate = to.as_deref().map(full).unwrap_or_default();
         ExchangeSpec { auto_delete, alternate, ..spec(kind) }
     });
-    let bound = (NAME, KEY, NAME, prop::bool::weighted(0.3));
+    let bound = (NAME, KEY, NAME, prop::bool::weighted(0.3), any::<bool>());
     prop_oneof![
         4 => NAME.prop_map(Change::Queue),
         1 => NAME.prop_map(Change::DeleteQueue),
         4 => (NAME, spec).prop_map(|(name, spec)| Change::Exchange(name, spec)),
         1 => (NAME, any::<bool>()).prop_map(|(name, unused)| Change::Retract(name, unused)),
-        10 => bound.prop_map(|(source, key, to, to_exchange)| {
-            Change::Bind(Binding { to_exchange, ..binding(&source, &key, &to) })
+        10 => bound.prop_map(|(source, key, to, to_exchange, is_of_reader)| {
+            Change::Bind(Binding { to_exchange, ..binding(&source, &key, &to) }, is_of_reader)
         }),
         2 => any::<prop::sample::Index>().prop_map(Change::Unbind),
     ]
@@ -327,6 +353,7 @@ proptest! {
         steps in prop::collection::vec((change(), prop::collection::vec(KEY, 1..3)), 60),
     ) {
         let (mut state, mut model) = (formed(1), Model::default());
+        let none = BTreeSet::new();
         for (change, keys) in steps {
             let (kind, succeeds) = model.change(change, &state);
             prop_assert_eq!(apply(&mut state, kind).is_ok(), succeeds);
@@ -336,8 +363,10 @@ proptest! {
             let keys = Vec::from_iter(keys.iter().map(String::as_str));
             for source in model.exchanges.keys() {
                 let routed = state.routes.route(source, Routed { keys: &keys, headers: &[] });
-                let routed = BTreeSet::from_iter(routed.into_keys());
-                prop_assert_eq!(routed, model.route(source, &keys, &mut BTreeSet::new()));
+                let without = |ignored| model.route(source, &keys, ignored, &mut BTreeSet::new());
+                let required = routed.iter().filter(|(_, way)| !way.is_optional).map(|(name, _)| *name);
+                prop_assert_eq!(BTreeSet::from_iter(required), without(&model.of_readers));
+                prop_assert_eq!(BTreeSet::from_iter(routed.into_keys()), without(&none));
             }
         }
         prop_assert_eq!(MetadataState::decode(&state.encode_to_vec()[..]).unwrap(), state);

@@ -277,6 +277,7 @@ mutate "queue: a reclaim takes the lease of another consumer" core/delivery::tes
 mutate "queue: a dispatcher sleeps through a backoff" core/delivery::tests::queue:: $core/delivery/queue.rs '!self.has_waiting() &&' ''
 mutate "floating credit: nothing is read without a window" core/tests::floating:: $core/delivery/demand.rs 'self.probes + self.consumers.floating()' 'self.probes'
 mutate "floating credit: a drain does not wait for it" core/tests::floating:: $core/delivery/queue.rs '|| self.awaits_credit(id, end)' ''
+mutate "forwarding: unread responses have no limit" gateway/unread_streams_beyond broker/peer/src/unread.rs 'numbered.len().saturating_sub(behind_max)' 'numbered.len().saturating_sub(behind_max << 8)' 
 mutate "floating credit: each partition has a window" gateway/a_busy_consumer_leaves broker/gateway/src/receive/shares.rs 'self.may_float &&' 'self.may_float && false &&'
 mutate "floating credit: an idle partition keeps it" gateway/a_busy_consumer_leaves broker/gateway/src/receive/shares/floating.rs 'self.open.values_mut().filter(|share| is_chosen(share))' 'self.open.values_mut().filter(|share| is_chosen(share) && false)'
 mutate "queue: an unsettled message returns without doubt" core/delivery::tests::queue:: $core/delivery/window.rs 'slot.is_in_doubt = true;' 'slot.is_in_doubt = false;' 

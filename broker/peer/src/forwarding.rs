@@ -3,12 +3,14 @@
 
 use crate::dial;
 use crate::remote::RemoteBrokers;
+use crate::unread::OpenResponses;
 use futures::StreamExt as _;
 use http::{Request, Response};
 use http_body_util::{BodyStream, StreamBody};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::body::Body;
@@ -16,7 +18,9 @@ use tonic::metadata::BinaryMetadataValue;
 use tonic::transport::Channel;
 use tower::ServiceExt as _;
 use weir_core::ids::BrokerId;
+use weir_engine::Broker;
 use weir_engine::error::{Error, ErrorKind};
+use weir_engine::memory::CallerKey;
 use weir_engine::runtime::view::BrokerView;
 use weir_rpc::forwarded::{self, Connector, ForwardChannel};
 use weir_rpc::status::{self, OrStatus as _};
@@ -27,10 +31,19 @@ use weir_tls::internal::MemberIdentity;
 const CONNECTION_WINDOW_BYTES: u32 = 256 << 20;
 /// Limit of the unread answers of one call, in bytes. Many slow readers fit into one connection.
 const STREAM_WINDOW_BYTES: u32 = 128 << 10;
+/// Time for which a client must be behind before its response counts as unread.
+const UNREAD_AFTER: Duration = Duration::from_secs(1);
 
 /// Creates the connector of the gateway. Each connection is opened on first use.
-pub fn connector(view: Arc<BrokerView>, remote: Arc<RemoteBrokers>, dialer: Dialer) -> Connector {
-    let pool = Arc::new(Pool { view, dialer, open: Mutex::default() });
+pub fn connector(
+    broker: &Broker,
+    view: Arc<BrokerView>,
+    remote: Arc<RemoteBrokers>,
+    dialer: Dialer,
+) -> Connector {
+    let responses = OpenResponses::default();
+    let pool = Arc::new(Pool { view, dialer, open: Mutex::default(), responses });
+    tokio::spawn(pool.clone().limit_unread(broker.clone()));
     tokio::spawn(pool.clone().follow_certificates());
     Arc::new(move |to, session| {
         if session.via.is_some() {
@@ -41,10 +54,10 @@ pub fn connector(view: Arc<BrokerView>, remote: Arc<RemoteBrokers>, dialer: Dial
         let header = http::HeaderValue::from_bytes(header.as_encoded_bytes());
         let header = header.expect("base64 is a valid value");
         let pool = pool.clone();
+        let caller = CallerKey::of(session);
         Ok(ForwardChannel::new(tower::service_fn(move |mut request: Request<Body>| {
             request.headers_mut().insert(forwarded::HEADER, header.clone());
-            let found = pool.channel(to);
-            async move { call(found.or_status()?, request).await }
+            pool.clone().call(to, caller.clone(), request)
         })))
     })
 }
@@ -53,6 +66,7 @@ struct Pool {
     view: Arc<BrokerView>,
     dialer: Dialer,
     open: Mutex<Open>,
+    responses: OpenResponses,
 }
 
 #[derive(Default)]
@@ -79,6 +93,55 @@ impl Pool {
         Ok((open.channels[&to].1.clone(), open.retired.clone()))
     }
 
+    /// Makes a call. A stream ends when its channel is retired, if possible by ending its requests:
+    /// the leader then answers the batches in flight, or releases the leases without counting them.
+    async fn call(
+        self: Arc<Self>,
+        to: BrokerId,
+        caller: CallerKey,
+        mut request: Request<Body>,
+    ) -> Result<Response<Body>, Status> {
+        let (channel, retired) = self.channel(to).or_status()?;
+        let end_requests = retired.child_token();
+        let method = request.uri().path().rsplit('/').next();
+        let is_fetch = method == Some("FetchStream");
+        if matches!(method, Some("PublishStream" | "StreamingPull")) {
+            request = request.map(|body| until(body, end_requests.clone(), None));
+        }
+
+        let mut response = channel.oneshot(request).await.map_err(unreachable).or_status()?;
+        match response.headers().get("grpc-status") {
+            Some(code) if code == "12" => {
+                return Err(status::of(unreachable("its version does not accept forwarded calls")));
+            }
+            Some(_) => return Ok(response), // it has no body
+            None => {}
+        }
+
+        if is_fetch {
+            let moved = status::of(unreachable("the certificates have changed"));
+            response = response.map(|body| until(body, retired, Some(moved)));
+        }
+        Ok(response.map(|body| self.responses.watch(body, caller, end_requests)))
+    }
+
+    /// Keeps the windows of unread responses within the size of the pool `responses`, and within
+    /// three quarters of a connection.
+    async fn limit_unread(self: Arc<Self>, broker: Broker) {
+        let bytes_max =
+            broker.budget().responses.limit().min(CONNECTION_WINDOW_BYTES as usize / 4 * 3);
+        loop {
+            tokio::time::sleep(UNREAD_AFTER).await;
+            if let closed @ 1.. = self.responses.check(bytes_max / STREAM_WINDOW_BYTES as usize) {
+                broker
+                    .metrics()
+                    .rejected
+                    .with_label_values(&["READS_NOTHING"])
+                    .inc_by(closed as u64);
+            }
+        }
+    }
+
     /// Replaces all connections when this broker's certificate has another CA. The old CA is only
     /// removed once no connection uses it. A mere renewal does not interrupt consumers.
     async fn follow_certificates(self: Arc<Self>) {
@@ -98,28 +161,6 @@ impl Pool {
 
 fn unreachable(why: impl std::fmt::Display) -> Error {
     Error::new(ErrorKind::LeaderUnreachable, format!("cannot reach the leader: {why}; retry"))
-}
-
-/// Makes a call. A stream ends when its channel is retired, if possible by ending its requests: the
-/// leader then answers the batches in flight, or releases the leases without counting them.
-async fn call(
-    (channel, retired): (Channel, CancellationToken),
-    mut request: Request<Body>,
-) -> Result<Response<Body>, Status> {
-    let method = request.uri().path().rsplit('/').next();
-    let is_fetch = method == Some("FetchStream");
-    if matches!(method, Some("PublishStream" | "StreamingPull")) {
-        request = request.map(|body| until(body, retired.clone(), None));
-    }
-    let response = channel.oneshot(request).await.map_err(unreachable).or_status()?;
-    if response.headers().get("grpc-status").is_some_and(|code| code == "12") {
-        return Err(status::of(unreachable("its version does not accept forwarded calls")));
-    }
-    if !is_fetch {
-        return Ok(response);
-    }
-    let moved = status::of(unreachable("the certificates have changed"));
-    Ok(response.map(|body| until(body, retired, Some(moved))))
 }
 
 /// Ends a body once `retired` is cancelled, but not before the frame that opens its stream.

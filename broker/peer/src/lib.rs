@@ -8,3 +8,4 @@ pub mod introductions;
 pub mod peers;
 pub mod remote;
 pub mod service;
+mod unread;

@@ -159,7 +159,7 @@ async fn open_and_serve(config: Config, budget: Budget) -> anyhow::Result<Runnin
         Engine::new(view.clone(), driver.clone(), metrics, remote.clone(), settings, budget);
     let api = weir_engine::Broker::new(engine.clone());
     let connector =
-        weir_peer::forwarding::connector(view.clone(), remote.clone(), ports.dialer.clone());
+        weir_peer::forwarding::connector(&api, view.clone(), remote.clone(), ports.dialer.clone());
     let gateway = weir_gateway::Gateway::new(api.clone(), connector.clone());
     let context = GrpcContext::new(gateway, logging::set_filter, ports.report());
     let context = context.with_relay(connector);

@@ -417,6 +417,42 @@ async fn a_busy_consumer_leaves_the_messages_of_all_partitions_to_idle_ones() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn unread_streams_beyond_the_limit_return_their_messages_uncounted_and_continue_later() {
+    let (trio, clients) = start(1, 1, SubscriptionMode::Shared).await;
+    let entry = trio.follower(TOPIC, 0).await;
+    let at = &clients[entry];
+    let mut receivers = Vec::new();
+    for number in 0..1_100 {
+        receivers.push(at.open(&number.to_string(), 100).await.unwrap());
+    }
+
+    // A stream is behind once two of its responses wait for their handover.
+    let closed = "weir_rejected_total{reason=\"READS_NOTHING\"}";
+    let mut count = 0;
+    while trio.metric(entry, closed).await == 0.0 {
+        assert!(count < 50_000);
+        at.publish(TOPIC, (count..count + 1_100).map(keyed)).await;
+        count += 1_100;
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
+    eventually("76 streams are closed", async || trio.metric(entry, closed).await == 76.0).await;
+
+    let acknowledged = RefCell::new(BTreeSet::new());
+    let consume = async |mut receiver: Receiver| loop {
+        let messages = handed_out(receiver.next().await.unwrap());
+        assert!(messages.iter().all(|message| message.delivery_attempt == 1));
+        let outcomes = messages.iter().zip(at.ack(&messages).await);
+        let stored = outcomes.filter(|(_, failure)| failure.is_none());
+        acknowledged.borrow_mut().extend(stored.map(|(message, _)| message.offset));
+    };
+    tokio::select! {
+        _ = join_all(receivers.into_iter().map(consume)) => {}
+        () = eventually("all is acknowledged", async || acknowledged.borrow().len() as u64 == count) => {}
+    }
+    trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_a_lost_consumer_counts_deliveries_and_only_those_that_it_was_handed() {
     let (trio, clients) = start(1, 1, SubscriptionMode::Exclusive).await;
     for client in &clients {

@@ -269,6 +269,11 @@ impl Replica {
         self.last_index() - self.applied.index
     }
 
+    /// Size of the entries that this leader has proposed and not committed yet.
+    pub fn uncommitted_bytes(&self) -> usize {
+        self.raft.raft.uncommitted_size()
+    }
+
     /// Bytes of log since the group was created.
     pub(crate) fn total_bytes(&self) -> u64 {
         self.applied.log_totals.bytes

@@ -1,8 +1,9 @@
 //! Divides the time of the core among callers whose small requests can cause much work, such as
 //! those about a large consumer group. The core also replicates, and must not be kept from that.
 //!
-//! The work of each request is timed. A caller that has had more than its share waits before its
-//! next request is queued, and holds nothing that other callers need meanwhile.
+//! The work of each request is timed, and what it writes counts as time, too. A caller that has had
+//! more than its share waits before its next request is queued, and holds nothing that other
+//! callers need meanwhile.
 
 use crate::memory::CallerKey;
 use parking_lot::Mutex;
@@ -15,6 +16,8 @@ use weir_security::Session;
 
 /// A caller may use 1/4 of the time.
 const SHARE: u32 = 4;
+/// Rate of writes that uses up a share, bytes a second.
+const WRITTEN_PER_SECOND: f64 = (8 << 20) as f64;
 /// A caller that was idle does not wait until it is this far ahead of its share.
 const BURST: Duration = Duration::from_millis(100);
 /// Longest pause of a caller. A longer time of work means that the process was suspended.
@@ -79,9 +82,12 @@ impl Account {
         *self.paid_at.lock() - BURST
     }
 
-    fn charge(&self, begun: Instant, ended: Instant) {
+    fn charge(&self, begun: Instant, ended: Instant, written_bytes: usize) {
+        let writing = Duration::from_secs_f64(written_bytes as f64 / WRITTEN_PER_SECOND);
+        let cost = writing.max((ended - begun) * SHARE);
+
         let mut paid_at = self.paid_at.lock();
-        *paid_at = (begun.max(*paid_at) + (ended - begun) * SHARE).min(ended + PAUSE_MAX);
+        *paid_at = (begun.max(*paid_at) + cost).min(ended + PAUSE_MAX);
     }
 }
 
@@ -90,8 +96,15 @@ impl Turn {
     pub(crate) fn run<T>(self, work: impl FnOnce() -> T) -> T {
         let begun = Instant::now();
         let done = work();
-        self.account.charge(begun, Instant::now());
+        self.account.charge(begun, Instant::now(), 0);
         done
+    }
+
+    /// As [`Self::run`], for work that returns the bytes which it has proposed.
+    pub(crate) fn write(self, work: impl FnOnce() -> usize) {
+        let begun = Instant::now();
+        let written_bytes = work();
+        self.account.charge(begun, Instant::now(), written_bytes);
     }
 }
 
@@ -111,7 +124,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_caller_beyond_its_share_waits_while_others_do_not() {
         let (time, begun) = (CoreTime::default(), Instant::now());
-        time.of(&at(0)).charge(begun, begun + Duration::from_millis(100));
+        time.of(&at(0)).charge(begun, begun + Duration::from_millis(100), 0);
         for other in 1..1_000 {
             time.of(&at(other)).turn().await;
         }
@@ -121,6 +134,15 @@ mod tests {
         assert_eq!(begun.elapsed().as_millis() / 10, 30);
         turns.extend(std::iter::from_fn(|| time.of(&at(0)).turn().now_or_never()).take(99));
         assert_eq!(turns.len(), QUEUED_MAX);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_caller_waits_for_what_it_has_written_however_quick_that_was() {
+        let (time, begun) = (CoreTime::default(), Instant::now());
+        for _ in 0..=80 {
+            time.of(&at(0)).turn().await.write(|| 1 << 20);
+        }
+        assert_eq!(begun.elapsed().as_millis() / 100, 99, "80 MiB take 10 s, without the burst");
     }
 
     #[tokio::test(flavor = "multi_thread")]

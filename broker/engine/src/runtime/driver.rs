@@ -556,9 +556,15 @@ impl CoreLoop {
             Event::Coordinate(at, request, to) => {
                 let (group, request, turn) = *request;
                 self.waiting.insert(ticket, PendingRequest::Coordinate(at, to));
+                let proposed = |node: &Node| node.group(at).map_or(0, Replica::uncommitted_bytes);
+                let coordinate = || {
+                    let before = proposed(node);
+                    node.coordinate(ticket, at, &group, request);
+                    proposed(node).saturating_sub(before)
+                };
                 match turn {
-                    Some(turn) => turn.run(|| node.coordinate(ticket, at, &group, request)),
-                    None => node.coordinate(ticket, at, &group, request),
+                    Some(turn) => turn.write(coordinate),
+                    None => _ = coordinate(),
                 }
             }
             Event::Transact(at, request, to) => {

@@ -8,7 +8,8 @@ use std::time::{Duration, UNIX_EPOCH};
 use weir_admin::versions::or_too_old;
 use weir_client::transaction::{Options, ProducerGroup};
 use weir_client::{Client, Error};
-use weir_proto::v1;
+use weir_proto::{levels, v1};
+use weir_stderr::output::note;
 
 /// Time within which a decision must be stored.
 const DECIDE_WITHIN: Duration = Duration::from_secs(10);
@@ -23,6 +24,9 @@ pub(crate) enum Transaction {
         /// Include idle producers and decided half messages.
         #[arg(long)]
         all: bool,
+        /// Include the other namespaces, as far as the caller may describe their transactions.
+        #[arg(short = 'A', long)]
+        all_namespaces: bool,
     },
     /// Prints the state of a transaction, and the partitions and groups for which it waits.
     #[command(after_help = "Examples:
@@ -88,7 +92,9 @@ pub(crate) async fn transaction(
         anyhow::Ok(output.done(format_args!("{} {result}", title(&name, id)), json)?)
     };
     match command {
-        Transaction::List { all } => list(client, all, output).await,
+        Transaction::List { all, all_namespaces } => {
+            list(client, all, all_namespaces, output).await
+        }
         Transaction::Describe(named) => describe(client, named, output).await,
         Transaction::Commit(Half { name, half_id }) => {
             report(group(&name).commit(&half_id).await, &name, &half_id, "committed")
@@ -134,8 +140,22 @@ fn to_json(of: &v1::TransactionStatus) -> Value {
         "checks": of.checks, "stagedBytes": of.staged_bytes})
 }
 
-async fn list(client: &Client, all: bool, output: Output) -> anyhow::Result<()> {
-    let found = client.transactions(all).await.map_err(or_too_old)?;
+async fn list(
+    client: &Client,
+    all: bool,
+    all_namespaces: bool,
+    output: Output,
+) -> anyhow::Result<()> {
+    let found = if all_namespaces {
+        client.transactions_of_all_namespaces(all).await
+    } else {
+        client.transactions(all).await
+    };
+    let found = found.map_err(or_too_old)?;
+    if all_namespaces && client.cluster().metadata.feature_level < levels::SAFEGUARDS {
+        note("weir: brokers before 0.3.0 list only the caller's namespace; complete the upgrade");
+    }
+
     let mut text = format!(
         "{:<32} {:<6} {:<10} {:<20} {:>6} ID",
         "NAME", "KIND", "STATE", "STARTED", "CHECKS"

@@ -40,6 +40,8 @@ pub mod levels {
     pub const TRANSACTIONS: u32 = 9;
     /// Brokers have queues, exchanges and memory topics.
     pub const QUEUES: u32 = 10;
+    /// All brokers have at least version 0.3.0.
+    pub const SAFEGUARDS: u32 = 11;
 }
 
 /// Metadata of a publish stream whose client accepts acknowledgements without an outcome. They

@@ -1,4 +1,4 @@
-//! Undecided half messages. Brokers list only those of the caller's namespace.
+//! Undecided half messages. Brokers list those that the caller may describe.
 
 use crate::findings::{Finding, Severity, Subject};
 use crate::words::{counted, listed};
@@ -13,7 +13,7 @@ async fn undecided(client: &Client) -> Result<Vec<v1::TransactionStatus>, Error>
     if client.cluster().metadata.feature_level < levels::TRANSACTIONS {
         return Ok(Vec::new());
     }
-    let mut all = client.transactions(false).await?;
+    let mut all = client.transactions_of_all_namespaces(false).await?;
     all.retain(|found| found.kind == "half" && ["open", "parked"].contains(&found.state.as_str()));
     Ok(all)
 }

@@ -13373,6 +13373,9 @@ pub struct ListTransactionsRequest {
     /// `next_page_token` of the previous response; empty for the first page.
     #[prost(string, tag = "2")]
     pub page_token: ::prost::alloc::string::String,
+    /// Also lists those of other namespaces that the caller may describe. Brokers before 0.3.0 ignore it.
+    #[prost(bool, tag = "3")]
+    pub all_namespaces: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListTransactionsResponse {

@@ -22,7 +22,7 @@ mod status;
 pub use kafka::PartitionProducer;
 pub use native::{CHECKS_DEFAULT, NativeCommit, Question, StagedAck};
 pub use stage::StagedPublish;
-pub use status::{Participant, TransactionInfo, TransactionState};
+pub use status::{ListScope, Participant, TransactionInfo, TransactionState};
 pub use weir_core::machine::coordinator::transactions::records::{CheckPolicy, ProducerEpoch};
 pub use weir_core::machine::coordinator::transactions::requests::{
     PARTICIPANTS_MAX, STAGED_BYTES_MAX, TIMEOUT_MS_MAX,

@@ -69,6 +69,17 @@ pub struct TransactionInfo {
     pub participants: Vec<Participant>,
 }
 
+/// Which transactions a list has, of those that its caller may describe.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ListScope {
+    /// Also idle producers and decided half messages.
+    pub includes_ended: bool,
+    /// Only those of the coordinators that this broker leads.
+    pub only_here: bool,
+    /// Also those outside the caller's namespace.
+    pub all_namespaces: bool,
+}
+
 impl Transactions {
     /// Describes a transaction, or fails with [`ErrorKind::UnknownTransaction`].
     pub fn describe<'a>(
@@ -83,14 +94,12 @@ impl Transactions {
         })
     }
 
-    /// Returns the next transactions of the session's namespace that it may describe, by name; none
-    /// after the last. `only_here` limits them to the coordinators that this broker leads.
+    /// Returns the next transactions by name; none after the last.
     pub fn list<'a>(
         &'a self,
         session: &'a Session,
         after: Option<&'a TransactionName>,
-        includes_ended: bool,
-        only_here: bool,
+        ListScope { includes_ended, only_here, all_namespaces }: ListScope,
     ) -> BoxFuture<'a, Result<Vec<TransactionInfo>, Error>> {
         Box::pin(async move {
             // Kafka's clients expect an empty list instead of a refusal.
@@ -105,9 +114,10 @@ impl Transactions {
             let is_asked = |id: &RaftGroupId| is_enabled && (!only_here || view.leads(*id));
             let coordinators = Vec::from_iter(meta.coordinators().filter(is_asked));
             let mut after = after.map(|name| name.0.clone()).unwrap_or_default();
+            let prefix =
+                if all_namespaces { String::new() } else { format!("{}/", session.namespace) };
             loop {
                 let call = TransactionCall::List(List { after, includes_ended });
-                let prefix = format!("{}/", session.namespace);
                 let ask = |id: &_| self.send(Errand::new(*id, prefix.clone(), call.clone()));
                 let answers = try_join_all(coordinators.iter().map(ask)).await?;
                 let mut all = Vec::from_iter(answers.into_iter().flat_map(|one| one.summaries));

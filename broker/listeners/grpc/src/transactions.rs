@@ -9,8 +9,8 @@ use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::OffsetRange;
 use weir_engine::subscribe::SubscriptionPartition;
 use weir_engine::transactions::{
-    CHECKS_DEFAULT, CheckPolicy, NativeCommit, Participant, Question, StagedAck, StagedPublish,
-    TransactionInfo, TransactionName, TransactionState,
+    CHECKS_DEFAULT, CheckPolicy, ListScope, NativeCommit, Participant, Question, StagedAck,
+    StagedPublish, TransactionInfo, TransactionName, TransactionState,
 };
 use weir_gateway::{AckId, once_known};
 use weir_proto::v1;
@@ -213,10 +213,12 @@ impl Transactions for GrpcContext {
         request: Request<v1::ListTransactionsRequest>,
     ) -> RpcResult<v1::ListTransactionsResponse> {
         let session = self.session(&request);
-        let v1::ListTransactionsRequest { all, page_token } = request.get_ref();
+        let v1::ListTransactionsRequest { all, page_token, all_namespaces } = request.get_ref();
+        let scope =
+            ListScope { includes_ended: *all, only_here: false, all_namespaces: *all_namespaces };
         // A token is only compared with names.
         let after = TransactionName::new(page_token.as_str());
-        let page = self.transactions.list(&session, Some(&after), *all, false).await.or_status()?;
+        let page = self.transactions.list(&session, Some(&after), scope).await.or_status()?;
         let next_page_token = page.last().map(|last| last.name.to_string()).unwrap_or_default();
         let transactions = page.into_iter().map(status).collect();
         let page = v1::ListTransactionsResponse { transactions, next_page_token };

@@ -16,7 +16,24 @@ impl Client {
     /// Returns the transactions of the caller's namespace that have not ended, by name. With `all`
     /// it also returns idle producers and decided half messages.
     pub async fn transactions(&self, all: bool) -> Result<Vec<v1::TransactionStatus>, Error> {
-        let mut request = v1::ListTransactionsRequest { all, page_token: String::new() };
+        self.list_transactions(v1::ListTransactionsRequest { all, ..Default::default() }).await
+    }
+
+    /// As [`Self::transactions`], with those of other namespaces that the caller may describe.
+    /// Brokers before 0.3.0 leave these out.
+    pub async fn transactions_of_all_namespaces(
+        &self,
+        all: bool,
+    ) -> Result<Vec<v1::TransactionStatus>, Error> {
+        let request =
+            v1::ListTransactionsRequest { all, all_namespaces: true, ..Default::default() };
+        self.list_transactions(request).await
+    }
+
+    async fn list_transactions(
+        &self,
+        mut request: v1::ListTransactionsRequest,
+    ) -> Result<Vec<v1::TransactionStatus>, Error> {
         let mut transactions = Vec::new();
         loop {
             let page = repeat(self, ANSWER_WITHIN, &request, |mut at, request| async move {

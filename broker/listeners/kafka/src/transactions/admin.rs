@@ -13,7 +13,7 @@ use std::collections::{HashMap, HashSet};
 use weir_engine::error::Error;
 use weir_engine::groups::GroupName;
 use weir_engine::transactions::{
-    Participant, PartitionProducer, TransactionInfo, TransactionName, TransactionState,
+    ListScope, Participant, PartitionProducer, TransactionInfo, TransactionName, TransactionState,
 };
 
 /// Memory of an element of a response beside its text, in bytes.
@@ -61,9 +61,10 @@ async fn visit_all(
     mut visit: impl FnMut(TransactionInfo) -> bool,
 ) -> Result<(), Error> {
     let is_here = listing == Listing::Here;
+    let scope = ListScope { includes_ended: is_here, only_here: is_here, ..Default::default() };
     let mut after = None;
     loop {
-        let page = cx.broker.transactions.list(&cx.session, after.as_ref(), is_here, is_here);
+        let page = cx.broker.transactions.list(&cx.session, after.as_ref(), scope);
         let page = page.await?;
         after = page.last().map(|last| last.name.clone());
         if after.is_none() || !page.into_iter().filter(is_kafka).all(&mut visit) {

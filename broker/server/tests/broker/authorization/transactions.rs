@@ -35,6 +35,24 @@ async fn the_grant_of_a_transactional_id_reaches_no_topic_no_subscription_and_no
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn other_namespaces_are_listed_on_request_and_as_far_as_the_caller_may_describe_them() {
+    let tenants = Tenants::start(&["a/t"]).await;
+    tenants.grant("a", &[(Y, Publish, "t")]).await;
+    tenants.grant("b", &[(X, Publish, "till")]).await;
+    let [mut x, y] = [&tenants.x, &tenants.y].map(|c| TransactionsClient::new(c.0.clone()));
+    let init = message!(InitTransactionsRequest { transactional_id: "b/till".into() });
+    available(async || x.init_transactions(init.clone()).await).await.unwrap();
+
+    for (mut client, all_namespaces, count) in [(x.clone(), false, 0), (x, true, 1), (y, true, 0)] {
+        let request =
+            message!(ListTransactionsRequest { all: true, all_namespaces: all_namespaces });
+        let listed = available(async || client.list_transactions(request.clone()).await).await;
+        assert_eq!(listed.unwrap().transactions.len(), count);
+    }
+    tenants.broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_check_shows_its_message_only_to_a_member_that_may_publish_to_its_topic() {
     let tenants = Tenants::start(&["a/t"]).await;
     tenants.grant("a", &[(X, Publish, "shop"), (X, Publish, "t"), (Y, Publish, "shop")]).await;

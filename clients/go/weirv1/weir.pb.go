@@ -2143,7 +2143,10 @@ type ReceivedMessage struct {
 	// Receive set it.
 	AckId string `protobuf:"bytes,50,opt,name=ack_id,json=ackId,proto3" json:"ack_id,omitempty"`
 	// True if the message may have been delivered before. Only StreamingPull sets it.
-	Redelivered   bool `protobuf:"varint,70,opt,name=redelivered,proto3" json:"redelivered,omitempty"`
+	Redelivered bool `protobuf:"varint,70,opt,name=redelivered,proto3" json:"redelivered,omitempty"`
+	// True if a consumer may have processed the message, although that did not count as a failed
+	// delivery. Unlike `redelivered`, it is not set by a release.
+	InDoubt       bool `protobuf:"varint,71,opt,name=in_doubt,json=inDoubt,proto3" json:"in_doubt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2251,6 +2254,13 @@ func (x *ReceivedMessage) GetAckId() string {
 func (x *ReceivedMessage) GetRedelivered() bool {
 	if x != nil {
 		return x.Redelivered
+	}
+	return false
+}
+
+func (x *ReceivedMessage) GetInDoubt() bool {
+	if x != nil {
+		return x.InDoubt
 	}
 	return false
 }
@@ -4020,7 +4030,14 @@ type Outstanding struct {
 	// With 0 the consumer receives nothing.
 	Messages uint64 `protobuf:"varint,1,opt,name=messages,proto3" json:"messages,omitempty"`
 	// Size from which it receives no further message; 0 for no limit.
-	Bytes         uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Bytes uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// The consumer moves its credit to the partitions that need it. It receives a LeaseReport, with
+	// the last number that it has asked for, whenever `messages` or `needs_credit` of the report
+	// changes. This and the next field require feature level 11.
+	Floats bool `protobuf:"varint,3,opt,name=floats,proto3" json:"floats,omitempty"`
+	// The consumer answers `needs_credit` with a higher limit, or by clearing this field. Drains, and
+	// for a second the bound of a backlog, wait for that answer.
+	MayGrow       bool `protobuf:"varint,4,opt,name=may_grow,json=mayGrow,proto3" json:"may_grow,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4067,6 +4084,20 @@ func (x *Outstanding) GetBytes() uint64 {
 		return x.Bytes
 	}
 	return 0
+}
+
+func (x *Outstanding) GetFloats() bool {
+	if x != nil {
+		return x.Floats
+	}
+	return false
+}
+
+func (x *Outstanding) GetMayGrow() bool {
+	if x != nil {
+		return x.MayGrow
+	}
+	return false
 }
 
 type LeaseDuration struct {
@@ -4697,9 +4728,11 @@ func (x *PullAnswer) GetPending() *OffsetRange {
 type LeaseReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// From the request.
-	Number        uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
-	Messages      uint64 `protobuf:"varint,2,opt,name=messages,proto3" json:"messages,omitempty"`
-	Bytes         uint64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Number   uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	Messages uint64 `protobuf:"varint,2,opt,name=messages,proto3" json:"messages,omitempty"`
+	Bytes    uint64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// A further message is ready for a consumer with `Outstanding.floats`.
+	NeedsCredit   bool `protobuf:"varint,4,opt,name=needs_credit,json=needsCredit,proto3" json:"needs_credit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4753,6 +4786,13 @@ func (x *LeaseReport) GetBytes() uint64 {
 		return x.Bytes
 	}
 	return 0
+}
+
+func (x *LeaseReport) GetNeedsCredit() bool {
+	if x != nil {
+		return x.NeedsCredit
+	}
+	return false
 }
 
 // A skipped range of records that cannot be decoded.
@@ -12448,7 +12488,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\t_lease_ms\"b\n" +
 	"\x14PullMessagesResponse\x124\n" +
 	"\bmessages\x18\x01 \x03(\v2\x18.weir.v1.ReceivedMessageR\bmessages\x12\x14\n" +
-	"\x05ready\x184 \x01(\bR\x05ready\"\xed\x02\n" +
+	"\x05ready\x184 \x01(\bR\x05ready\"\x88\x03\n" +
 	"\x0fReceivedMessage\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12)\n" +
@@ -12460,7 +12500,8 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x0fsubscription_id\x18\b \x01(\x04R\x0esubscriptionId\x12\x14\n" +
 	"\x05lease\x18\t \x01(\x06R\x05lease\x12\x15\n" +
 	"\x06ack_id\x182 \x01(\tR\x05ackId\x12 \n" +
-	"\vredelivered\x18F \x01(\bR\vredelivered\"\xa8\x02\n" +
+	"\vredelivered\x18F \x01(\bR\vredelivered\x12\x19\n" +
+	"\bin_doubt\x18G \x01(\bR\ainDoubt\"\xa8\x02\n" +
 	"\x0eReceiveRequest\x12\"\n" +
 	"\fsubscription\x18\x01 \x01(\tR\fsubscription\x12\x1a\n" +
 	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12=\n" +
@@ -12607,10 +12648,12 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\breclaims\x18F \x03(\v2\x14.weir.v1.OffsetRangeR\breclaims\x12\x16\n" +
 	"\x06cancel\x18G \x01(\bR\x06cancel\x121\n" +
 	"\bquestion\x18H \x01(\v2\x15.weir.v1.PullQuestionR\bquestion\x12\x1a\n" +
-	"\bselector\x18I \x01(\tR\bselector\"?\n" +
+	"\bselector\x18I \x01(\tR\bselector\"r\n" +
 	"\vOutstanding\x12\x1a\n" +
 	"\bmessages\x18\x01 \x01(\x04R\bmessages\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\x9c\x01\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x16\n" +
+	"\x06floats\x18\x03 \x01(\bR\x06floats\x12\x19\n" +
+	"\bmay_grow\x18\x04 \x01(\bR\amayGrow\"\x9c\x01\n" +
 	"\rLeaseDuration\x12!\n" +
 	"\vdeadline_ms\x18\x01 \x01(\x04H\x00R\n" +
 	"deadlineMs\x12?\n" +
@@ -12664,11 +12707,12 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\tavailable\x18\x02 \x01(\x04R\tavailable\x12\x1c\n" +
 	"\tconsumers\x18\x03 \x01(\x04R\tconsumers\x12\x16\n" +
 	"\x06purged\x18\x04 \x01(\x04R\x06purged\x12.\n" +
-	"\apending\x18\x05 \x01(\v2\x14.weir.v1.OffsetRangeR\apending\"W\n" +
+	"\apending\x18\x05 \x01(\v2\x14.weir.v1.OffsetRangeR\apending\"z\n" +
 	"\vLeaseReport\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1a\n" +
 	"\bmessages\x18\x02 \x01(\x04R\bmessages\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"N\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12!\n" +
+	"\fneeds_credit\x18\x04 \x01(\bR\vneedsCredit\"N\n" +
 	"\n" +
 	"PassedOver\x12.\n" +
 	"\aoffsets\x18\x01 \x01(\v2\x14.weir.v1.OffsetRangeR\aoffsets\x12\x10\n" +

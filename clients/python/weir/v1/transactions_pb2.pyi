@@ -148,12 +148,14 @@ class CheckQuestion(_message.Message):
     def __init__(self, id: _Optional[str] = ..., checks: _Optional[int] = ..., topic: _Optional[str] = ..., message: _Optional[_Union[_weir_pb2.Message, _Mapping]] = ...) -> None: ...
 
 class ListTransactionsRequest(_message.Message):
-    __slots__ = ("all", "page_token")
+    __slots__ = ("all", "page_token", "all_namespaces")
     ALL_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    ALL_NAMESPACES_FIELD_NUMBER: _ClassVar[int]
     all: bool
     page_token: str
-    def __init__(self, all: bool = ..., page_token: _Optional[str] = ...) -> None: ...
+    all_namespaces: bool
+    def __init__(self, all: bool = ..., page_token: _Optional[str] = ..., all_namespaces: bool = ...) -> None: ...
 
 class ListTransactionsResponse(_message.Message):
     __slots__ = ("transactions", "next_page_token")

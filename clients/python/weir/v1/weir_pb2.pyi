@@ -350,7 +350,7 @@ class PullMessagesResponse(_message.Message):
     def __init__(self, messages: _Optional[_Iterable[_Union[ReceivedMessage, _Mapping]]] = ..., ready: bool = ...) -> None: ...
 
 class ReceivedMessage(_message.Message):
-    __slots__ = ("partition", "offset", "delivery_attempt", "message", "append_time_ms", "topic", "topic_id", "subscription_id", "lease", "ack_id", "redelivered")
+    __slots__ = ("partition", "offset", "delivery_attempt", "message", "append_time_ms", "topic", "topic_id", "subscription_id", "lease", "ack_id", "redelivered", "in_doubt")
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     DELIVERY_ATTEMPT_FIELD_NUMBER: _ClassVar[int]
@@ -362,6 +362,7 @@ class ReceivedMessage(_message.Message):
     LEASE_FIELD_NUMBER: _ClassVar[int]
     ACK_ID_FIELD_NUMBER: _ClassVar[int]
     REDELIVERED_FIELD_NUMBER: _ClassVar[int]
+    IN_DOUBT_FIELD_NUMBER: _ClassVar[int]
     partition: int
     offset: int
     delivery_attempt: int
@@ -373,7 +374,8 @@ class ReceivedMessage(_message.Message):
     lease: int
     ack_id: str
     redelivered: bool
-    def __init__(self, partition: _Optional[int] = ..., offset: _Optional[int] = ..., delivery_attempt: _Optional[int] = ..., message: _Optional[_Union[Message, _Mapping]] = ..., append_time_ms: _Optional[int] = ..., topic: _Optional[str] = ..., topic_id: _Optional[int] = ..., subscription_id: _Optional[int] = ..., lease: _Optional[int] = ..., ack_id: _Optional[str] = ..., redelivered: bool = ...) -> None: ...
+    in_doubt: bool
+    def __init__(self, partition: _Optional[int] = ..., offset: _Optional[int] = ..., delivery_attempt: _Optional[int] = ..., message: _Optional[_Union[Message, _Mapping]] = ..., append_time_ms: _Optional[int] = ..., topic: _Optional[str] = ..., topic_id: _Optional[int] = ..., subscription_id: _Optional[int] = ..., lease: _Optional[int] = ..., ack_id: _Optional[str] = ..., redelivered: bool = ..., in_doubt: bool = ...) -> None: ...
 
 class ReceiveRequest(_message.Message):
     __slots__ = ("subscription", "consumer", "max_outstanding_messages", "max_outstanding_bytes", "confirms_starts")
@@ -658,12 +660,16 @@ class PullRequest(_message.Message):
     def __init__(self, open: _Optional[_Union[PullOpen, _Mapping]] = ..., credit_messages: _Optional[int] = ..., acks: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., nacks: _Optional[_Iterable[_Union[Nacked, _Mapping]]] = ..., extensions: _Optional[_Iterable[_Union[Extension, _Mapping]]] = ..., unreadable: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., outstanding: _Optional[_Union[Outstanding, _Mapping]] = ..., lease: _Optional[_Union[LeaseDuration, _Mapping]] = ..., report: _Optional[int] = ..., lost: bool = ..., one_per_key: bool = ..., reports_starts: bool = ..., started: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., reclaims: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., cancel: bool = ..., question: _Optional[_Union[PullQuestion, _Mapping]] = ..., selector: _Optional[str] = ...) -> None: ...
 
 class Outstanding(_message.Message):
-    __slots__ = ("messages", "bytes")
+    __slots__ = ("messages", "bytes", "floats", "may_grow")
     MESSAGES_FIELD_NUMBER: _ClassVar[int]
     BYTES_FIELD_NUMBER: _ClassVar[int]
+    FLOATS_FIELD_NUMBER: _ClassVar[int]
+    MAY_GROW_FIELD_NUMBER: _ClassVar[int]
     messages: int
     bytes: int
-    def __init__(self, messages: _Optional[int] = ..., bytes: _Optional[int] = ...) -> None: ...
+    floats: bool
+    may_grow: bool
+    def __init__(self, messages: _Optional[int] = ..., bytes: _Optional[int] = ..., floats: bool = ..., may_grow: bool = ...) -> None: ...
 
 class LeaseDuration(_message.Message):
     __slots__ = ("deadline_ms", "while_attached", "lasting_ms")
@@ -766,14 +772,16 @@ class PullAnswer(_message.Message):
     def __init__(self, number: _Optional[int] = ..., available: _Optional[int] = ..., consumers: _Optional[int] = ..., purged: _Optional[int] = ..., pending: _Optional[_Union[OffsetRange, _Mapping]] = ...) -> None: ...
 
 class LeaseReport(_message.Message):
-    __slots__ = ("number", "messages", "bytes")
+    __slots__ = ("number", "messages", "bytes", "needs_credit")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     MESSAGES_FIELD_NUMBER: _ClassVar[int]
     BYTES_FIELD_NUMBER: _ClassVar[int]
+    NEEDS_CREDIT_FIELD_NUMBER: _ClassVar[int]
     number: int
     messages: int
     bytes: int
-    def __init__(self, number: _Optional[int] = ..., messages: _Optional[int] = ..., bytes: _Optional[int] = ...) -> None: ...
+    needs_credit: bool
+    def __init__(self, number: _Optional[int] = ..., messages: _Optional[int] = ..., bytes: _Optional[int] = ..., needs_credit: bool = ...) -> None: ...
 
 class PassedOver(_message.Message):
     __slots__ = ("offsets", "why")

@@ -81,6 +81,8 @@ GRAMMAR = Grammar(
         [r"watch\('identity", r"send\('amqp", r"subscribe\('stomp"],
         # ActiveMQ does not mark all messages that it repeats to a durable subscriber, or after a link was closed.
         [r"watch\('redelivered", r"subscribe.*topic.*durable|unsubscribe"],
+        # ActiveMQ keeps no order between the topics of a durable subscription.
+        [r"subscribe.*topic/t\.>.*durable", r"send.*topic/t\.a\.b", r"send.*topic/t\.a'"],
         # These only cost time.
         [r"send.*count=12, size|send.*count.*size=5000000"],
         [r"send.*size=5000000", r"repeat"],
@@ -101,6 +103,7 @@ class Run(Driver):
         self._fields = ["body", "size"]
         self._numbers = itertools.count(1)
         self._has_priorities = False
+        self._has_closed_unsettled = False
 
         # In Weir, the protocol that first uses a queue decides its kind. That of JMS is like ActiveMQ's.
         self._client("amqp1").sender(self._address("queue/q"))
@@ -117,6 +120,11 @@ class Run(Driver):
 
     def _open_clients(self) -> list[Client]:
         return [client for _, client in sorted(self._clients.items()) if client.is_open]
+
+    def _disconnect(self, client: Client, abruptly: bool) -> None:
+        if isinstance(client, Amqp10Client) and not abruptly:
+            self._has_closed_unsettled |= any(subscriber.held for subscriber in client.subscribers)
+        client.disconnect(abruptly)
 
     def _active(self) -> list[Subscriber]:
         return [subscriber for client in self._open_clients() for subscriber in client.subscribers]
@@ -140,6 +148,9 @@ class Run(Driver):
         return observed | {"subscribers": [subscriber.id for subscriber in self._active()]}
 
     def is_comparable(self) -> bool:
+        if self._has_closed_unsettled and "redelivered" in self._fields:
+            return False
+
         deliveries = sum(len(subscriber.received) for subscriber in self._subscribers)
         return not self._has_priorities or deliveries < OLDEST_DELIVERY
 
@@ -205,12 +216,12 @@ class Run(Driver):
     def reconnect(self, client: str, abruptly: bool = False) -> list[str | None]:
         """Restarts an application, which subscribes as it did before."""
         subscribers = list(self._client(client).subscribers)
-        self._client(client).disconnect(abruptly)
+        self._disconnect(self._client(client), abruptly)
         return [self.subscribe(client, subscriber.destination, **subscriber.options) for subscriber in subscribers]
 
     def disconnect_all(self, restart: bool = False) -> None:
         for client in self._open_clients():
-            client.disconnect(abruptly=False)
+            self._disconnect(client, abruptly=False)
         if restart:
             self._server.restart()
 

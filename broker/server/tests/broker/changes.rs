@@ -3,9 +3,12 @@
 use crate::administration::acts;
 use crate::node;
 use crate::secured::Secured;
+use futures::future::join_all;
 use tonic::Status;
 use tonic::transport::Channel;
 use tonic_types::StatusExt as _;
+use weir_broker::Running;
+use weir_broker::config::Config;
 use weir_harness::{eventually, eventually_is, requests};
 use weir_proto::v1::{self, admin_client::AdminClient, log_client::LogClient};
 use weir_proto::v1::{metadata_client::MetadataClient, subscriber_client::SubscriberClient};
@@ -165,4 +168,23 @@ async fn every_broker_knows_a_change_once_it_is_answered() {
         assert!(trio.brokers.iter().all(|broker| broker.view.metadata().version >= version));
     }
     trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_waits_for_the_first_metadata_leader() {
+    let members = ["a", "b", "c"].map(|name| (name, weir_harness::free_address()));
+    let peers = format!("--peers={}", members.map(|(name, at)| format!("{name}={at}")).join(","));
+    let data = tempfile::tempdir().unwrap();
+
+    let start_and_apply = async |(name, peer_listen): (&str, _)| {
+        let config =
+            weir_harness::broker_config(&data.path().join(name), &[&peers, "--name", name]);
+        let broker = node::begin(Config { peer_listen, ..config }).await.unwrap();
+        let spec = v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() };
+        let mut admin = AdminClient::new(node::connect(broker.admin).await);
+        admin.apply_topic(requests::topic(name, spec)).await.unwrap();
+        broker
+    };
+    let brokers = join_all(members.map(start_and_apply)).await;
+    join_all(brokers.into_iter().map(Running::stop)).await;
 }

@@ -83,6 +83,8 @@ GRAMMAR = Grammar(
         [r"watch\('redelivered", r"subscribe.*topic.*durable|unsubscribe"],
         # ActiveMQ keeps no order between the topics of a durable subscription.
         [r"subscribe.*topic/t\.>.*durable", r"send.*topic/t\.a\.b", r"send.*topic/t\.a'"],
+        # ActiveMQ does not read the decimal number in a header of STOMP if the selector has an integer.
+        [r"send\('stomp.*4\.5", r"subscribe.*selector=.*\bn\b"],
         # These only cost time.
         [r"send.*count=12, size|send.*count.*size=5000000"],
         [r"send.*size=5000000", r"repeat"],

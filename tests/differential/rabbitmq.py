@@ -89,6 +89,7 @@ GRAMMAR = Grammar(
         [r"declare(?=.*quorum).*(max_length|max_bytes)"],
         # A quorum queue of RabbitMQ repeats messages in the order of their return, which is arbitrary among holders.
         [r"declare.*quorum", r"get(?!.*no_ack)|cancel"],
+        [r"declare.*quorum", r"settle\('requeue", r"publish.*count|repeat|(?s:publish.*publish)"],
         # Both brokers refuse these, which would leave the program without its queue.
         [r"declare(?!.*quorum).*delivery_limit"],
         [r"declare(?=.*quorum).*auto_delete"],

@@ -8,7 +8,7 @@ use super::state::{Closing, Conditions, MetadataState, Obstacle, Topic};
 
 impl MetadataState {
     /// The log of a queue's delayed messages, if they count for the conditions of its deletion.
-    pub fn counted_schedule(&self, queue: &str, conditions: Conditions) -> Option<&Topic> {
+    fn counted_schedule(&self, queue: &str, conditions: Conditions) -> Option<&Topic> {
         self.schedule_of(self.topics.get(queue)?).filter(|_| conditions.if_empty)
     }
 

@@ -304,6 +304,8 @@ mutate "deletion: a replica in a range remains" scenarios/only_a_range $core/nod
 
 sizes=$core/node/memory_topics.rs
 mutate "closing: the vote on an earlier attempt counts" core/tests::closing:: $metadata/closing.rs 'open.attempt == vote.attempt' 'open.attempt >= vote.attempt'
+mutate "queues: waiting dead letters keep others out" engine/queues::tests::dead_letters $core/node/requests.rs 'dead_letters().is_none_or(exceeds)' 'dead_letters().is_none_or(|_| true)'
+mutate "queues: any number of waiting dead letters is free" engine/queues::tests::dead_letters $core/replica/backlog.rs 'dead_letters.min(quota.messages)' 'dead_letters'
 mutate "closing: the first agreement deletes" core/tests::closing:: $metadata/closing.rs 'if !closing.pending.is_empty() {' 'if false {'
 mutate "closing: a queue is not sealed" engine/queues::tests::deletion broker/engine/src/subscribe/votes.rs 'if found.queue.is_none() {' 'if true {'
 mutate "closing: a consumer attaches during the vote" engine/queues::tests::deletion $dispatcher/inspection.rs 'found.open_closing().is_some()' 'found.id == 0'

@@ -1,10 +1,10 @@
 //! Requests of clients and of the broker itself, and the disk space on which they depend.
 
-use crate::batch::BatchHeader;
+use crate::batch::{BatchHeader, ProducerStamp};
 use crate::effects::{DiskSpace, Refusal, Reply};
 use crate::entry::{Control, ENTRY_BYTES_MORE};
 use crate::features::{LEVEL_ADMINISTRATION, LEVEL_REACH};
-use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId, Ticket};
+use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId, SubscriptionId, Ticket};
 use crate::machine::metadata::command::Command;
 use crate::machine::metadata::state::Assignment;
 use crate::node::Node;
@@ -62,27 +62,44 @@ impl Node {
         })
     }
 
-    /// Refuses a batch of `count` records that would exceed the quota of a backlog. A batch that
-    /// `is_transactional` is taken if only the end of a transaction can shorten that backlog.
+    /// Refuses a batch that would exceed the quota of a backlog, or without a header a single
+    /// record. A transactional batch is taken if only the end of a transaction can shorten that
+    /// backlog. The dead letters of a subscription that refuses batches may take the room of its
+    /// waiting dead letters, because full queues that pass these to each other would wait forever.
     pub(super) fn refuse_for_backlog(
         &self,
         id: RaftGroupId,
-        count: u32,
+        header: Option<&BatchHeader>,
         bytes: u64,
-        is_transactional: bool,
     ) -> Option<Refusal> {
         let is_full = self.meta.any_refusing(id, |subscription, quota| {
-            self.groups.get(&id).is_some_and(|group| {
-                let is_queue = || {
-                    self.meta
-                        .subscription_by_id(subscription)
-                        .is_some_and(|found| found.queue.is_some())
-                };
-                group.exceeds(subscription, is_queue, quota, count, bytes)
-                    && !(is_transactional && group.waits_for_transaction(subscription))
-            })
+            let Some(group) = self.groups.get(&id) else { return false };
+            let found = || self.meta.subscription_by_id(subscription);
+            let is_queue = || found().is_some_and(|found| found.queue.is_some());
+            let dead_letters = || {
+                header?.producer.filter(|stamp| self.may_be_from_full_backlog(stamp))?;
+                let cursor = group.machine().partition()?.cursors.get(subscription.0)?;
+                Some(cursor.dead_letters(found()?.spec.deliveries_max))
+            };
+
+            let count = header.map_or(1, |header| header.count);
+            let exceeds = |dead_letters| {
+                group.exceeds(subscription, is_queue, quota, count, bytes, dead_letters)
+            };
+            let is_transactional = header.is_some_and(|header| header.is_transactional);
+            exceeds(0)
+                && dead_letters().is_none_or(exceeds)
+                && !(is_transactional && group.waits_for_transaction(subscription))
         });
         is_full.then_some(Refusal::BacklogFull)
+    }
+
+    /// Returns true if a batch may be a dead letter of a subscription that refuses batches.
+    fn may_be_from_full_backlog(&self, stamp: &ProducerStamp) -> bool {
+        stamp.origin().map_or(stamp.may_hide_origin(), |origin| {
+            let source = origin.source;
+            !source.is_result && self.meta.is_refusing(SubscriptionId(source.subscription))
+        })
     }
 
     /// Publishes a batch whose header was validated. The reply has the same ticket.
@@ -96,18 +113,17 @@ impl Node {
         let log_ms = self.clocks.stamp_ms(self.now.log_ms);
         let bytes = data.len() as u64;
         if self.volatile.groups.contains(&id) {
-            let refusal = self.refuse_for_memory(id, bytes).or_else(|| {
-                self.refuse_for_backlog(id, header.count, bytes, header.is_transactional)
-            });
+            let refusal = self
+                .refuse_for_memory(id, bytes)
+                .or_else(|| self.refuse_for_backlog(id, Some(header), bytes));
             return self
                 .with_group(ticket, id, |g| g.publish(ticket, data, header, log_ms, refusal));
         }
         let mut appended = false;
         self.disk.expect_batch(bytes + ENTRY_BYTES_MORE);
         self.react_to_disk();
-        let space_refusal = self
-            .refuse_for_space(id)
-            .or_else(|| self.refuse_for_backlog(id, header.count, bytes, header.is_transactional));
+        let space_refusal =
+            self.refuse_for_space(id).or_else(|| self.refuse_for_backlog(id, Some(header), bytes));
         self.with_group(ticket, id, |g| {
             let before = g.last_index();
             let result = g.publish(ticket, data, header, log_ms, space_refusal);

@@ -169,7 +169,7 @@ impl Node {
     fn pressure(&self, id: RaftGroupId) -> Pressure {
         if self.refuse_for_space(id).is_some() {
             Pressure::Disk
-        } else if self.refuse_for_backlog(id, 1, 0, false).is_some() {
+        } else if self.refuse_for_backlog(id, None, 0).is_some() {
             Pressure::Backlog
         } else {
             Pressure::None

@@ -56,7 +56,8 @@ impl Replica {
     /// Returns true if a batch would take a backlog beyond its quota. Proposed batches count, but
     /// only applied acknowledgements. An empty backlog takes any batch, because a batch that is
     /// larger than the quota would be repeated without end. A queue has the whole log as its
-    /// backlog until it has a cursor.
+    /// backlog until it has a cursor. `dead_letters` of the backlog do not count, up to the size of
+    /// the quota.
     pub(crate) fn exceeds(
         &self,
         subscription: SubscriptionId,
@@ -64,6 +65,7 @@ impl Replica {
         quota: &BacklogQuota,
         count: u32,
         bytes: u64,
+        dead_letters: u64,
     ) -> bool {
         let cursor = self.machine().partition().and_then(|state| state.cursors.get(subscription.0));
         let Some(lead) = self.partition_lead().filter(|_| cursor.is_some() || is_queue()) else {
@@ -74,22 +76,24 @@ impl Replica {
         let range = OffsetRange { start, end: lead.next_offset };
         let backlog =
             cursor.map_or(range.end.saturating_sub(start), |cursor| cursor.unacked_in(range));
+        let counted = backlog.saturating_sub(dead_letters.min(quota.messages));
         let aborted = || {
             let pending = cursor.into_iter().flat_map(|cursor| cursor.pending(range));
             pending.map(|part| self.log().tail().aborted_in(part)).sum::<u64>()
         };
         let outnumbers = |waiting: u64| waiting > 0 && waiting + u64::from(count) > quota.messages;
         let has_too_many = quota.messages > 0
-            && outnumbers(backlog)
-            && outnumbers(backlog.saturating_sub(aborted()));
+            && outnumbers(counted)
+            && outnumbers(counted.saturating_sub(aborted()));
 
-        let overflows = |stored: u64| stored + lead.bytes_in_flight() + bytes > quota.bytes;
+        let bytes_max = if dead_letters > 0 { quota.bytes.saturating_mul(2) } else { quota.bytes };
+        let overflows = |stored: u64| stored + lead.bytes_in_flight() + bytes > bytes_max;
         let is_too_large = quota.bytes > 0
             && overflows(self.bytes_from(start))
             && cursor
                 .filter(|_| is_queue())
                 .is_none_or(|cursor| overflows(self.bytes_of_ranges(cursor.pending(range))));
-        backlog > 0 && (has_too_many || is_too_large)
+        backlog > dead_letters.min(1) && (has_too_many || is_too_large)
     }
 
     /// Returns true if a subscription has acknowledged all that open transactions let it read.

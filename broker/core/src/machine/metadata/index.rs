@@ -267,6 +267,11 @@ impl Metadata {
                 .is_some_and(|a| self.subscriptions_of(TopicId(a.topic)).any(refuses))
     }
 
+    /// Returns true if the quota of a subscription refuses batches.
+    pub(crate) fn is_refusing(&self, id: SubscriptionId) -> bool {
+        self.index.refusing.contains_key(&id.0)
+    }
+
     fn groups_read_by<'a>(
         &'a self,
         subscription: &'a Subscription,

@@ -198,6 +198,16 @@ impl Cursor {
         &self.removed
     }
 
+    /// Number of the messages that wait to become dead letters. `deliveries_max` is 0 for no limit.
+    pub(crate) fn dead_letters(&self, deliveries_max: u32) -> u64 {
+        let is_exhausted = |(offset, deliveries): &(&u64, &u32)| {
+            **deliveries >= deliveries_max && !self.rejected.contains_key(offset)
+        };
+        let exhausted =
+            if deliveries_max == 0 { 0 } else { self.failed.iter().filter(is_exhausted).count() };
+        (self.rejected.len() + self.removed.len() + exhausted) as u64
+    }
+
     /// What consumers may have received; `None` if that can be any message.
     pub fn delivered(&self) -> Option<&DeliveredMark> {
         self.delivered.as_ref()

@@ -61,6 +61,11 @@ impl Origin {
 }
 
 impl ProducerStamp {
+    /// Returns true if this has the form of [`Origin::producer`].
+    pub(crate) fn may_hide_origin(&self) -> bool {
+        self.id >= OWN_PRODUCERS && (self.epoch, self.sequence) == (0, 0)
+    }
+
     /// The origin, if this stamp names one.
     #[inline] // called for each batch
     pub fn origin(&self) -> Option<Origin> {

@@ -2,7 +2,11 @@
 
 use super::*;
 use crate::subscribe::dead_history::{self, BCC, CC, ROUTING_KEY, join_keys};
-use weir_core::machine::metadata::state::{Binding, ExchangeSpec};
+use crate::subscribe::dispatcher::Update;
+use crate::subscribe::response::Content;
+use crate::subscribe::{Receives, Settle, Settlement, SubscriptionPartition};
+use weir_core::delivery::Outstanding;
+use weir_core::machine::metadata::state::{BacklogQuota, Binding, ExchangeSpec};
 
 impl Rig {
     /// The first message that a queue has taken.
@@ -11,6 +15,95 @@ impl Rig {
         let log = view.partition(view.metadata().group_of(&full(queue), 0).unwrap()).unwrap();
         records::decode(&log.read(0, 1).await.unwrap()[0].data).unwrap().remove(0)
     }
+
+    /// Settles the messages that a queue delivers now, and returns their number.
+    async fn settle_all(&self, queue: &str, how: &Settlement) -> usize {
+        let subscriptions = &self.broker.subscriptions;
+        let place = SubscriptionPartition { subscription: full(queue), ..Default::default() };
+        let place = subscriptions.permit(&Session::default(), place).unwrap();
+        let answers = self.broker.budget().answers(Default::default());
+        let (consumer, mut inlet) =
+            subscriptions.attach(&place, "c", Receives::Messages, &answers).await.unwrap();
+        let outstanding = Some(Outstanding { messages: 100, bytes: 0 });
+        consumer.update(Update { outstanding, ..Default::default() }).await;
+
+        let mut items = Vec::new();
+        while let Ok(sent) = tokio::time::timeout(Duration::from_secs(1), inlet.recv()).await {
+            let Content::Messages(all) = sent.unwrap().unwrap().response.content else { continue };
+            items.extend(all.iter().map(|m| Settle {
+                offset: m.offset,
+                lease: m.lease,
+                how: how.clone(),
+            }));
+        }
+
+        let outcomes = subscriptions.settle(&place, items).await.unwrap();
+        consumer.detach().await;
+        outcomes.len()
+    }
+}
+
+fn refuse_beyond(spec: &mut QueueSpec, messages: u64) {
+    spec.subscription.backlog_quota =
+        Some(BacklogQuota { messages, bytes: 0, refuse_publish: true });
+}
+
+#[test]
+fn full_queues_that_pass_dead_letters_to_each_other_keep_delivering() {
+    let rejects = Settlement::reject("no");
+    let fails = Settlement::Nack { delay_ms: Some(0) };
+    for (how, is_durable) in [(&rejects, true), (&rejects, false), (&fails, true)] {
+        run(1, async |rig| {
+            for (name, other, ttl_ms) in [("work", "retry", 0), ("retry", "work", 5_000)] {
+                let adjust = |spec: &mut QueueSpec| {
+                    expire_to(spec, "", Some(other));
+                    refuse_beyond(spec, 3);
+                    spec.subscription.message_ttl_ms = ttl_ms;
+                    spec.subscription.deliveries_max = 1;
+                    spec.is_durable = is_durable;
+                };
+                rig.declare(name, adjust).await;
+            }
+            for _ in 0..2 {
+                rig.publish("work", &vec![Record::default(); 3]).await.unwrap();
+                assert_eq!(rig.settle_all("work", how).await, 3);
+                sleep(500).await;
+            }
+
+            for round in 0..5 {
+                sleep(10_000).await;
+                assert!(rig.settle_all("work", how).await > 0, "round {round} of {how:?}");
+            }
+        });
+    }
+}
+
+#[test]
+fn a_queue_whose_dead_letters_wait_takes_twice_its_bound_but_only_from_bounded_queues() {
+    run(1, async |rig| {
+        rig.declare("last", |spec| refuse_beyond(spec, 1)).await;
+        let middle = |spec: &mut QueueSpec| {
+            expire_to(spec, "", Some("last"));
+            refuse_beyond(spec, 3);
+        };
+        rig.declare("middle", middle).await;
+        rig.declare("unbounded", |spec| expire_to(spec, "", Some("middle"))).await;
+        let first = |spec: &mut QueueSpec| {
+            expire_to(spec, "", Some("middle"));
+            refuse_beyond(spec, 100);
+        };
+        rig.declare("first", first).await;
+        rig.publish("last", &[Record::default()]).await.unwrap();
+        rig.publish("middle", &vec![Record::default(); 3]).await.unwrap();
+        sleep(1_000).await;
+        assert_eq!(rig.publish("middle", &[Record::default()]).await, Err(ErrorKind::BacklogFull));
+
+        for (source, taken) in [("unbounded", 3), ("first", 6)] {
+            rig.publish(source, &vec![Record::default(); 20]).await.unwrap();
+            sleep(60_000).await;
+            assert_eq!(rig.taken("middle"), Some(taken));
+        }
+    });
 }
 
 #[test]

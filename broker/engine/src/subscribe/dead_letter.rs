@@ -18,7 +18,7 @@ use weir_core::machine::metadata::routing::Routed;
 use weir_core::machine::metadata::state::{DeadLetterExchange, Subscription, Topic};
 use weir_core::machine::partition::cursor::Failed;
 use weir_core::machine::partition::origins::Origin;
-use weir_core::pattern::name::{namespace, short_text};
+use weir_core::pattern::name::{encode, namespace, short_text};
 use weir_core::replica::tail::LogBatch;
 use weir_filter::redrive::Owner;
 use weir_filter::routing;
@@ -236,6 +236,15 @@ pub(super) fn route(
     let delay_ms = text(DELAY).parse::<f64>().map_or(0, |ms| ms as u64).min(DELAY_MS_MAX);
 
     let meta = engine.view.metadata();
+    // JMS has no rule that drops them, so they wait until a client has created their queue again.
+    let queue = meta.subscription_by_id(source.subscription).and_then(|s| s.queue.as_ref());
+    if exchange.is_empty() && queue.is_some_and(|queue| queue.is_of_jms()) {
+        let topic = format!("{}/{}", namespace(&source.subscription_name), encode(&key));
+        if !meta.topics.contains_key(&topic) {
+            return vec![Target { topic, delay_ms: 0, is_optional: false }];
+        }
+    }
+
     let message = Routed { keys: &keys, headers: &headers };
     let topics = meta.route(namespace(&source.subscription_name), exchange, message).into_iter();
 

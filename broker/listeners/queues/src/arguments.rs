@@ -132,14 +132,6 @@ pub(crate) fn full_name(namespace: &str, name: &str) -> Result<String, Error> {
     if name.is_empty() { Ok(String::new()) } else { Names(namespace).foreign(name) }
 }
 
-/// Returns true for a queue with the arguments that JMS gives it. RabbitMQ's applications have no
-/// such queues, because it refuses `x-max-priority` for a quorum queue.
-pub(crate) fn is_of_jms(queue: &Queue) -> bool {
-    queue.priority_max == 9
-        && queue.arguments.get(TYPE).is_some_and(|kind| kind == "quorum")
-        && queue.arguments.contains_key(DELIVERY_LIMIT)
-}
-
 /// How a message returns to a queue if its consumer has failed with it. Classic queues do not
 /// count that.
 pub fn requeue(queue: &FoundQueue) -> Settlement {

@@ -1,7 +1,6 @@
 //! Publishing to exchanges. Concurrent calls of [`Gateway::publish`] may overtake each other, so
 //! these messages always take the ordered, idempotent producers, also to a leader that is here.
 
-use crate::arguments::is_of_jms;
 use crate::waiting::{is_deleted, unthrottled, waiting_for};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -266,7 +265,8 @@ impl Publisher {
         let route = broker.queues.route(&self.session, &self.namespace, exchange, message)?;
         let producers = route.targets.iter().map(|to| self.producer(to, self.partition(to, None)));
         let of_jms = |to: &&Target| {
-            self.has_jms_priorities && broker.queues.is_declared_as(&to.topic, is_of_jms)
+            self.has_jms_priorities
+                && broker.queues.is_declared_as(&to.topic, weir_engine::model::Queue::is_of_jms)
         };
         let to = Arc::new(Destination {
             jms_topics: route.targets.iter().filter(of_jms).map(|to| to.route.id).collect(),

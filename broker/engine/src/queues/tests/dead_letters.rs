@@ -179,3 +179,24 @@ fn limits_alone_do_not_lead_a_dead_letter_back_into_a_queue() {
         assert_eq!((rig.taken("a"), rig.taken("b")), (Some(1), Some(1)));
     });
 }
+
+#[test]
+fn only_a_queue_of_jms_keeps_its_dead_letters_until_their_queue_exists() {
+    for is_of_jms in [false, true] {
+        run(1, async |rig| {
+            let adjust = |spec: &mut QueueSpec| {
+                expire_to(spec, "", Some("DLQ"));
+                let arguments = [("x-queue-type", "quorum"), ("x-delivery-limit", "6")];
+                spec.queue.arguments.extend(arguments.map(|(n, v)| (n.into(), v.into())));
+                spec.queue.priority_max = if is_of_jms { 9 } else { 0 };
+            };
+            rig.declare("q", adjust).await;
+            rig.publish("q", &[Record::default()]).await.unwrap();
+            sleep(10_000).await;
+
+            rig.declare("DLQ", |_| ()).await;
+            sleep(1_000).await;
+            assert_eq!(rig.taken("DLQ"), Some(is_of_jms.into()));
+        });
+    }
+}

@@ -52,3 +52,13 @@ pub struct Queue {
     #[prost(uint64, tag = "8")]
     pub consumer_timeout_ms: u64,
 }
+
+impl Queue {
+    /// Returns true if it has the arguments that JMS gives a queue. RabbitMQ's applications have no
+    /// such queues, because it refuses `x-max-priority` for a quorum queue.
+    pub fn is_of_jms(&self) -> bool {
+        self.priority_max == 9
+            && self.arguments.get("x-queue-type").is_some_and(|kind| kind == "quorum")
+            && self.arguments.contains_key("x-delivery-limit")
+    }
+}

@@ -7,6 +7,8 @@ use weir_records::Record;
 
 /// Header with the history.
 pub const HISTORY: &str = "weir-dead-history";
+/// Header with the exchange before the latest move, if its line has that of an earlier one.
+pub const LAST_EXCHANGE: &str = "weir-dead-exchange";
 /// Header with the exchange to which a message was published, unless that is the default one.
 pub const EXCHANGE: &str = "weir-exchange";
 /// Header with the lifetime that the publisher has asked for, in decimal ms.
@@ -46,6 +48,11 @@ pub struct Death {
 }
 
 impl Death {
+    /// Returns true if both are counted in one line.
+    pub(super) fn is_like(&self, other: &Self) -> bool {
+        (&self.queue, &self.reason) == (&other.queue, &other.reason)
+    }
+
     fn parse(line: &str) -> Option<Self> {
         let mut fields = line.split('\t').map(|field| decode(field).into_owned());
         Some(Self {
@@ -95,8 +102,7 @@ pub fn of(record: &Record) -> Vec<Death> {
 /// Returns the header after one more move.
 pub(super) fn with(mut history: Vec<Death>, mut latest: Death) -> String {
     latest.is_first = history.is_empty();
-    let same =
-        history.iter().position(|d| (&d.queue, &d.reason) == (&latest.queue, &latest.reason));
+    let same = history.iter().position(|known| known.is_like(&latest));
     if let Some(known) = same.map(|at| history.remove(at)) {
         latest = Death { count: known.count.saturating_add(1), ..known };
     }

@@ -198,7 +198,12 @@ pub(super) fn for_exchange(
     };
     let key = to.key.clone().unwrap_or_else(|| death.key.clone());
     let exchange = short_text(&to.exchange).into_owned();
-    let history = dead_history::with(dead_history::of(&record), death);
+    let history = dead_history::of(&record);
+    let last_exchange = history.iter().find(|known| known.is_like(&death));
+    let last_exchange = last_exchange
+        .filter(|known| known.exchange != death.exchange)
+        .map(|_| death.exchange.clone());
+    let history = dead_history::with(history, death);
     let mut letter = of_message(source, record, failed, cause, Compression::None);
     let record = &mut letter.record;
     record.headers.retain(|(name, _)| name != EXPIRATION && name != EXCHANGE);
@@ -206,6 +211,9 @@ pub(super) fn for_exchange(
         record.headers.retain(|(name, _)| name != CC && name != BCC); // it replaces all keys
     }
     record.set_header(HISTORY, history);
+    if let Some(exchange) = last_exchange {
+        record.set_header(dead_history::LAST_EXCHANGE, exchange);
+    }
     record.set_header(ROUTING_KEY, key);
     if !exchange.is_empty() {
         record.set_header(EXCHANGE, exchange);

@@ -200,3 +200,21 @@ fn only_a_queue_of_jms_keeps_its_dead_letters_until_their_queue_exists() {
         });
     }
 }
+
+#[test]
+fn a_dead_letter_names_the_exchanges_before_its_first_and_its_last_move() {
+    run(1, async |rig| {
+        rig.declare("dead", |_| ()).await;
+        let adjust = |spec: &mut QueueSpec| expire_to(spec, "", Some("dead"));
+        rig.declare("q", adjust).await;
+        let mut record = Record::default();
+        record.set_header(dead_history::HISTORY, "q\texpired\t1\t0\ttrue\tfirst\tkey\t\n");
+        record.set_header(dead_history::EXCHANGE, "last");
+        rig.publish("q", &[record]).await.unwrap();
+        sleep(1_000).await;
+
+        let letter = rig.first("dead").await;
+        assert_eq!(dead_history::of(&letter)[0].exchange, "first");
+        assert_eq!(letter.header(dead_history::LAST_EXCHANGE).unwrap(), "last");
+    });
+}

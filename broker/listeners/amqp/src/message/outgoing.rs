@@ -6,7 +6,7 @@ use super::values::value_of;
 use super::{KEY, PROPERTY, REPLY_QUEUE, is_inbox, usual_type};
 use crate::codec::{Array, Frame, Method, Payload, Properties, Short, Table, Value, write_content};
 use std::str::FromStr;
-use weir_engine::subscribe::dead_history::{self, Death, HISTORY};
+use weir_engine::subscribe::dead_history::{self, Death, HISTORY, LAST_EXCHANGE};
 use weir_gateway::message as names;
 use weir_records::Record;
 
@@ -82,7 +82,7 @@ pub(crate) fn write_message(
         );
     }
     if has_history {
-        put_history(&mut table, &dead_history::of(record));
+        put_history(&mut table, record);
     }
     if failures > 0 {
         put(&mut table, "x-delivery-count", Value::I64(failures.into()));
@@ -139,9 +139,10 @@ fn reason(death: &Death) -> Value<'_> {
 }
 
 /// Adds RabbitMQ's headers of a dead letter.
-fn put_history(table: &mut Vec<u8>, history: &[Death]) {
+fn put_history(table: &mut Vec<u8>, record: &Record) {
+    let history = dead_history::of(record);
     let mut all = Vec::new();
-    for death in history {
+    for death in &history {
         let mut keys = Vec::new();
         for key in [&death.key].into_iter().chain(&death.copies) {
             Value::Text(key.as_bytes()).encode(&mut keys);
@@ -160,9 +161,13 @@ fn put_history(table: &mut Vec<u8>, history: &[Death]) {
     }
     put(table, "x-death", Value::Array(Array::encoded(&all)));
     let first = history.iter().find(|death| death.is_first);
-    for (which, death) in [("first", first), ("last", history.first())] {
+    let last_exchange = record.header(LAST_EXCHANGE);
+    for (which, death, exchange) in
+        [("first", first, None), ("last", history.first(), last_exchange)]
+    {
         let Some(death) = death else { continue };
-        put(table, &format!("x-{which}-death-exchange"), Value::Text(death.exchange.as_bytes()));
+        let exchange = exchange.map_or(death.exchange.as_bytes(), |name| &name[..]);
+        put(table, &format!("x-{which}-death-exchange"), Value::Text(exchange));
         put(table, &format!("x-{which}-death-queue"), Value::Text(death.queue.as_bytes()));
         put(table, &format!("x-{which}-death-reason"), reason(death));
     }

@@ -450,7 +450,10 @@ fn limit_lines(
 
 /// Returns the fields of a subscription's spec except its topic, one line each. Fields without a
 /// value are omitted.
-fn spec_lines(spec: &v1::SubscriptionSpec) -> Vec<(&'static str, String)> {
+fn spec_lines(
+    spec: &v1::SubscriptionSpec,
+    queue: Option<&v1::Queue>,
+) -> Vec<(&'static str, String)> {
     if spec.mode() == v1::SubscriptionMode::Group {
         let hold = if spec.hold_retention { ", holds retention" } else { "" };
         let group = format!("group {}", spec.group_id);
@@ -476,9 +479,11 @@ fn spec_lines(spec: &v1::SubscriptionSpec) -> Vec<(&'static str, String)> {
     };
     let listed =
         |parts: &[Option<String>]| parts.iter().flatten().cloned().collect::<Vec<_>>().join(", ");
-    let dead = match spec.dead_letter_topic.as_str() {
-        "" => "dropped".to_owned(),
-        topic => format!("moved to {topic}"),
+    let exchange = queue.and_then(|queue| queue.dead_letters.as_ref());
+    let dead = match (spec.dead_letter_topic.as_str(), exchange) {
+        ("", None) => "dropped".to_owned(),
+        ("", Some(_)) => "moved to the dead-letter exchange".to_owned(),
+        (topic, _) => format!("moved to {topic}"),
     };
     let push = spec.push.as_ref().map_or(String::new(), |push| {
         let one = push.concurrency.map(|n| format!("{n} at a time in each partition"));
@@ -591,7 +596,11 @@ async fn describe_subscription(client: &Client, name: &str, output: Output) -> a
         let all = queue.arguments.iter().map(|(name, value)| format!("{name}={value}"));
         ("queue", Vec::from_iter(std::collections::BTreeSet::from_iter(all)).join(", "))
     });
-    let lines = [spec_lines(&spec), Vec::from_iter(arguments), limit_lines(&spec, &rows)];
+    let lines = [
+        spec_lines(&spec, found.queue.as_ref()),
+        Vec::from_iter(arguments),
+        limit_lines(&spec, &rows),
+    ];
     for (what, text) in lines.concat() {
         outln!("  {what:<12} {}", text.replace(['\n', '\r'], " "))?;
     }

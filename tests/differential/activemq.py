@@ -105,7 +105,7 @@ class Run(Driver):
         self._fields = ["body", "size"]
         self._numbers = itertools.count(1)
         self._has_priorities = False
-        self._has_closed_unsettled = False
+        self._uncounted_returns = 0
 
         # In Weir, the protocol that first uses a queue decides its kind. That of JMS is like ActiveMQ's.
         self._client("amqp1").sender(self._address("queue/q"))
@@ -124,8 +124,10 @@ class Run(Driver):
         return [client for _, client in sorted(self._clients.items()) if client.is_open]
 
     def _disconnect(self, client: Client, abruptly: bool) -> None:
-        if isinstance(client, Amqp10Client) and not abruptly:
-            self._has_closed_unsettled |= any(subscriber.held for subscriber in client.subscribers)
+        # ActiveMQ counts a failure for each of these messages, in AMQP also for those that wait for credit.
+        is_amqp = isinstance(client, Amqp10Client)
+        if not abruptly and any(is_amqp or subscriber.held for subscriber in client.subscribers):
+            self._uncounted_returns += 2 if is_amqp else 1
         client.disconnect(abruptly)
 
     def _active(self) -> list[Subscriber]:
@@ -150,7 +152,8 @@ class Run(Driver):
         return observed | {"subscribers": [subscriber.id for subscriber in self._active()]}
 
     def is_comparable(self) -> bool:
-        if self._has_closed_unsettled and "redelivered" in self._fields:
+        # Weir marks the messages of a STOMP client that has closed, which hides one return.
+        if self._uncounted_returns > 1 and "redelivered" in self._fields:
             return False
 
         deliveries = sum(len(subscriber.received) for subscriber in self._subscribers)

@@ -88,8 +88,10 @@ GRAMMAR = Grammar(
         # RabbitMQ applies the bounds of a quorum queue only approximately.
         [r"declare(?=.*quorum).*(max_length|max_bytes)"],
         # A quorum queue of RabbitMQ repeats messages in the order of their return, which is arbitrary among holders.
-        [r"declare.*quorum", r"get(?!.*no_ack)|cancel"],
+        [r"declare.*quorum", r"get(?!.*no_ack)|cancel|(?s:consume.*consume)"],
         [r"declare.*quorum", r"settle\('requeue", r"publish.*count|repeat|(?s:publish.*publish)"],
+        # Returned messages that exceed the length race with their consumer.
+        [r"declare.*max_length", r"consume", r"settle\('requeue.*multiple|recover"],
         # Both brokers refuse these, which would leave the program without its queue.
         [r"declare(?!.*quorum).*delivery_limit"],
         [r"declare(?=.*quorum).*auto_delete"],
@@ -118,6 +120,7 @@ class Run(Driver):
         self._bindings: list[tuple[Any, dict[str, Any]]] = []
         self._numbers = itertools.count(1)
         self._has_priorities = False
+        self._had_quorum_queue = False
         self._gets = 0
         self._is_busy = False
 
@@ -162,7 +165,14 @@ class Run(Driver):
         for channel in self._open_channels():
             if channel.consumers:
                 channel.synchronize()
-        return {name: columns(events) for name, events in sorted(self._events.items())} | counts
+        defined = {name: list(map(self._defined, events)) for name, events in sorted(self._events.items())}
+        return {name: columns(events) for name, events in defined.items()} | counts
+
+    def _defined(self, message: Any) -> Any:
+        """A quorum queue of RabbitMQ takes a dead letter's deliveries in another queue for its own."""
+        if isinstance(message, dict) and "x-death" in message and self._had_quorum_queue:
+            return {name: value for name, value in message.items() if name not in ("redelivered", "x-delivery-count")}
+        return message
 
     def is_busy(self) -> bool:
         return self._is_busy
@@ -188,6 +198,7 @@ class Run(Driver):
         return self._call("admin", Exchange.Delete(exchange=self._name(name), **conditions))
 
     def declare(self, queue: str, auto_delete: bool = False, **options: Any) -> Any:
+        self._had_quorum_queue |= "quorum" in options
         dead_exchange, dead_key = options.get("dead_letters", (None, None))
         arguments = present(
             {
@@ -264,7 +275,7 @@ class Run(Driver):
 
     def get(self, client: str, queue: str, no_ack: bool = False) -> Any:
         self._gets += 1
-        return self._channel(client).get(queue, no_ack)
+        return self._defined(self._channel(client).get(queue, no_ack))
 
     def settle(self, outcome: str, index: int = 0, multiple: bool = False) -> Any:
         # Deliveries from different queues arrive in any order, so their tags differ between the brokers.

@@ -1,6 +1,7 @@
 """AMQP 1.0 beyond JMS, with Qpid Proton. The oracle is ActiveMQ."""
 
 import socket
+import subprocess
 import uuid
 
 import pytest
@@ -13,7 +14,7 @@ from proton.utils import (
     SendException,
     SyncRequestResponse,
 )
-from servers import IS_WEIR, PATIENCE, port_of, unique, weir
+from servers import IS_WEIR, PATIENCE, WEIR, port_of, unique, weir
 
 
 @pytest.fixture
@@ -226,3 +227,25 @@ def test_durable_links_whose_names_differ_after_a_bar_are_two_subscriptions(conn
     for region, receiver in receivers.items():
         fill(connection, f"{topic}.{region}", region)
         assert receiver.receive().body == region
+
+
+@pytest.mark.differs("only Weir has partitions")
+def test_a_drain_gets_a_message_while_any_partition_has_one(tmp_path):
+    with weir(tmp_path, "--amqp=0", "--brokers", "3") as [broker, *_]:
+        jobs = "".join(f"{number}:job\n" for number in range(100))
+        for command in (
+            "topic create jobs --partitions=6",
+            "subscription create jobs --topic jobs --mode shared",
+            "publish jobs --key-separator :",
+        ):
+            subprocess.run([WEIR, "--server", broker["client"], *command.split()], input=jobs, text=True, check=True)
+        connection = BlockingConnection(f"amqp://127.0.0.1:{port_of(broker['amqp'])}", timeout=PATIENCE)
+        receiver = connection.create_receiver("jobs", credit=0)
+
+        for left in range(100, 0, -1):
+            receiver.link.drain(1)
+            connection.wait(lambda: receiver.fetcher.has_message or not receiver.link.draining())
+            assert receiver.fetcher.has_message, f"{left} are waiting"
+            receiver.fetcher.pop()
+            receiver.accept()
+        connection.close()

@@ -133,7 +133,13 @@ impl Ledger {
     /// Waits until the consumer's sink has all messages that are ready for it within its credit, or
     /// until a leader has not answered in time.
     pub async fn drain(&self) {
-        let _ = self.ask(&self.in_turn(), Question { drain: true, ..Question::default() }).await;
+        let keys = self.in_turn();
+        // Credit that a settlement frees reaches another partition only after the first answers.
+        for _ in 0..keys.len().min(2) {
+            if self.ask(&keys, Question { drain: true, ..Question::default() }).await.is_err() {
+                break;
+            }
+        }
     }
 
     /// The partitions, in the order in which to ask them for a message. It differs with each call.

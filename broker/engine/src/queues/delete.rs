@@ -21,7 +21,9 @@ use weir_security::Session;
 pub(super) const DELETIONS_MAX: usize = 64;
 /// Time for which a deletion waits for the queue's leader, or for a target of its dead letters.
 pub(super) const VOTE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time for which it waits while dead letters are moving.
+/// Time for which a connection that ends waits for that, and for the deletion that follows.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(7);
+/// Time for which a deletion waits while dead letters are moving.
 const MOVING_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn refusal(name: &str, obstacle: Obstacle) -> Error {
@@ -116,7 +118,7 @@ impl Queues {
         }
         let delete = |(id, name): (u64, String)| async move {
             self.owners.remove(owner, id);
-            if let Ok(Err(error)) = timeout(VOTE_TIMEOUT, self.remove(&name, id)).await {
+            if let Ok(Err(error)) = timeout(RELEASE_TIMEOUT, self.remove(&name, id)).await {
                 tracing::debug!(queue = name, %error, "a temporary queue is deleted later");
             }
         };
@@ -170,7 +172,8 @@ impl Queues {
     }
 
     /// Repeats attempts while their obstacle may pass. Returns `None` once the queue is gone, and
-    /// otherwise the last obstacle that a leader has named.
+    /// otherwise the last obstacle that a leader has named. Fails if no attempt can begin, because
+    /// that says nothing about the queue's leader.
     async fn close(
         &self,
         id: u64,
@@ -181,8 +184,9 @@ impl Queues {
         let mut deadline = begun + VOTE_TIMEOUT;
         let mut named = Obstacle::Undecided;
         loop {
+            let mut failure = None;
             match closing::attempt(&self.engine, SubscriptionId(id), conditions).await {
-                Err(error) if error.kind.class() == Class::Unavailable => {}
+                Err(error) if error.kind.class() == Class::Unavailable => failure = Some(error),
                 Ok(Some(Obstacle::Undecided)) => {}
                 Ok(Some(Obstacle::DeadLetters)) => named = Obstacle::DeadLetters,
                 Ok(Some(Obstacle::MovingDeadLetters)) => {
@@ -193,7 +197,7 @@ impl Queues {
             }
 
             if Instant::now() >= deadline {
-                return Ok(Some(named));
+                return failure.map_or(Ok(Some(named)), Err);
             }
             sleep(PAUSE).await;
         }

@@ -154,7 +154,7 @@ async fn acknowledged_records_survive_a_power_loss_of_all_brokers() {
         let writer = Writer::start(&client, &topic, 3).await;
         writer.surge().await;
         down = cluster.kill_all();
-        let seen = writer.abandon();
+        let seen = writer.abandon().await;
         let cut = power.cut(&folder);
         let (cluster, client) = launch(down);
         let begun = Instant::now();
@@ -181,7 +181,7 @@ async fn unsynced_records_are_lost_in_a_power_loss() {
     let writer = Writer::start_on(&client, "t").await;
     writer.surge().await;
     let down = cluster.kill_all();
-    let seen = writer.abandon();
+    let seen = writer.abandon().await;
     // a replica that kept almost its whole log could have every acknowledged record
     power.cut_keeping(&folder, 50);
     let (_cluster, client) = launch(down);
@@ -214,7 +214,7 @@ async fn the_leader_replaces_a_torn_unsynced_tail() {
     let writer = Writer::start(&client, "t", 3).await;
     writer.surge().await;
     let down = cluster.kill_all();
-    let seen = writer.abandon();
+    let seen = writer.abandon().await;
     let cut = power.cut(&folder.join("weir-1"));
     tear(&folder.join("weir-1/db"));
     let (cluster, client) = launch(down);

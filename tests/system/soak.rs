@@ -241,7 +241,7 @@ async fn soak() {
         }
         stop.store(true, Ordering::Relaxed);
         sampling.join().unwrap();
-        standing.abandon();
+        standing.abandon().await;
         down = cluster.kill_all();
         power.cut(&folder);
         cuts += 1;

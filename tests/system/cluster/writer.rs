@@ -140,8 +140,13 @@ impl Writer {
     }
 
     /// Stops immediately without waiting for records in flight, because the brokers are down.
-    pub(crate) fn abandon(self) -> Seen {
+    pub(crate) async fn abandon(self) -> Seen {
         self.tasks.iter().for_each(tokio::task::JoinHandle::abort);
+        // A running task offers further records until it next waits.
+        for task in self.tasks {
+            let _ = task.await;
+        }
+
         std::mem::take(&mut *self.seen.lock().unwrap())
     }
 

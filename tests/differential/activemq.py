@@ -81,6 +81,8 @@ GRAMMAR = Grammar(
         [r"watch\('identity", r"send\('amqp", r"subscribe\('stomp"],
         # ActiveMQ does not mark all messages that it repeats to a durable subscriber, or after a link was closed.
         [r"watch\('redelivered", r"subscribe.*topic.*durable|unsubscribe"],
+        # ActiveMQ does not always add a lost connection to the failures that a consumer has reported.
+        [r"watch\('redelivered", r"settle\('fail", r"reconnect.*abruptly"],
         # ActiveMQ keeps no order between the topics of a durable subscription.
         [r"subscribe.*topic/t\.>.*durable", r"send.*topic/t\.a\.b", r"send.*topic/t\.a'"],
         # ActiveMQ does not read the decimal number in a header of STOMP if the selector has an integer.

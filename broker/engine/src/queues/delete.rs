@@ -36,7 +36,10 @@ fn refusal(name: &str, obstacle: Obstacle) -> Error {
              with `weir topic delete`",
         ),
         Obstacle::MovingDeadLetters => (ErrorKind::Invalid, "is still moving dead letters; retry"),
-        Obstacle::Undecided => (ErrorKind::NoAnswer, "has no leader that answers; retry"),
+        Obstacle::Undecided => (
+            ErrorKind::NoAnswer,
+            "has no leader that answers; retry, or discard it with `weir topic delete`",
+        ),
     };
     Error::new(kind, format!("queue {name} {why}"))
 }
@@ -127,8 +130,7 @@ impl Queues {
     }
 
     /// Deletes the queue whose subscription has an id, once its dead letters are moved. They cannot
-    /// keep a temporary queue, which must end with its connection. A queue without a leader must be
-    /// able to end, too.
+    /// keep a temporary queue, which must end with its connection.
     pub(super) async fn remove(&self, name: &str, id: u64) -> Result<(), Error> {
         self.remove_within(name, id, MOVING_TIMEOUT).await
     }
@@ -147,7 +149,7 @@ impl Queues {
         {
             let closed = Box::pin(self.close(id, Conditions::default(), moving_timeout)).await?;
             let Some(obstacle) = closed else { return Ok(()) };
-            if obstacle != Obstacle::Undecided && queue.owner().is_none() {
+            if queue.owner().is_none() {
                 return Err(refusal(name, obstacle));
             }
             tracing::warn!(queue = name, ?obstacle, "deleting a queue that may owe dead letters");

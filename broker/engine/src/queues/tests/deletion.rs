@@ -13,6 +13,15 @@ impl Rig {
         deleted.map_err(|error| error.kind)
     }
 
+    /// Declares `q`, whose messages expire at once to the queue `target`.
+    async fn declare_expiring(&self, is_temporary: bool) -> FoundQueue {
+        let adjust = |spec: &mut QueueSpec| {
+            expire_to(spec, "", Some("target"));
+            spec.is_temporary = is_temporary;
+        };
+        self.declare("q", adjust).await
+    }
+
     async fn consume(&self, queue: &str) -> Option<impl Sized + use<>> {
         let subscriptions = &self.broker.subscriptions;
         let place = SubscriptionPartition { subscription: full(queue), ..Default::default() };
@@ -125,11 +134,7 @@ fn a_deletion_moves_the_dead_letters_first() {
     for is_temporary in [false, true] {
         run(1, async |rig| {
             rig.declare("target", |_| ()).await;
-            let adjust = |spec: &mut QueueSpec| {
-                expire_to(spec, "", Some("target"));
-                spec.is_temporary = is_temporary;
-            };
-            let queue = rig.declare("q", adjust).await;
+            let queue = rig.declare_expiring(is_temporary).await;
 
             rig.publish("q", &vec![Record::default(); 50]).await.unwrap();
             assert_eq!(rig.delete(&queue, Conditions::default()).await, Ok(()));
@@ -145,11 +150,7 @@ fn only_a_temporary_queue_is_deleted_while_a_target_refuses_its_dead_letters() {
             let quota = BacklogQuota { messages: 1, bytes: 0, refuse_publish: true };
             let target =
                 rig.declare("target", |spec| spec.subscription.backlog_quota = Some(quota)).await;
-            let adjust = |spec: &mut QueueSpec| {
-                expire_to(spec, "", Some("target"));
-                spec.is_temporary = is_temporary;
-            };
-            let queue = rig.declare("q", adjust).await;
+            let queue = rig.declare_expiring(is_temporary).await;
             rig.publish("q", &vec![Record::default(); 3]).await.unwrap();
 
             let delete = || rig.delete(&queue, Conditions::default());
@@ -164,15 +165,23 @@ fn only_a_temporary_queue_is_deleted_while_a_target_refuses_its_dead_letters() {
 }
 
 #[test]
+fn a_queue_with_dead_letters_is_not_deleted_without_its_leader() {
+    run(1, async |rig| {
+        let queue = rig.declare_expiring(false).await;
+        let view = &rig.broker.engine.view;
+        view.set_leader(view.metadata().group_of("default/q", 0).unwrap(), None, None);
+
+        assert_eq!(rig.delete(&queue, Conditions::default()).await, Err(ErrorKind::NoAnswer));
+        assert!(rig.taken("q").is_some());
+    });
+}
+
+#[test]
 fn a_queue_that_keeps_making_dead_letters_is_deleted_and_loses_none() {
     for (is_temporary, backlog) in [(false, 0), (false, 3_000), (true, 3_000)] {
         run(1, async |rig| {
             rig.declare("target", |_| ()).await;
-            let adjust = |spec: &mut QueueSpec| {
-                expire_to(spec, "", Some("target"));
-                spec.is_temporary = is_temporary;
-            };
-            let queue = rig.declare("q", adjust).await;
+            let queue = rig.declare_expiring(is_temporary).await;
             for _ in 0..backlog / 1_000 {
                 rig.publish("q", &vec![Record::default(); 1_000]).await.unwrap();
             }

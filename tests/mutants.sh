@@ -311,6 +311,8 @@ mutate "closing: the first agreement deletes" core/tests::closing:: $metadata/cl
 mutate "closing: a queue is not sealed" engine/queues::tests::deletion broker/engine/src/subscribe/votes.rs 'if found.queue.is_none() {' 'if true {'
 mutate "closing: a consumer attaches during the vote" engine/queues::tests::deletion $dispatcher/inspection.rs 'found.open_closing().is_some()' 'found.id == 0'
 mutate "closing: dead letters are deleted with their queue" engine/queues::tests::deletion $dispatcher/inspection.rs 'may_owe && scope.has_dead_letters()' 'may_owe && false'
+mutate "closing: a temporary queue ends with its refused dead letters" engine/queues::tests::deletion broker/engine/src/subscribe/dead_letter.rs 'if !can_wait &&' 'if false &&'
+mutate "closing: a temporary queue does not wait for an election" engine/queues::tests::deletion broker/engine/src/queues/delete.rs 'if !ends_anyway =>' 'if true =>'
 mutate "closing: a deletion gives up refused dead letters" engine/queues::tests::deletion broker/engine/src/queues/delete.rs 'if queue.owner().is_none() {' 'if false {'
 mutate "closing: a busy queue is never sealed" engine/queues::tests::deletion broker/engine/src/subscribe/votes.rs 'is_late && is_requested &&' 'false && is_requested &&'
 mutate "closing: delayed messages do not count" engine/queues::tests::deletion $metadata/closing.rs '[groups, schedule].concat()' '[groups, &schedule[..0]].concat()'

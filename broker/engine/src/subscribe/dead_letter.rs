@@ -58,6 +58,11 @@ impl Target {
     fn dead_letter_topic(source: &Source) -> Self {
         Self { topic: source.dead_letter_topic.clone(), delay_ms: 0, is_optional: false }
     }
+
+    /// The scheduled messages of the same topic, which wait until it has room.
+    fn scheduled(&self) -> Self {
+        Self { topic: self.topic.clone(), delay_ms: 1, ..*self }
+    }
 }
 
 /// Origin of dead letters: a subscription in one partition.
@@ -379,17 +384,25 @@ pub async fn publish(
 }
 
 /// As [`publish`], to all targets. One that fails does not keep the dead letter from the others.
+/// Unless it `can_wait` at its source, it waits among the scheduled messages of a full target.
 pub(super) async fn publish_to_all(
     engine: &Engine,
     targets: &[Target],
     source: &Source,
     letter: &DeadLetter,
     offset: u64,
+    can_wait: bool,
 ) -> Result<(), Error> {
     let mut outcome = Ok(());
     let mut missed = Vec::new();
     for to in targets {
-        match publish_to(engine, to, source, letter.clone(), offset).await {
+        let mut moved = publish_to(engine, to, source, letter.clone(), offset).await;
+        if !can_wait && moved.as_ref().is_err_and(|error| error.kind == ErrorKind::BacklogFull) {
+            let to = to.scheduled();
+            moved = Box::pin(publish_to(engine, &to, source, letter.clone(), offset)).await;
+        }
+
+        match moved {
             Err(error) if to.is_optional && forward::is_beyond_limits(&error) => {
                 missed.push((to, error))
             }

@@ -7,6 +7,11 @@ use std::collections::BTreeSet;
 use weir_core::machine::metadata::command::{BeginClosing, CommandKind};
 use weir_core::machine::metadata::state::BacklogQuota;
 
+fn bound_to_one(spec: &mut QueueSpec) {
+    spec.subscription.backlog_quota =
+        Some(BacklogQuota { messages: 1, bytes: 0, refuse_publish: true });
+}
+
 impl Rig {
     async fn delete(&self, queue: &FoundQueue, conditions: Conditions) -> Result<(), ErrorKind> {
         let deleted = self.broker.queues.delete_if(&Session::default(), queue, conditions).await;
@@ -111,9 +116,8 @@ fn an_auto_delete_queue_is_not_deleted_under_a_consumer_that_has_just_attached()
 #[test]
 fn a_queue_expires_only_after_its_dead_letters_are_stored() {
     run(1, async |rig| {
-        let quota = BacklogQuota { messages: 1, bytes: 0, refuse_publish: true };
         let slow = |spec: &mut QueueSpec| {
-            spec.subscription.backlog_quota = Some(quota);
+            bound_to_one(spec);
             spec.subscription.message_ttl_ms = 2_000;
         };
         rig.declare("target", slow).await;
@@ -144,24 +148,60 @@ fn a_deletion_moves_the_dead_letters_first() {
 }
 
 #[test]
-fn only_a_temporary_queue_is_deleted_while_a_target_refuses_its_dead_letters() {
-    for is_temporary in [false, true] {
-        run(1, async |rig| {
-            let quota = BacklogQuota { messages: 1, bytes: 0, refuse_publish: true };
-            let target =
-                rig.declare("target", |spec| spec.subscription.backlog_quota = Some(quota)).await;
-            let queue = rig.declare_expiring(is_temporary).await;
-            rig.publish("q", &vec![Record::default(); 3]).await.unwrap();
+fn a_lasting_queue_is_not_deleted_while_a_target_refuses_its_dead_letters() {
+    run(1, async |rig| {
+        let target = rig.declare("target", bound_to_one).await;
+        let queue = rig.declare_expiring(false).await;
+        rig.publish("q", &vec![Record::default(); 3]).await.unwrap();
 
-            let delete = || rig.delete(&queue, Conditions::default());
-            let expected = if is_temporary { Ok(()) } else { Err(ErrorKind::Invalid) };
-            assert_eq!(tokio::join!(delete(), delete()), (expected, expected));
-            assert_eq!(rig.taken("q").is_none(), is_temporary);
+        let delete = || rig.delete(&queue, Conditions::default());
+        let refused = Err(ErrorKind::Invalid);
+        assert_eq!(tokio::join!(delete(), delete()), (refused, refused));
+        assert!(rig.taken("q").is_some());
 
-            rig.delete(&target, Conditions::default()).await.unwrap();
-            assert_eq!((delete().await, rig.taken("q")), (Ok(()), None));
-        });
-    }
+        rig.delete(&target, Conditions::default()).await.unwrap();
+        assert_eq!((delete().await, rig.taken("q")), (Ok(()), None));
+    });
+}
+
+#[test]
+fn the_dead_letters_of_a_temporary_queue_wait_at_a_full_target() {
+    run(1, async |rig| {
+        let slow = |spec: &mut QueueSpec| {
+            bound_to_one(spec);
+            spec.subscription.message_ttl_ms = 100_000;
+        };
+        rig.declare("target", slow).await;
+        let queue = rig.declare_expiring(true).await;
+        rig.publish("q", &vec![Record::default(); 3]).await.unwrap();
+
+        assert_eq!(rig.delete(&queue, Conditions::default()).await, Ok(()));
+        sleep(10_000).await;
+        assert_eq!((rig.taken("q"), rig.taken("target")), (None, Some(1)));
+
+        sleep(400_000).await;
+        assert_eq!(rig.taken("target"), Some(3));
+    });
+}
+
+#[test]
+fn a_temporary_queue_outlasts_an_election_at_the_target_of_its_dead_letters() {
+    run(1, async |rig| {
+        rig.declare("target", |_| ()).await;
+        let queue = rig.declare_expiring(true).await;
+        let view = &rig.broker.engine.view;
+        let group = view.metadata().group_of("default/target", 0).unwrap();
+        let term = view.partition(group).unwrap().serving().unwrap();
+        view.set_leader(group, None, None);
+        rig.publish("q", &vec![Record::default(); 3]).await.unwrap();
+
+        let elect = async {
+            sleep(20_000).await;
+            view.set_leader(group, Some((term, view.broker)), Some(term));
+        };
+        let (deleted, ()) = tokio::join!(rig.delete(&queue, Conditions::default()), elect);
+        assert_eq!((deleted, rig.taken("q"), rig.taken("target")), (Ok(()), None, Some(3)));
+    });
 }
 
 #[test]

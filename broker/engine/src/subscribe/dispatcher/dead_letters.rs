@@ -16,6 +16,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use weir_core::delivery::Delivery;
+use weir_core::machine::metadata::state::Conditions;
 use weir_core::machine::partition::cursor::Failed;
 use weir_records::Compression;
 
@@ -166,6 +167,7 @@ impl DeadLetters {
             }
             // Without its cause, the next leader would deliver a message that is a dead letter.
             let causes = acks.await_causes(scope, delivery, failed.offset);
+            let can_wait = !is_ending(scope);
             self.spawn(failed, async move {
                 if let Some(written) = causes
                     && let Err(why) = written.await.unwrap_or_else(|_| Err(Error::stopping()))
@@ -176,8 +178,10 @@ impl DeadLetters {
                     Some(permit) => permit,
                     None => engine.budget.publishes.take(bytes).await,
                 };
-                let moved =
-                    dead_letter::publish_to_all(&engine, &topics, &source, &letter, failed.offset);
+                let offset = failed.offset;
+                let moved = dead_letter::publish_to_all(
+                    &engine, &topics, &source, &letter, offset, can_wait,
+                );
                 (failed, moved.await)
             });
         }
@@ -234,6 +238,14 @@ impl DeadLetters {
 /// A restore pauses a queue until the bindings of its exchange exist.
 fn are_held(scope: &Scope) -> bool {
     scope.spec.paused && scope.dead_letter_exchange().is_some()
+}
+
+/// Returns true for a temporary queue that is being deleted, whether or not it owes dead letters.
+fn is_ending(scope: &Scope) -> bool {
+    let meta = scope.engine.view.metadata();
+    let queue = meta.subscription_by_id(scope.subscription).filter(|queue| queue.owner().is_some());
+    let closing = queue.and_then(|queue| queue.closing.as_ref());
+    closing.is_some_and(|closing| closing.conditions == Conditions::default())
 }
 
 fn drop_message(scope: &Scope, delivery: &mut Delivery, acks: &mut AckWriter, offset: u64) {

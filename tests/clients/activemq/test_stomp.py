@@ -184,6 +184,23 @@ def test_a_transaction_has_its_effects_only_with_its_commit(connect, jobs):
     assert other.bodies(1) == ["end"]
 
 
+@pytest.mark.differs("RabbitMQ has no `activemq.prefetchSize`")
+@pytest.mark.parametrize("mode", ["client", "client-individual"])
+def test_a_transaction_can_acknowledge_more_than_the_prefetch_of_activemq(connect, jobs, mode):
+    client, other = connect(), connect()
+    client.send(jobs, *"12345")
+    client.subscribe(jobs, ack=mode, **{"activemq.prefetchSize": 1})
+    client.do("BEGIN", transaction="t")
+    for body in (b"1", b"2", b"3"):
+        job = client.next()
+        assert job.body == body
+        client.do("ACK", id=job.headers["ack"], transaction="t")
+    assert client.bodies(1) == ["4"]
+    client.do("COMMIT", transaction="t")
+    other.subscribe(jobs)
+    assert other.bodies(1) == ["5"]
+
+
 @pytest.mark.differs("RabbitMQ has no selectors and no `expires`")
 def test_a_selector_leaves_other_messages_in_their_queue_and_expired_ones_are_not_delivered(connect, jobs):
     client, topic = connect(), f"/topic/{unique()}"

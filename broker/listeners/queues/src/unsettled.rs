@@ -27,6 +27,11 @@ impl<T> Unsettled<T> {
         Some(taken)
     }
 
+    /// Counts the deliveries in a range of tags.
+    pub fn count(&self, tags: impl RangeBounds<u64>) -> usize {
+        self.0.range(tags).count()
+    }
+
     /// Takes the deliveries in a range of tags.
     pub fn take_range(&mut self, tags: impl RangeBounds<u64>) -> Vec<(u64, T)> {
         self.0.extract_if(tags, |_, _| true).collect()

@@ -5,7 +5,7 @@ use crate::codec::{Head, Version};
 use crate::ids::is_stable;
 use crate::message;
 use crate::source::{self, Ending, Source, arguments, is_set};
-use crate::subscription::{AckMode, Decision, Subscription, Terms};
+use crate::subscription::{AckMode, Decision, Extension, Subscription, Terms};
 use crate::wire::{Refusal, Result, Wire};
 use futures::future::join_all;
 use std::collections::{BTreeMap, HashMap};
@@ -41,6 +41,8 @@ struct Verdict {
 struct OpenTransaction {
     staged: Transaction,
     verdicts: Vec<Verdict>,
+    /// By the numbers of the subscriptions.
+    extensions: HashMap<u64, Extension>,
 }
 
 /// Sends the receipts of SEND frames.
@@ -165,6 +167,12 @@ impl Session {
             command => {
                 let id = required(head, "transaction")?;
                 let open = self.transactions.remove(id).ok_or_else(|| unknown_transaction(id))?;
+                for (number, extension) in &open.extensions {
+                    if let Some(of) = self.subscriptions.get_mut(number) {
+                        of.contract_prefetch(extension).await;
+                    }
+                }
+
                 if command == "COMMIT" { self.commit(open).await } else { Ok(()) }
             }
         }
@@ -274,6 +282,7 @@ impl Session {
             id: id.to_owned(),
             destination: shown.to_owned(),
             mode,
+            extends_prefetch: head.get("prefetch-count").is_none(),
         };
         let subscription =
             Subscription::open(&self.client, &self.wire, (queue, ending), spec, terms).await?;
@@ -337,6 +346,9 @@ impl Session {
             let open = self.transactions.get_mut(id).ok_or_else(|| unknown_transaction(id))?;
             open.staged.hold(&self.client, 2 * size_of::<Verdict>())?;
             open.verdicts.push(verdict);
+            if let Some(of) = self.subscriptions.get_mut(&subscription) {
+                of.extend_prefetch(message, open.extensions.entry(subscription).or_default());
+            }
         } else {
             self.apply(&verdict);
         }
@@ -354,7 +366,7 @@ impl Session {
     /// Publishes and acknowledgements take effect together. NACK frames follow.
     async fn commit(
         &mut self,
-        OpenTransaction { mut staged, verdicts }: OpenTransaction,
+        OpenTransaction { mut staged, verdicts, .. }: OpenTransaction,
     ) -> Result {
         for Verdict { subscription, message, by_stable_id, decision } in verdicts {
             let ended = || {

@@ -16,6 +16,7 @@ use weir_security::Action;
 const NAMES: [&str; 3] =
     ["activemq.subscriptionName", "activemq.subcriptionName", "durable-subscription-name"];
 const PREFETCH_DEFAULT: u64 = 1_000;
+pub(crate) const PREFETCH_MAX: u32 = u16::MAX as u32;
 /// The headers with the prefix `activemq.` that have their effect, or that only tune ActiveMQ.
 const OF_ACTIVEMQ: [&str; 7] = [
     "prefetchSize",
@@ -80,8 +81,8 @@ pub(crate) fn consumer(head: &Head) -> Result<ConsumerSpec> {
     check_offered(head)?;
     let prefetch = number(head, "prefetch-count")?.or(number(head, "activemq.prefetchSize")?);
     let messages = match prefetch.unwrap_or(PREFETCH_DEFAULT) {
-        0 => u16::MAX.into(),
-        count => count.min(u16::MAX.into()) as u32,
+        0 => PREFETCH_MAX,
+        count => count.min(PREFETCH_MAX.into()) as u32,
     };
     let selector = head.get("selector").or(head.get("activemq.selector")).unwrap_or_default();
     let mut spec = ConsumerSpec {

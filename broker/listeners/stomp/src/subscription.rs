@@ -4,7 +4,7 @@
 use crate::codec::Version;
 use crate::ids::SettledBy;
 use crate::message;
-use crate::source::Ending;
+use crate::source::{Ending, PREFETCH_MAX};
 use crate::wire::{Refusal, Wire};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::Held;
 use weir_engine::queues::FoundQueue;
 use weir_gateway::message::MESSAGE_ID;
-use weir_gateway::{AckId, ReceivedMessage, Settlement};
+use weir_gateway::{AckId, Credit, ReceivedMessage, Settlement};
 use weir_queues::{
     Consumer, ConsumerSpec, Leaving, Ledger, QueueClient, Sink, Unsettled, arguments, is_deletion,
 };
@@ -46,6 +46,16 @@ pub(crate) struct Terms {
     /// The destination of the messages that have passed no exchange.
     pub(crate) destination: String,
     pub(crate) mode: AckMode,
+    /// Whether the messages that an open transaction has settled leave its prefetch, as in ActiveMQ.
+    pub(crate) extends_prefetch: bool,
+}
+
+/// The messages of a subscription that one open transaction has settled.
+#[derive(Default)]
+pub(crate) struct Extension {
+    count: u32,
+    /// The number of the newest one.
+    last: u64,
 }
 
 struct Sent {
@@ -143,6 +153,8 @@ pub(crate) struct Subscription {
     pub(crate) ending: Ending,
 
     deliveries: Arc<Deliveries>,
+    /// Its prefetch, with the extensions of all open transactions.
+    credit: Credit,
 }
 
 impl Subscription {
@@ -162,6 +174,7 @@ impl Subscription {
                 is_ending: AtomicBool::new(false),
             }))
         };
+        let credit = spec.credit;
         let opened = Consumer::open(&client.gateway, queue.clone(), spec, &client.answers, outlet);
         let (consumer, Outlet(deliveries)) = opened.await.map_err(|why| match why.kind {
             ErrorKind::Exclusive => {
@@ -173,7 +186,7 @@ impl Subscription {
             }
             _ => why,
         })?;
-        Ok(Self { consumer, queue, ending, deliveries })
+        Ok(Self { consumer, queue, ending, deliveries, credit })
     }
 
     pub(crate) fn id(&self) -> &str {
@@ -192,6 +205,34 @@ impl Subscription {
         taken.extend(named);
         self.release_ids(&taken);
         taken.into_iter().map(|(_, sent)| sent.id).collect()
+    }
+
+    /// Makes room for further messages after an ACK or a NACK in a transaction.
+    pub(crate) fn extend_prefetch(&mut self, number: u64, extension: &mut Extension) {
+        let Deliveries { terms, unsettled, .. } = &*self.deliveries;
+        let first = if terms.mode == AckMode::Client { extension.last + 1 } else { number };
+        if !terms.extends_prefetch || first > number {
+            return;
+        }
+
+        let settled = unsettled.lock().1.count(first..=number);
+        let room = PREFETCH_MAX - self.credit.messages;
+        let more = u32::try_from(settled).map_or(room, |settled| settled.min(room));
+        *extension = Extension { count: extension.count + more, last: number };
+        self.credit.messages += more;
+        self.consumer.set_credit(self.credit);
+    }
+
+    /// Reverses an extension. The leaders must know that before its messages are acknowledged.
+    pub(crate) async fn contract_prefetch(&mut self, extension: &Extension) {
+        if extension.count == 0 {
+            return;
+        }
+
+        self.credit.messages -= extension.count;
+        self.consumer.set_credit(self.credit);
+        // It fails only for a consumer that has ended.
+        let _ = self.consumer.ledger().ask_all(false).await;
     }
 
     fn release_ids(&self, taken: &[(u64, Sent)]) {

@@ -194,7 +194,9 @@ def test_a_transaction_can_acknowledge_more_than_the_prefetch_of_activemq(connec
     for body in (b"1", b"2", b"3"):
         job = client.next()
         assert job.body == body
-        client.do("ACK", id=job.headers["ack"], transaction="t")
+        unknown = f"{job.headers['ack'].rpartition('-')[0]}-{2**64 - 1}"
+        for ack in (unknown, job.headers["ack"], job.headers["ack"]):
+            client.do("ACK", id=ack, transaction="t")
     assert client.bodies(1) == ["4"]
     client.do("COMMIT", transaction="t")
     other.subscribe(jobs)

@@ -169,7 +169,7 @@ impl Session {
                 let open = self.transactions.remove(id).ok_or_else(|| unknown_transaction(id))?;
                 for (number, extension) in &open.extensions {
                     if let Some(of) = self.subscriptions.get_mut(number) {
-                        of.contract_prefetch(extension).await;
+                        of.contract_prefetch(extension);
                     }
                 }
 
@@ -366,8 +366,13 @@ impl Session {
     /// Publishes and acknowledgements take effect together. NACK frames follow.
     async fn commit(
         &mut self,
-        OpenTransaction { mut staged, verdicts, .. }: OpenTransaction,
+        OpenTransaction { mut staged, verdicts, extensions }: OpenTransaction,
     ) -> Result {
+        // A leader must know the smaller prefetch before the acknowledgements make room in it.
+        let extended = extensions.iter().filter(|(_, extension)| extension.count > 0);
+        let extended = extended.filter_map(|(number, _)| self.subscriptions.get(number));
+        join_all(extended.map(|of| of.consumer.ledger().ask_all(false))).await;
+
         for Verdict { subscription, message, by_stable_id, decision } in verdicts {
             let ended = || {
                 Refusal::new(

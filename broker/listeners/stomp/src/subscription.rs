@@ -7,6 +7,7 @@ use crate::message;
 use crate::source::{Ending, PREFETCH_MAX};
 use crate::wire::{Refusal, Wire};
 use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use weir_engine::error::{Error, ErrorKind};
@@ -53,9 +54,9 @@ pub(crate) struct Terms {
 /// The messages of a subscription that one open transaction has settled.
 #[derive(Default)]
 pub(crate) struct Extension {
-    count: u32,
-    /// The number of the newest one.
-    last: u64,
+    pub(crate) count: u32,
+    /// The numbers of those that its frames have named.
+    named: BTreeSet<u64>,
 }
 
 struct Sent {
@@ -210,29 +211,27 @@ impl Subscription {
     /// Makes room for further messages after an ACK or a NACK in a transaction.
     pub(crate) fn extend_prefetch(&mut self, number: u64, extension: &mut Extension) {
         let Deliveries { terms, unsettled, .. } = &*self.deliveries;
-        let first = if terms.mode == AckMode::Client { extension.last + 1 } else { number };
-        if !terms.extends_prefetch || first > number {
+        let (_, unsettled) = &*unsettled.lock();
+        let first = match terms.mode {
+            AckMode::Client => extension.named.last().map_or(0, |last| last + 1),
+            _ => number,
+        };
+        let is_held = first <= number && unsettled.count(number..=number) > 0;
+        if !terms.extends_prefetch || !is_held || !extension.named.insert(number) {
             return;
         }
 
-        let settled = unsettled.lock().1.count(first..=number);
         let room = PREFETCH_MAX - self.credit.messages;
-        let more = u32::try_from(settled).map_or(room, |settled| settled.min(room));
-        *extension = Extension { count: extension.count + more, last: number };
+        let more = unsettled.count(first..=number).min(room as usize) as u32;
+        extension.count += more;
         self.credit.messages += more;
         self.consumer.set_credit(self.credit);
     }
 
-    /// Reverses an extension. The leaders must know that before its messages are acknowledged.
-    pub(crate) async fn contract_prefetch(&mut self, extension: &Extension) {
-        if extension.count == 0 {
-            return;
-        }
-
+    /// Reverses an extension.
+    pub(crate) fn contract_prefetch(&mut self, extension: &Extension) {
         self.credit.messages -= extension.count;
         self.consumer.set_credit(self.credit);
-        // It fails only for a consumer that has ended.
-        let _ = self.consumer.ledger().ask_all(false).await;
     }
 
     fn release_ids(&self, taken: &[(u64, Sent)]) {

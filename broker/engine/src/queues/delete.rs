@@ -23,8 +23,7 @@ pub(super) const DELETIONS_MAX: usize = 64;
 pub(super) const VOTE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for which a connection that ends waits for that, and for the deletion that follows.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(7);
-/// Time for which a deletion waits while dead letters are moving. That of a temporary queue also
-/// waits this long for their target.
+/// Time for which a deletion waits while dead letters are moving.
 const MOVING_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn refusal(name: &str, obstacle: Obstacle) -> Error {
@@ -183,12 +182,6 @@ impl Queues {
         conditions: Conditions,
         moving_timeout: Duration,
     ) -> Result<Option<Obstacle>, Error> {
-        let meta = self.engine.view.metadata();
-        let owner = meta.subscription_by_id(SubscriptionId(id)).and_then(Subscription::owner);
-        // Giving up would lose its dead letters, instead of keeping the queue.
-        let ends_anyway = owner.is_some() && conditions == Conditions::default();
-        drop(meta);
-
         let begun = Instant::now();
         let mut deadline = begun + VOTE_TIMEOUT;
         let mut named = Obstacle::Undecided;
@@ -197,9 +190,9 @@ impl Queues {
             match closing::attempt(&self.engine, SubscriptionId(id), conditions).await {
                 Err(error) if error.kind.class() == Class::Unavailable => failure = Some(error),
                 Ok(Some(Obstacle::Undecided)) => {}
-                Ok(Some(Obstacle::DeadLetters)) if !ends_anyway => named = Obstacle::DeadLetters,
-                Ok(Some(obstacle @ (Obstacle::DeadLetters | Obstacle::MovingDeadLetters))) => {
-                    named = obstacle;
+                Ok(Some(Obstacle::DeadLetters)) => named = Obstacle::DeadLetters,
+                Ok(Some(Obstacle::MovingDeadLetters)) => {
+                    named = Obstacle::MovingDeadLetters;
                     deadline = (Instant::now() + VOTE_TIMEOUT).min(begun + moving_timeout);
                 }
                 outcome => return outcome,

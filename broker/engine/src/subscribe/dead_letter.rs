@@ -9,6 +9,9 @@ use crate::publish::forward::{self, Limit, Pending, Published};
 use crate::schedule::log::prepare;
 use crate::schedule::message::set_due;
 use bytes::Bytes;
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use weir_core::batch::{BatchHeader, ProducerStamp};
 use weir_core::delivery::Cause;
 use weir_core::ids::{RaftGroupId, SubscriptionId, TopicId};
@@ -62,6 +65,38 @@ impl Target {
     /// The scheduled messages of the same topic, which wait until it has room.
     fn scheduled(&self) -> Self {
         Self { topic: self.topic.clone(), delay_ms: 1, ..*self }
+    }
+}
+
+/// Lets the dead letters of a queue that must end wait among the scheduled messages of a full target.
+#[derive(Clone, Default)]
+pub(super) struct Handover {
+    pub(super) is_ending: bool,
+    /// The offsets and targets for which that was tried. A topic and its schedule detect duplicates
+    /// separately, so a retry must go the same way.
+    tried: Arc<Mutex<BTreeSet<(u64, String)>>>,
+}
+
+impl Handover {
+    async fn publish_to(
+        &self,
+        engine: &Engine,
+        to: &Target,
+        source: &Source,
+        letter: &DeadLetter,
+        offset: u64,
+    ) -> Result<(), Error> {
+        let is_tried = self.is_ending && self.tried.lock().contains(&(offset, to.topic.clone()));
+        if !is_tried {
+            let moved = publish_to(engine, to, source, letter.clone(), offset).await;
+            let is_full = moved.as_ref().is_err_and(|error| error.kind == ErrorKind::BacklogFull);
+            if !(is_full && self.is_ending) || to.is_optional {
+                return moved;
+            }
+            self.tried.lock().insert((offset, to.topic.clone()));
+        }
+
+        Box::pin(publish_to(engine, &to.scheduled(), source, letter.clone(), offset)).await
     }
 }
 
@@ -384,25 +419,18 @@ pub async fn publish(
 }
 
 /// As [`publish`], to all targets. One that fails does not keep the dead letter from the others.
-/// Unless it `can_wait` at its source, it waits among the scheduled messages of a full target.
 pub(super) async fn publish_to_all(
     engine: &Engine,
     targets: &[Target],
     source: &Source,
     letter: &DeadLetter,
     offset: u64,
-    can_wait: bool,
+    handover: &Handover,
 ) -> Result<(), Error> {
     let mut outcome = Ok(());
     let mut missed = Vec::new();
     for to in targets {
-        let mut moved = publish_to(engine, to, source, letter.clone(), offset).await;
-        if !can_wait && moved.as_ref().is_err_and(|error| error.kind == ErrorKind::BacklogFull) {
-            let to = to.scheduled();
-            moved = Box::pin(publish_to(engine, &to, source, letter.clone(), offset)).await;
-        }
-
-        match moved {
+        match handover.publish_to(engine, to, source, letter, offset).await {
             Err(error) if to.is_optional && forward::is_beyond_limits(&error) => {
                 missed.push((to, error))
             }

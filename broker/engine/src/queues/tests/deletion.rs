@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::schedule;
-use crate::subscribe::{Receives, SubscriptionPartition};
+use crate::subscribe::{Receives, SubscriptionPartition, dead_history};
 use std::collections::BTreeSet;
 use weir_core::machine::metadata::command::{BeginClosing, CommandKind};
 use weir_core::machine::metadata::state::BacklogQuota;
@@ -185,22 +185,37 @@ fn the_dead_letters_of_a_temporary_queue_wait_at_a_full_target() {
 }
 
 #[test]
-fn a_temporary_queue_outlasts_an_election_at_the_target_of_its_dead_letters() {
+fn a_dead_letter_that_waits_at_one_target_is_not_stored_there_again_for_another() {
     run(1, async |rig| {
-        rig.declare("target", |_| ()).await;
-        let queue = rig.declare_expiring(true).await;
+        let slow = |spec: &mut QueueSpec| {
+            bound_to_one(spec);
+            spec.subscription.message_ttl_ms = 2_000;
+        };
+        rig.declare("target", slow).await;
+        rig.declare("other", |_| ()).await;
+        let adjust = |spec: &mut QueueSpec| {
+            expire_to(spec, "", None);
+            spec.is_temporary = true;
+        };
+        let queue = rig.declare("q", adjust).await;
+
         let view = &rig.broker.engine.view;
-        let group = view.metadata().group_of("default/target", 0).unwrap();
+        let group = view.metadata().group_of("default/other", 0).unwrap();
         let term = view.partition(group).unwrap().serving().unwrap();
         view.set_leader(group, None, None);
-        rig.publish("q", &vec![Record::default(); 3]).await.unwrap();
+        rig.publish("target", &[Record::default()]).await.unwrap();
+        let mut record = Record::default();
+        record.set_header(dead_history::ROUTING_KEY, "target");
+        record.set_header(dead_history::CC, "\tother");
+        rig.publish("q", &[record]).await.unwrap();
 
         let elect = async {
-            sleep(20_000).await;
+            sleep(4_000).await;
             view.set_leader(group, Some((term, view.broker)), Some(term));
         };
         let (deleted, ()) = tokio::join!(rig.delete(&queue, Conditions::default()), elect);
-        assert_eq!((deleted, rig.taken("q"), rig.taken("target")), (Ok(()), None, Some(3)));
+        sleep(60_000).await;
+        assert_eq!((deleted, rig.taken("target"), rig.taken("other")), (Ok(()), Some(2), Some(1)));
     });
 }
 

@@ -9,7 +9,7 @@ use super::scope::Scope;
 use crate::error::{Class, Error};
 use crate::runtime::tasks::next_ended;
 use crate::runtime::view::PartitionReader;
-use crate::subscribe::dead_letter::{self, DeadLetter, Source};
+use crate::subscribe::dead_letter::{self, DeadLetter, Handover, Source};
 use crate::subscribe::response::owned;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -47,6 +47,7 @@ pub(super) struct DeadLetters {
     backoff: Duration,
     /// successful moves since the last failure
     successes: usize,
+    handover: Handover,
 }
 
 impl DeadLetters {
@@ -167,7 +168,8 @@ impl DeadLetters {
             }
             // Without its cause, the next leader would deliver a message that is a dead letter.
             let causes = acks.await_causes(scope, delivery, failed.offset);
-            let can_wait = !is_ending(scope);
+            self.handover.is_ending = is_ending(scope);
+            let handover = self.handover.clone();
             self.spawn(failed, async move {
                 if let Some(written) = causes
                     && let Err(why) = written.await.unwrap_or_else(|_| Err(Error::stopping()))
@@ -180,7 +182,7 @@ impl DeadLetters {
                 };
                 let offset = failed.offset;
                 let moved = dead_letter::publish_to_all(
-                    &engine, &topics, &source, &letter, offset, can_wait,
+                    &engine, &topics, &source, &letter, offset, &handover,
                 );
                 (failed, moved.await)
             });

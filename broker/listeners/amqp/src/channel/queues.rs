@@ -148,7 +148,7 @@ impl Channel {
         let mut counts = Counts::default();
         if let Some(queue) = find(client, Action::Manage, name).await? {
             counts = match count(client, &queue, false).await {
-                // a queue that has no leader can be deleted, too
+                // without dead letters, a queue that has no leader can be deleted, too
                 Err(_) if !method.if_unused && !method.if_empty => counts,
                 counted => counted?.unwrap_or(counts),
             };

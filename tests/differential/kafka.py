@@ -63,6 +63,8 @@ class Producer:
     sequences: Counter[int] = field(default_factory=Counter)
     participants: set[int | str] = field(default_factory=set)
     must_abort: bool = False
+    # The participants of a deleted topic. Further batches for them are an intended difference.
+    deleted: set[int | str] = field(default_factory=set)
 
     def identity(self) -> dict[str, Any]:
         return {"transactional_id": self.transactional_id, "producer_id": self.id, "producer_epoch": self.epoch}
@@ -78,6 +80,7 @@ class Producer:
 
     def note_end(self) -> None:
         self.participants.clear()
+        self.deleted.clear()
         self.must_abort = False
 
 
@@ -222,7 +225,7 @@ class Run(Driver):
         )
 
     def produce(self, name: str, partition: int, count: int = 1, twice: bool = False) -> str | None:
-        if not (producer := self._producers.get(name)) or producer.must_abort:
+        if not (producer := self._producers.get(name)) or producer.must_abort or partition in producer.deleted:
             return None
         if error := self._enlist(producer, partition):
             return error
@@ -279,6 +282,9 @@ class Run(Driver):
         return error_of(self._call_group("delete_groups", 2, groups_names=[self._name])).name
 
     def recreate_topic(self) -> None:
+        for producer in self._producers.values():
+            producer.deleted |= producer.participants
+
         self._delete_topic()
         self._create_topic()
 

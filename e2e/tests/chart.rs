@@ -548,6 +548,24 @@ fn a_console_with_hosts_has_a_service_a_token_and_the_policies_that_it_needs() {
 
 #[test]
 #[ignore = "needs Helm: make e2e"]
+fn a_parent_chart_switches_weir_on_and_off_with_its_usual_condition() {
+    let parent = tempfile::tempdir().unwrap();
+    let dependency = json!({"name": "weir", "version": "*", "condition": "weir.enabled"});
+    let chart = json!({"apiVersion": "v2", "name": "parent", "version": "1.0.0",
+        "dependencies": [dependency]});
+    std::fs::write(parent.path().join("Chart.yaml"), chart.to_string()).unwrap();
+    std::fs::create_dir(parent.path().join("charts")).unwrap();
+    std::fs::rename(copy_of_chart("subchart"), parent.path().join("charts/weir")).unwrap();
+
+    for (value, clusters) in [("weir.enabled=true", 1), ("weir.enabled=false", 0)] {
+        for text in template(parent.path(), &["--set", value]) {
+            assert_eq!(documents(&text.unwrap(), "StreamCluster").len(), clusters, "{value}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs Helm: make e2e"]
 fn jobs_stay_out_of_service_meshes() {
     for text in with(&json!({
         "podLabels": {"sidecar.istio.io/inject": "true"},

@@ -249,6 +249,8 @@ backup:
   enabled: false
   # When it runs. The alert WeirBackupTooOld expects a backup every day.
   schedule: "0 2 * * *"
+  # Time after which a backup is ended as failed, because none starts while another runs. 0: no limit.
+  deadlineSeconds: 82800
   # Where it writes, such as s3://backups/weir/. Under a key that ends with a slash, each backup is named after its time.
   target: ""
   # Full names or patterns of topics. Empty: all.

@@ -570,9 +570,11 @@ fn jobs_stay_out_of_service_meshes() {
     for text in with(&json!({
         "podLabels": {"sidecar.istio.io/inject": "true"},
         "podAnnotations": {"linkerd.io/inject": "enabled"},
+        "backup": {"enabled": true, "target": "s3://b/"},
     })) {
-        let jobs = documents(&text, "Job");
-        assert_eq!(jobs.len(), 2);
+        let mut jobs = documents(&text, "Job");
+        jobs.push(documents(&text, "CronJob")[0]["spec"]["jobTemplate"].clone());
+        assert_eq!(jobs.len(), 3);
         for job in jobs {
             let metadata = &job["spec"]["template"]["metadata"];
             assert_eq!(metadata["labels"]["sidecar.istio.io/inject"], "false");
@@ -827,5 +829,21 @@ fn the_job_for_backups_is_an_administrator_and_exists_only_on_request() {
         let namespace = job["metadata"]["namespace"].as_str().unwrap();
         let account = &cluster(&text)["authorization"]["administrators"][0]["serviceAccount"];
         assert_eq!(*account, format!("{namespace}/weir-backup"));
+    }
+}
+
+#[test]
+#[ignore = "needs Helm: make e2e"]
+fn a_backup_that_hangs_ends_before_the_next_one_unless_that_is_switched_off() {
+    for (more, deadline) in [
+        ("", json!(82_800)),
+        (",backup.deadlineSeconds=null", json!(82_800)),
+        (",backup.deadlineSeconds=3000000", json!(3_000_000)),
+        (",backup.deadlineSeconds=0", Value::Null),
+    ] {
+        for text in rendered(&format!("backup.enabled=true,backup.target=s3://b/{more}"), &[]) {
+            let job = &documents(&text, "CronJob")[0]["spec"]["jobTemplate"]["spec"];
+            assert_eq!(job["activeDeadlineSeconds"], deadline, "{more}");
+        }
     }
 }

@@ -77,8 +77,17 @@ volumeMounts: {{- toYaml . | nindent 2 }}
 {{- end }}
 
 {{- /*
+The metadata of a Job's pod. Takes a dict with `root` and `labels`.
+It opts out of service meshes, because a sidecar would keep the Job from ending.
+*/ -}}
+{{- define "weir.jobPodMetadata" -}}
+{{- $labels := merge (dict "sidecar.istio.io/inject" "false") .labels }}
+{{- include "weir.metadata" (dict "root" .root "pod" true "labels" $labels "annotations" (dict "linkerd.io/inject" "disabled")) }}
+{{- end }}
+
+{{- /*
 A Job that runs weir-operator as a hook. Takes a dict with `root`, `name`, `annotations`, `account` and `arguments`.
-It only calls the API server, and opts out of service meshes, because a sidecar would keep it from ending.
+It only calls the API server.
 */ -}}
 {{- define "weir.hook" -}}
 {{- $labels := dict "app.kubernetes.io/name" (printf "weir-%s" .name) -}}
@@ -92,8 +101,7 @@ spec:
   backoffLimit: 3
   template:
     metadata:
-      {{- $labels = merge (dict "sidecar.istio.io/inject" "false") $labels }}
-      {{- include "weir.metadata" (dict "root" .root "pod" true "labels" $labels "annotations" (dict "linkerd.io/inject" "disabled")) | nindent 6 }}
+      {{- include "weir.jobPodMetadata" (dict "root" .root "labels" $labels) | nindent 6 }}
     spec:
       restartPolicy: Never
       serviceAccountName: {{ .account }}

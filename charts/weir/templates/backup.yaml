@@ -34,9 +34,12 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 2
+      {{- with dig "deadlineSeconds" 82800 $values }}
+      activeDeadlineSeconds: {{ int64 . }}
+      {{- end }}
       template:
         metadata:
-          {{- include "weir.metadata" (dict "root" . "pod" true "labels" $labels) | nindent 10 }}
+          {{- include "weir.jobPodMetadata" (dict "root" . "labels" $labels) | nindent 10 }}
         spec:
           restartPolicy: Never
           serviceAccountName: weir-backup

@@ -1,4 +1,5 @@
 // Formats the values of a healthy cluster as Grafana does. Each unit must be known, and no value may be red.
+// A tile must show the present, and be red without data.
 // The argument is a JSON file with a list of {name, panel, values}; dashboards.sh installs the packages.
 "use strict";
 const { readFileSync } = require("node:fs");
@@ -9,7 +10,7 @@ globalThis.window = new JSDOM("", { url: "http://localhost" }).window;
 for (const name of ["document", "navigator", "localStorage"]) {
   Object.defineProperty(globalThis, name, { value: window[name], configurable: true });
 }
-const { createTheme, getDisplayProcessor, getValueFormatterIndex } = require("@grafana/data");
+const { createTheme, getDisplayProcessor, getFieldDisplayValues, getValueFormatterIndex } = require("@grafana/data");
 
 const theme = createTheme();
 // what Grafana gives a panel without thresholds
@@ -37,7 +38,21 @@ function faults(panel, values) {
   return found.concat(red.map((shown) => `${shown.text} is red`));
 }
 
+/**
+ * @param {Record<string, any>} tile
+ * @returns {string[]}
+ */
+function faultsWithoutData({ fieldConfig, options, targets }) {
+  const { reduceOptions } = options;
+  const [empty] = getFieldDisplayValues({ data: [], fieldConfig, reduceOptions, theme, replaceVariables: String });
+  const found = isRed(empty.display.color) ? [] : ["it is not red without data"];
+  return found.concat(targets.every((target) => target.instant) ? [] : ["it keeps showing an earlier value"]);
+}
+
 const panels = JSON.parse(readFileSync(process.argv[2], "utf8"));
-const found = panels.flatMap(({ name, panel, values }) => faults(panel, values).map((fault) => `${name}: ${fault}`));
+const found = panels.flatMap(({ name, panel, values }) => {
+  const all = faults(panel, values).concat(panel.type === "stat" ? faultsWithoutData(panel) : []);
+  return all.map((fault) => `${name}: ${fault}`);
+});
 console.log(found.join("\n") || `${panels.length} queries have known units, and none is red`);
 process.exit(found.length ? 1 : 0);

@@ -1682,7 +1682,19 @@ data:
             "value": 1
            }
           ]
-         }
+         },
+         "mappings": [
+          {
+           "type": "special",
+           "options": {
+            "match": "null",
+            "result": {
+             "text": "No data",
+             "color": "red"
+            }
+           }
+          }
+         ]
         },
         "overrides": []
        },
@@ -1695,7 +1707,7 @@ data:
          "values": false
         },
         "colorMode": "value",
-        "graphMode": "area",
+        "graphMode": "none",
         "textMode": "auto",
         "justifyMode": "auto",
         "orientation": "auto"
@@ -1708,7 +1720,9 @@ data:
           "uid": "${datasource}"
          },
          "expr": "sum(weir_operator_leader{namespace=~\"$operator\"})",
-         "legendFormat": ""
+         "legendFormat": "",
+         "instant": true,
+         "range": false
         }
        ]
       },
@@ -1742,7 +1756,19 @@ data:
             "value": 1
            }
           ]
-         }
+         },
+         "mappings": [
+          {
+           "type": "special",
+           "options": {
+            "match": "null",
+            "result": {
+             "text": "No data",
+             "color": "red"
+            }
+           }
+          }
+         ]
         },
         "overrides": []
        },
@@ -1755,7 +1781,7 @@ data:
          "values": false
         },
         "colorMode": "value",
-        "graphMode": "area",
+        "graphMode": "none",
         "textMode": "auto",
         "justifyMode": "auto",
         "orientation": "auto"
@@ -1768,7 +1794,9 @@ data:
           "uid": "${datasource}"
          },
          "expr": "sum(weir_operator_ready{namespace=~\"$operator\"})",
-         "legendFormat": ""
+         "legendFormat": "",
+         "instant": true,
+         "range": false
         }
        ]
       },
@@ -1798,7 +1826,19 @@ data:
             "value": null
            }
           ]
-         }
+         },
+         "mappings": [
+          {
+           "type": "special",
+           "options": {
+            "match": "null",
+            "result": {
+             "text": "No data",
+             "color": "red"
+            }
+           }
+          }
+         ]
         },
         "overrides": []
        },
@@ -1811,7 +1851,7 @@ data:
          "values": false
         },
         "colorMode": "value",
-        "graphMode": "area",
+        "graphMode": "none",
         "textMode": "auto",
         "justifyMode": "auto",
         "orientation": "auto"
@@ -1824,7 +1864,9 @@ data:
           "uid": "${datasource}"
          },
          "expr": "sum(weir_operator_resources{namespace=~\"$operator\"})",
-         "legendFormat": ""
+         "legendFormat": "",
+         "instant": true,
+         "range": false
         }
        ]
       },
@@ -1858,7 +1900,19 @@ data:
             "value": 1
            }
           ]
-         }
+         },
+         "mappings": [
+          {
+           "type": "special",
+           "options": {
+            "match": "null",
+            "result": {
+             "text": "No data",
+             "color": "red"
+            }
+           }
+          }
+         ]
         },
         "overrides": []
        },
@@ -1871,7 +1925,7 @@ data:
          "values": false
         },
         "colorMode": "value",
-        "graphMode": "area",
+        "graphMode": "none",
         "textMode": "auto",
         "justifyMode": "auto",
         "orientation": "auto"
@@ -1884,7 +1938,9 @@ data:
           "uid": "${datasource}"
          },
          "expr": "sum(weir_operator_resources{namespace=~\"$operator\", kind=\"StreamCluster\", ready=\"false\"})",
-         "legendFormat": ""
+         "legendFormat": "",
+         "instant": true,
+         "range": false
         }
        ]
       },
@@ -2404,6 +2460,76 @@ data:
      },
      "panels": [
       {
+       "id": 24,
+       "type": "stat",
+       "title": "Running brokers",
+       "description": "Brokers that Prometheus reaches. The other panels know nothing of the rest.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 0,
+        "w": 4,
+        "h": 4
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "thresholds": {
+          "mode": "absolute",
+          "steps": [
+           {
+            "color": "green",
+            "value": null
+           }
+          ]
+         },
+         "mappings": [
+          {
+           "type": "special",
+           "options": {
+            "match": "null",
+            "result": {
+             "text": "No data",
+             "color": "red"
+            }
+           }
+          }
+         ]
+        },
+        "overrides": []
+       },
+       "options": {
+        "reduceOptions": {
+         "calcs": [
+          "lastNotNull"
+         ],
+         "fields": "",
+         "values": false
+        },
+        "colorMode": "value",
+        "graphMode": "none",
+        "textMode": "auto",
+        "justifyMode": "auto",
+        "orientation": "auto"
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "count(weir_cluster_brokers{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"})",
+         "legendFormat": "",
+         "instant": true,
+         "range": false
+        }
+       ]
+      },
+      {
        "id": 1,
        "type": "stat",
        "title": "Leaderless partitions",
@@ -2413,9 +2539,9 @@ data:
         "uid": "${datasource}"
        },
        "gridPos": {
-        "x": 0,
+        "x": 4,
         "y": 0,
-        "w": 6,
+        "w": 5,
         "h": 4
        },
        "fieldConfig": {
@@ -2433,7 +2559,19 @@ data:
             "value": 1
            }
           ]
-         }
+         },
+         "mappings": [
+          {
+           "type": "special",
+           "options": {
+            "match": "null",
+            "result": {
+             "text": "No data",
+             "color": "red"
+            }
+           }
+          }
+         ]
         },
         "overrides": []
        },
@@ -2446,7 +2584,7 @@ data:
          "values": false
         },
         "colorMode": "value",
-        "graphMode": "area",
+        "graphMode": "none",
         "textMode": "auto",
         "justifyMode": "auto",
         "orientation": "auto"
@@ -2459,7 +2597,9 @@ data:
           "uid": "${datasource}"
          },
          "expr": "sum(max by (namespace, weir_cluster) (weir_partitions_leaderless{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}))",
-         "legendFormat": ""
+         "legendFormat": "",
+         "instant": true,
+         "range": false
         }
        ]
       },
@@ -2473,7 +2613,7 @@ data:
         "uid": "${datasource}"
        },
        "gridPos": {
-        "x": 6,
+        "x": 9,
         "y": 0,
         "w": 6,
         "h": 4
@@ -2493,7 +2633,19 @@ data:
             "value": 1
            }
           ]
-         }
+         },
+         "mappings": [
+          {
+           "type": "special",
+           "options": {
+            "match": "null",
+            "result": {
+             "text": "No data",
+             "color": "red"
+            }
+           }
+          }
+         ]
         },
         "overrides": []
        },
@@ -2506,7 +2658,7 @@ data:
          "values": false
         },
         "colorMode": "value",
-        "graphMode": "area",
+        "graphMode": "none",
         "textMode": "auto",
         "justifyMode": "auto",
         "orientation": "auto"
@@ -2519,7 +2671,9 @@ data:
           "uid": "${datasource}"
          },
          "expr": "sum(weir_partitions_under_replicated{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"})",
-         "legendFormat": ""
+         "legendFormat": "",
+         "instant": true,
+         "range": false
         }
        ]
       },
@@ -2533,9 +2687,9 @@ data:
         "uid": "${datasource}"
        },
        "gridPos": {
-        "x": 12,
+        "x": 15,
         "y": 0,
-        "w": 6,
+        "w": 4,
         "h": 4
        },
        "fieldConfig": {
@@ -2549,7 +2703,19 @@ data:
             "value": null
            }
           ]
-         }
+         },
+         "mappings": [
+          {
+           "type": "special",
+           "options": {
+            "match": "null",
+            "result": {
+             "text": "No data",
+             "color": "red"
+            }
+           }
+          }
+         ]
         },
         "overrides": []
        },
@@ -2562,7 +2728,7 @@ data:
          "values": false
         },
         "colorMode": "value",
-        "graphMode": "area",
+        "graphMode": "none",
         "textMode": "auto",
         "justifyMode": "auto",
         "orientation": "auto"
@@ -2575,7 +2741,9 @@ data:
           "uid": "${datasource}"
          },
          "expr": "sum(weir_partitions_led{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"})",
-         "legendFormat": ""
+         "legendFormat": "",
+         "instant": true,
+         "range": false
         }
        ]
       },
@@ -2589,9 +2757,9 @@ data:
         "uid": "${datasource}"
        },
        "gridPos": {
-        "x": 18,
+        "x": 19,
         "y": 0,
-        "w": 6,
+        "w": 5,
         "h": 4
        },
        "fieldConfig": {
@@ -2609,7 +2777,19 @@ data:
             "value": 1
            }
           ]
-         }
+         },
+         "mappings": [
+          {
+           "type": "special",
+           "options": {
+            "match": "null",
+            "result": {
+             "text": "No data",
+             "color": "red"
+            }
+           }
+          }
+         ]
         },
         "overrides": []
        },
@@ -2622,7 +2802,7 @@ data:
          "values": false
         },
         "colorMode": "value",
-        "graphMode": "area",
+        "graphMode": "none",
         "textMode": "auto",
         "justifyMode": "auto",
         "orientation": "auto"
@@ -2635,7 +2815,9 @@ data:
           "uid": "${datasource}"
          },
          "expr": "sum(weir_damaged_replicas_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"})",
-         "legendFormat": ""
+         "legendFormat": "",
+         "instant": true,
+         "range": false
         }
        ]
       },

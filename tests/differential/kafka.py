@@ -63,7 +63,7 @@ class Producer:
     sequences: Counter[int] = field(default_factory=Counter)
     participants: set[int | str] = field(default_factory=set)
     must_abort: bool = False
-    # The participants of a deleted topic. Further batches for them are an intended difference.
+    # The participants of a deleted topic. Further batches of this epoch for them are an intended difference.
     deleted: set[int | str] = field(default_factory=set)
 
     def identity(self) -> dict[str, Any]:
@@ -73,6 +73,7 @@ class Producer:
         self.id = response.producer_id
         self.epoch = response.producer_epoch
         self.sequences.clear()
+        self.deleted.clear()
 
     def note_write(self, response: Any) -> str:
         self.must_abort |= bool(error_of(response))
@@ -80,7 +81,6 @@ class Producer:
 
     def note_end(self) -> None:
         self.participants.clear()
-        self.deleted.clear()
         self.must_abort = False
 
 
@@ -184,6 +184,10 @@ class Run(Driver):
 
     def bump_epoch(self, name: str, twice: bool = False) -> str | None:
         if not (producer := self._producers.get(name)):
+            return None
+        # Kafka aborts the successor's transaction before it notices that this producer is fenced.
+        rivals = [other for other in self._producers.values() if other.transactional_id == producer.transactional_id]
+        if producer.id >= 0 and any(other.participants for other in rivals if other is not producer):
             return None
 
         for _ in range(1 + twice):

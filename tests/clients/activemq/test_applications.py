@@ -41,6 +41,7 @@ def node():
         pytest.param("deadLetters", marks=pytest.mark.differs("over AMQP, ActiveMQ does not limit redeliveries")),
         pytest.param("sharedSubscriptions", marks=pytest.mark.differs("ActiveMQ has none")),
         "prioritiesDelaysAndLifetimes",
+        "closingBeforeTheCommit",
     ],
 )
 def test_qpid_jms(run, java, feature):

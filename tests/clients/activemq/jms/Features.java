@@ -69,6 +69,19 @@ public class Features {
     }
   }
 
+  // Spring's JmsTemplate receives in this way.
+  static void closingBeforeTheCommit() {
+    try (var context = connect("", JMSContext.SESSION_TRANSACTED); var other = connect("")) {
+      var jobs = context.createQueue(NAME + ".closed");
+      send(other, jobs, "1", "2");
+      try (var consumer = context.createConsumer(jobs)) {
+        expect(consumer, "1");
+      }
+      context.commit();
+      expect(other.createConsumer(jobs), "2");
+    }
+  }
+
   static void deadLetters() throws Exception {
     try (var context = connect("", JMSContext.SESSION_TRANSACTED)) {
       var queue = context.createQueue(NAME + ".poison");

@@ -87,8 +87,6 @@ GRAMMAR = Grammar(
         [r"subscribe.*topic/t\.>.*durable", r"send.*topic/t\.a\.b", r"send.*topic/t\.a'"],
         # ActiveMQ does not read the decimal number in a header of STOMP if the selector has an integer.
         [r"send\('stomp.*4\.5", r"subscribe.*selector=.*\bn\b"],
-        # On a busy machine, ranking such messages takes longer than Weir waits for that.
-        [r"send.*size=5000000", r"send.*priority=\d"],
         # These only cost time.
         [r"send.*count=12, size|send.*count.*size=5000000"],
         [r"send.*size=5000000", r"repeat"],

@@ -656,7 +656,8 @@ impl Dispatcher {
         let is_held = is_asked && self.questions.reclaim(scope, delivery, end);
         let mut scans =
             !is_held && limits.apply(scope, delivery, acks, !consumers.is_empty(), at).await?;
-        let mut waits = ahead.awaits_choice(scope, more, delivery.next()..end) || is_held;
+        let is_reading = more && delivery.has_room();
+        let mut waits = ahead.awaits_choice(scope, is_reading, delivery.next()..end) || is_held;
         if !self.selectors.is_empty() {
             let is_judging = Box::pin(self.selectors.judge(scope, delivery, ahead, at)).await?;
             waits |= ahead.awaits_verdicts(scope, is_judging);

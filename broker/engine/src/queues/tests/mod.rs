@@ -2,6 +2,7 @@
 
 mod dead_letters;
 mod deletion;
+mod priorities;
 
 use super::{Conditions, FoundQueue, Ownership, QueueSpec};
 use crate::Broker;

@@ -262,11 +262,19 @@ impl ReadAhead {
     }
 
     /// With priorities, returns true while no message is delivered because more urgent ones may
-    /// be among the `unread` ones. `more` is the result of [`Self::fill`]. Messages that arrive
-    /// during a wait do not prolong it.
-    pub(super) fn awaits_choice(&mut self, scope: &Scope, more: bool, unread: Range<u64>) -> bool {
+    /// be among the `unread` ones. `is_reading` is true if [`Self::fill`] goes on for a consumer
+    /// with room. Messages that arrive during a wait do not prolong it.
+    pub(super) fn awaits_choice(
+        &mut self,
+        scope: &Scope,
+        is_reading: bool,
+        unread: Range<u64>,
+    ) -> bool {
+        // An interrupted wait begins again, because nothing is ranked meanwhile.
+        self.choice.take_if(|(_, deadline)| !is_reading && Instant::now() < *deadline);
+
         let is_read = self.choice.take_if(|(end, _)| *end <= unread.start).is_some();
-        let waits = more && scope.policy.priorities && !is_read && !unread.is_empty();
+        let waits = is_reading && scope.policy.priorities && !is_read && !unread.is_empty();
         waits && {
             let now = Instant::now();
             let (_, deadline) = self.choice.get_or_insert((unread.end, now + CHOICE_TIME_MAX));

@@ -45,7 +45,11 @@ GRAMMAR = Grammar(
         Operation("disconnect_all", 1, restart=YES),
     ],
     closing=parse("end('a1', 'commit'); end('b1', 'commit'); init('a1', 1); init('b1', 1)"),
-    undefined=[],
+    undefined=[
+        # Kafka takes the end of a fenced producer of version 2 for a repetition of its successor's of version 1.
+        [r"init\('a1', 2", r"init\('a2', 1"],
+        [r"init\('a2', 2", r"init\('a1', 1"],
+    ],
 )
 
 

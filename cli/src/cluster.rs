@@ -3,6 +3,7 @@
 use crate::{Output, args, health};
 use clap::Subcommand;
 use serde_json::json;
+use std::time::Duration;
 use weir_admin::survey::{BrokerSummary, Survey};
 use weir_client::{Client, Error};
 use weir_proto::v1;
@@ -45,7 +46,7 @@ pub(crate) enum Cluster {
 
 /// Returns the phase of a broker after a change, or `None` if it is not part of the cluster.
 async fn phase_of(client: &Client, id: u64) -> Result<Option<String>, Error> {
-    let cluster = client.refresh().await?;
+    let cluster = client.connect(Duration::from_secs(10)).await?;
     Ok(cluster.metadata.brokers.iter().find(|b| b.id == id).map(|b| b.phase.clone()))
 }
 

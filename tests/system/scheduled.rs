@@ -9,7 +9,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use weir_client::consumer::{Message, read_partition};
 use weir_client::schedule::{cancel, schedule};
 use weir_client::{Error, Record, proto as v1};
-use weir_harness::{Cluster, PATIENCE, eventually, eventually_is, requests, setting};
+use weir_harness::{Cluster, PATIENCE, Signal, eventually, eventually_is, requests, setting};
 
 fn ms(at: SystemTime) -> u64 {
     at.duration_since(UNIX_EPOCH).unwrap().as_millis() as u64
@@ -133,6 +133,31 @@ async fn scheduled_messages_are_published_once_when_due_although_leaders_are_kil
     .await;
     let seen = read_all(&client, "t", 2).await;
     assert_eq!(seen.iter().map(number).filter(|n| *n < COUNT && is_cancelled(n)).count(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cancellation_outlasts_a_pause_of_all_brokers() {
+    let (cluster, client) = start(3).await;
+    let later = SystemTime::now() + Duration::from_secs(3_600);
+    let scheduled = schedule(&client, "t", vec![(numbered(0), later)]).await.unwrap();
+    let signal_all = |signal| {
+        for name in ["weir-0", "weir-1", "weir-2"] {
+            cluster.signal(name, signal);
+        }
+    };
+
+    signal_all(Signal::STOP);
+    let resume = async {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        signal_all(Signal::CONT);
+    };
+    let (cancelled, ()) = tokio::join!(cancel(&client, &scheduled[0]), resume);
+
+    match cancelled {
+        // An attempt whose answer came too late may have had its effect.
+        Err(Error::Refused { reason, .. }) => assert_eq!(reason, "NOT_SCHEDULED"),
+        other => other.unwrap(),
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,6 +8,9 @@ use weir_client::subscriber::Subscriber;
 use weir_client::{Client, Error, proto};
 use weir_filter::redrive::Owner;
 
+/// Time within which the brokers must answer with their metadata, and with a backlog.
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+
 /// Header of a dead letter with the subscription that failed to process it.
 pub const FAILED: &str = "weir-dead-subscription";
 /// Time without a dead letter after which the backlog is read again. Batches that cannot be decoded
@@ -36,7 +39,7 @@ pub struct Redriven {
 pub async fn redrive(client: &Client, name: &str, max: u64) -> anyhow::Result<Redriven> {
     let request = proto::OpenRedriveRequest { subscription: client.full_name(name) };
     let opened = client.admin().await?.open_redrive(request).await.map_err(Error::from)?;
-    client.refresh().await?;
+    client.connect(ANSWER_WITHIN).await?;
     let mut done = Redriven::default();
     for position in opened.into_inner().positions {
         redrive_topic(client, name, &position, max, &mut done).await?;
@@ -160,7 +163,7 @@ pub async fn backlog(client: &Client, subscription: &str) -> anyhow::Result<u64>
 /// Returns the progress of a subscription in all its partitions. Waits until all leaders report it,
 /// because the subscription may just have been created.
 pub async fn progress(client: &Client, subscription: &str) -> anyhow::Result<Vec<Progress>> {
-    let end = Instant::now() + Duration::from_secs(10);
+    let end = Instant::now() + ANSWER_WITHIN;
     loop {
         let cluster = client.cluster();
         if let Some(found) = cluster.subscription(subscription) {
@@ -179,7 +182,7 @@ pub async fn progress(client: &Client, subscription: &str) -> anyhow::Result<Vec
             "not all leaders reported the backlog of {subscription}; retry later"
         );
         tokio::time::sleep(Duration::from_millis(100)).await;
-        client.refresh().await?;
+        client.connect(ANSWER_WITHIN).await?;
     }
 }
 

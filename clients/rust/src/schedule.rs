@@ -119,7 +119,7 @@ pub async fn cancel(client: &Client, scheduled: &Scheduled) -> Result<(), Error>
             Ok(publisher.cancel_scheduled(request).await?.into_inner())
         }
     };
-    let cluster = client.refresh().await?;
+    let cluster = client.connect(ANSWER_WITHIN).await?;
     let partitions = client.topic(&topic, v1::Action::Publish).await?.partitions.len() as u64;
     if u64::from(partition) >= partitions {
         let text =

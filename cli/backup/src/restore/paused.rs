@@ -42,7 +42,7 @@ impl Paused {
         if self.0.is_empty() {
             return Ok(());
         }
-        let cluster = client.refresh().await?;
+        let cluster = client.connect(crate::calls::WITHIN).await?;
         for (name, needed) in self.0 {
             let is_paused =
                 |found: &&v1::Subscription| found.spec.as_ref().is_some_and(|spec| spec.paused);

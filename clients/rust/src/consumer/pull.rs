@@ -12,6 +12,8 @@ use weir_proto::v1;
 /// Time that [`Pull::close`] waits for the broker to end the stream. If the process exits earlier,
 /// its connection is lost, and the messages in flight to it count as failed deliveries.
 const CLOSE_WITHIN: Duration = Duration::from_secs(5);
+/// Time within which a broker must answer with its metadata.
+const METADATA_WITHIN: Duration = Duration::from_secs(10);
 /// Attempts to open a subscription after it or its topic was re-created.
 const RECREATED_TRIES: u32 = 10;
 
@@ -103,7 +105,7 @@ impl Pull {
                     // The metadata of this client or of the broker is outdated.
                     tokio::time::sleep(Duration::from_millis(50) * tries).await;
                     tries += 1;
-                    client.refresh().await?;
+                    client.connect(METADATA_WITHIN).await?;
                 }
                 other => return other,
             }

@@ -56,6 +56,20 @@ def test_a_deleted_queue_ends_its_consumer_and_fails_no_commit(broker: dict, con
     assert owner.channel.queue_declare(kept).method.message_count == 1
 
 
+def test_a_message_that_a_commit_acknowledges_displaces_none_from_a_full_queue(broker: dict, connect: Connect) -> None:
+    queue, publisher, worker = unique(), connect(Amqp, broker), connect(Amqp, broker)
+    publisher.channel.queue_declare(queue, arguments={"x-max-length": 1})
+    publisher.send(f"/queue/{queue}", "0")
+    worker.begin()
+
+    for number in range(10):
+        delivery, _, body = worker.channel.basic_get(queue)
+        assert body == str(number).encode()
+        publisher.send(f"/queue/{queue}", str(number + 1))
+        worker.channel.basic_ack(delivery.delivery_tag)
+        worker.commit()
+
+
 def test_a_subscriber_at_a_killed_broker_fails_no_publisher(tmp_path: Path, connect: Connect) -> None:
     with weir(tmp_path, *LISTENERS, "--brokers=3", "--no-restart") as brokers:
         staying, lost = connect(Stomp, brokers[0]), connect(Stomp, brokers[2])

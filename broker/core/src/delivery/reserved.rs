@@ -48,6 +48,11 @@ impl Delivery {
         positions.map(|at| self.window.at(at)).find(is_behind).map(|slot| slot.offset)
     }
 
+    /// Number of the messages that are leased or reserved.
+    pub fn held(&self) -> u64 {
+        self.leased() + self.reserved.len() as u64
+    }
+
     /// Adds messages that were reserved before this delivery started. None is fed yet.
     pub fn restore_reserved(&mut self, offsets: &[OffsetRange]) {
         self.reserved.extend(each(offsets));

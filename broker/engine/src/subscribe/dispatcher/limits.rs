@@ -208,9 +208,9 @@ impl Limits {
         } else {
             (end, partition.tail.aborted_in(OffsetRange { start, end }))
         };
-        let leased = if scope.queue.is_some() || awaited > 0 { delivery.leased() } else { 0 };
+        let held = if scope.queue.is_some() || awaited > 0 { delivery.held() } else { 0 };
         let excess = delivery.limit(Bound {
-            messages_max: messages_max.saturating_add(aborted + leased + awaited),
+            messages_max: messages_max.saturating_add(aborted + held + awaited),
             end,
             keep_from: self.keep_from.saturating_sub(awaited),
         });

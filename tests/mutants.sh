@@ -185,7 +185,7 @@ mutate "compaction: a pass counts before it is synced" seeds/acknowledged_record
 mutate "compaction: a full table skips keys" compaction/. $core/compaction/pass.rs 'end = offset;' 'end = end.max(offset);'
 mutate "compaction: entries return after retention" compaction/. $core/node/compaction.rs 'entry.index >= start' 'entry.index > 0'
 dispatcher=broker/engine/src/subscribe/dispatcher
-mutate "messages are delivered before more urgent ones are read" engine/subscribe::tests $dispatcher/read_ahead.rs 'let waits = is_reading &&' 'let waits = false &&'
+mutate "messages are delivered before more urgent ones are read" engine/subscribe::tests $dispatcher/choice.rs 'let waits = is_reading &&' 'let waits = false &&'
 mutate "a selector that is UNKNOWN selects the message" engine/subscribe::tests lib/filter/src/selector.rs '== Some(true)' '!= Some(false)'
 mutate "older brokers ignore a selector" core/metadata:: $core/machine/metadata/state/specs.rs '|| !selector.is_empty()' ''
 mutate "a negative acknowledgement does not end the lease" engine/subscribe::tests $dispatcher.rs 'self.delivery.give_back(nacks, now_ms);' 'drop(nacks);'

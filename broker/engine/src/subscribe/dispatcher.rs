@@ -7,6 +7,7 @@
 //! its own. This file has the loop, the commands, and the steps that involve several parts.
 
 mod acks;
+mod choice;
 mod command;
 mod consumers;
 mod dead_letters;

@@ -1,6 +1,7 @@
 //! Batches that a dispatcher reads ahead of its consumers, decodes and filters.
 
 use super::acks::AckWriter;
+use super::choice::ChoiceWait;
 use super::scope::{KEPT_BYTES_MAX, READ_BYTES, Scope, TURN, TURN_MESSAGES};
 use super::unreadable::Unreadable;
 use crate::error::Error;
@@ -30,9 +31,6 @@ const LONG_TURN: Duration = Duration::from_millis(5);
 const AHEAD_BYTES_MAX: usize = 4 << 20;
 /// Number of batches that are kept in memory once their messages are passed to the delivery.
 const KEPT_MAX: usize = 16;
-/// Time for which messages wait until more urgent ones behind them are read. It bounds the delay of
-/// a long backlog or a costly filter.
-const CHOICE_TIME_MAX: Duration = Duration::from_secs(3);
 /// Number of turns for which messages wait until selectors have judged more urgent ones.
 const VERDICT_TURNS_MAX: u32 = 100;
 /// Messages are read again together if they are at most this far apart on average.
@@ -110,8 +108,7 @@ pub(super) struct ReadAhead {
     permit_request: Option<BoxFuture<'static, Reservation>>,
     /// filtering used up the last turn
     is_busy: bool,
-    /// offset up to which deliveries wait for more urgent messages, and the end of that wait
-    choice: Option<(u64, Instant)>,
+    choice: ChoiceWait,
     /// turns since the last delivery in which messages waited for the verdicts of selectors
     waited: u32,
     /// offset of the message that was delivered last
@@ -131,7 +128,7 @@ impl ReadAhead {
             permit: None,
             permit_request: None,
             is_busy: false,
-            choice: None,
+            choice: ChoiceWait::default(),
             waited: 0,
             delivered: 0,
             skipped: 0,
@@ -263,23 +260,14 @@ impl ReadAhead {
 
     /// With priorities, returns true while no message is delivered because more urgent ones may
     /// be among the `unread` ones. `is_reading` is true if [`Self::fill`] goes on for a consumer
-    /// with room. Messages that arrive during a wait do not prolong it.
+    /// with room.
     pub(super) fn awaits_choice(
         &mut self,
         scope: &Scope,
         is_reading: bool,
         unread: Range<u64>,
     ) -> bool {
-        // An interrupted wait begins again, because nothing is ranked meanwhile.
-        self.choice.take_if(|(_, deadline)| !is_reading && Instant::now() < *deadline);
-
-        let is_read = self.choice.take_if(|(end, _)| *end <= unread.start).is_some();
-        let waits = is_reading && scope.policy.priorities && !is_read && !unread.is_empty();
-        waits && {
-            let now = Instant::now();
-            let (_, deadline) = self.choice.get_or_insert((unread.end, now + CHOICE_TIME_MAX));
-            now < *deadline
-        }
+        scope.policy.priorities && self.choice.lasts(is_reading, unread, Instant::now())
     }
 
     /// As [`Self::awaits_choice`], while selectors have more to judge.

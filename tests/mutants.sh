@@ -312,6 +312,7 @@ mutate "closing: a queue is not sealed" engine/queues::tests::deletion broker/en
 mutate "closing: a consumer attaches during the vote" engine/queues::tests::deletion $dispatcher/inspection.rs 'found.open_closing().is_some()' 'found.id == 0'
 mutate "closing: dead letters are deleted with their queue" engine/queues::tests::deletion $dispatcher/inspection.rs 'may_owe && scope.has_dead_letters()' 'may_owe && false'
 mutate "closing: a temporary queue ends with its refused dead letters" engine/queues::tests::deletion broker/engine/src/subscribe/dead_letter.rs '|| to.is_optional {' '|| true {'
+mutate "closing: the only target of a temporary queue misses its dead letters" engine/queues::tests::deletion broker/engine/src/subscribe/dead_letter.rs 'missed.len() == targets.len()' 'missed.len() > targets.len()'
 mutate "closing: a retry ignores that its dead letter was scheduled" engine/queues::tests::deletion broker/engine/src/subscribe/dead_letter.rs 'if !is_tried {' 'if true {'
 mutate "closing: a deletion gives up refused dead letters" engine/queues::tests::deletion broker/engine/src/queues/delete.rs 'if queue.owner().is_none() {' 'if false {'
 mutate "closing: a busy queue is never sealed" engine/queues::tests::deletion broker/engine/src/subscribe/votes.rs 'is_late && is_requested &&' 'false && is_requested &&'

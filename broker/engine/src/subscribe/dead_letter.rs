@@ -93,9 +93,20 @@ impl Handover {
             if !(is_full && self.is_ending) || to.is_optional {
                 return moved;
             }
-            self.tried.lock().insert((offset, to.topic.clone()));
         }
 
+        self.schedule(engine, to, source, letter, offset).await
+    }
+
+    async fn schedule(
+        &self,
+        engine: &Engine,
+        to: &Target,
+        source: &Source,
+        letter: &DeadLetter,
+        offset: u64,
+    ) -> Result<(), Error> {
+        self.tried.lock().insert((offset, to.topic.clone()));
         Box::pin(publish_to(engine, &to.scheduled(), source, letter.clone(), offset)).await
     }
 }
@@ -438,6 +449,15 @@ pub(super) async fn publish_to_all(
         }
     }
     outcome?;
+
+    // An optional target may miss a dead letter only if another one has it.
+    if handover.is_ending
+        && missed.len() == targets.len()
+        && let Some(full) = missed.iter().position(|(_, why)| why.kind == ErrorKind::BacklogFull)
+    {
+        let (to, _) = missed.remove(full);
+        handover.schedule(engine, to, source, letter, offset).await?;
+    }
 
     let is_stored = missed.len() < targets.len();
     for (to, error) in missed {

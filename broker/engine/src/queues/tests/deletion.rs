@@ -5,7 +5,7 @@ use crate::schedule;
 use crate::subscribe::{Receives, SubscriptionPartition, dead_history};
 use std::collections::BTreeSet;
 use weir_core::machine::metadata::command::{BeginClosing, CommandKind};
-use weir_core::machine::metadata::state::BacklogQuota;
+use weir_core::machine::metadata::state::{BacklogQuota, Binding, ExchangeSpec};
 
 fn bound_to_one(spec: &mut QueueSpec) {
     spec.subscription.backlog_quota =
@@ -179,6 +179,34 @@ fn the_dead_letters_of_a_temporary_queue_wait_at_a_full_target() {
         sleep(10_000).await;
         assert_eq!((rig.taken("q"), rig.taken("target")), (None, Some(1)));
 
+        sleep(400_000).await;
+        assert_eq!(rig.taken("target"), Some(3));
+    });
+}
+
+#[test]
+fn dead_letters_wait_at_their_only_target_also_if_a_reader_has_bound_it() {
+    run(1, async |rig| {
+        let slow = |spec: &mut QueueSpec| {
+            bound_to_one(spec);
+            spec.subscription.message_ttl_ms = 100_000;
+        };
+        rig.declare("target", slow).await;
+        let adjust = |spec: &mut QueueSpec| {
+            expire_to(spec, "default/dead", Some(""));
+            spec.is_temporary = true;
+        };
+        let queue = rig.declare("q", adjust).await;
+
+        let (queues, session) = (&rig.broker.queues, Session::default());
+        queues.declare_exchange(&session, "default/dead", ExchangeSpec::default()).await.unwrap();
+        let binding =
+            Binding { source: full("dead"), destination: full("target"), ..Default::default() };
+        rig.broker.engine.propose(CommandKind::BindAsReader(binding)).await.unwrap();
+        rig.publish("q", &vec![Record::default(); 3]).await.unwrap();
+
+        assert_eq!(rig.delete(&queue, Conditions::default()).await, Ok(()));
+        assert_eq!(rig.taken("target"), Some(1));
         sleep(400_000).await;
         assert_eq!(rig.taken("target"), Some(3));
     });

@@ -59,7 +59,7 @@ pub trait Declared: Namespaced + HasStatus<Status: DeclaredStatus> {
     const NEEDS_GRANTS: bool = false;
 
     /// The objects give access, and are stored by the Security service, outside of snapshots. They
-    /// are changed even while partitions have no leader, and withdrawn if their spec is invalid.
+    /// are withdrawn if their spec is invalid.
     const GIVES_ACCESS: bool = false;
 
     /// Returns the feature level without which older brokers would ignore a part of the resource.
@@ -308,7 +308,7 @@ async fn reconcile_once<K: Declared>(
 
 async fn apply<K: Declared>(object: &K, context: &Context) -> Result<Action, ReconcileError> {
     let namespace = object.namespace().unwrap_or_default();
-    let mut outcome = match locate(context, &namespace, object.cluster_ref(), !K::GIVES_ACCESS) {
+    let mut outcome = match locate(context, &namespace, object.cluster_ref()) {
         Ok(located) => {
             bundle::copy_for(context, &located.cluster, &object.object_ref(&())).await;
             apply_to_cluster(object, context, &located).await
@@ -484,7 +484,7 @@ async fn delete<K: Declared>(
 /// that the current one does not.
 async fn withdraw<K: Declared>(object: &K, context: &Context) -> Result<(), Blocked> {
     let namespace = object.namespace().unwrap_or_default();
-    let address = locate_to_delete(context, &namespace, object.cluster_ref(), false)?;
+    let address = locate_to_delete(context, &namespace, object.cluster_ref())?;
     let Some(address) = &address else { return Ok(()) };
     let brokers = &context.brokers;
     let request = delete_request(object);
@@ -540,12 +540,11 @@ async fn clean_up<K: Declared>(object: &K, context: &Context) -> Result<Action, 
         }
         return Ok(Action::await_change());
     }
-    let address =
-        match locate_to_delete(context, &namespace, object.cluster_ref(), !K::GIVES_ACCESS) {
-            Ok(Some(address)) => address,
-            Ok(None) => return Ok(Action::await_change()), // its cluster no longer exists
-            Err(waiting) => return report_blocked_deletion(object, context, waiting).await,
-        };
+    let address = match locate_to_delete(context, &namespace, object.cluster_ref()) {
+        Ok(Some(address)) => address,
+        Ok(None) => return Ok(Action::await_change()), // its cluster no longer exists
+        Err(waiting) => return report_blocked_deletion(object, context, waiting).await,
+    };
     match delete::<K>(&context.brokers, &address, delete_request(object)).await {
         Ok(()) => Ok(Action::await_change()),
         Err(error) => {

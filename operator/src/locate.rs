@@ -29,11 +29,10 @@ pub fn locate_to_delete(
     context: &Context,
     namespace: &str,
     wanted: Option<&ClusterRef>,
-    needs_partitions: bool,
 ) -> Result<Option<String>, Blocked> {
     let name = wanted.map_or("default", |r| &r.name);
     let home = wanted.and_then(|r| r.namespace.as_deref()).unwrap_or(namespace);
-    match locate(context, namespace, wanted, needs_partitions) {
+    match locate(context, namespace, wanted) {
         Ok(located) => Ok(Some(located.address)),
         Err(Blocked { reason: Reason::ClusterNotFound, .. }) => Ok(None),
         Err(Blocked { reason: Reason::NamespaceNotAllowed, .. }) => {
@@ -111,13 +110,12 @@ pub fn admin_address(context: &Context, cluster: &StreamCluster) -> String {
 const OTHER_CLUSTER: &str = "name another one and its namespace in spec.clusterRef; if that \
     change is refused, delete this resource and create it again";
 
-/// Returns the cluster of a resource in `namespace`. Without `needs_partitions`, a cluster in which
-/// partitions have no leader counts as ready.
+/// Returns the cluster of a resource in `namespace`. Partitions without a leader concern only their
+/// own topics, so such a cluster counts as ready.
 pub fn locate(
     context: &Context,
     namespace: &str,
     wanted: Option<&ClusterRef>,
-    needs_partitions: bool,
 ) -> Result<Located, Blocked> {
     let name = wanted.map_or("default", |r| &r.name);
     let home = wanted.and_then(|r| r.namespace.as_deref()).unwrap_or(namespace);
@@ -143,7 +141,7 @@ pub fn locate(
     }
     let ready =
         cluster.status.as_ref().and_then(|s| s.conditions.iter().find(|c| c.type_ == "Ready"));
-    let is_enough = |reason: &str| !needs_partitions && reason == Reason::Leaderless.name();
+    let is_enough = |reason: &str| reason == Reason::Leaderless.name();
     if !ready.is_some_and(|ready| ready.status == "True" || is_enough(&ready.reason)) {
         let message = format!("StreamCluster {home}/{name} is not ready yet");
         return Err(Blocked { reason: Reason::ClusterNotReady, message });

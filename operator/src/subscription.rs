@@ -117,7 +117,8 @@ impl Declared for Subscription {
         let existing = snapshot.metadata.subscriptions.iter().find(|s| s.name == applied.name);
         let topics = existing.map(|s| s.topics.as_slice()).unwrap_or_default();
         let read = snapshot.metadata.topics.iter().filter(|t| topics.contains(&t.name));
-        let groups: Vec<u64> = read.flat_map(|t| t.partitions.iter().map(|p| p.group)).collect();
+        let partitions = Vec::from_iter(read.flat_map(|t| &t.partitions));
+        let groups = Vec::from_iter(partitions.iter().map(|p| p.group));
         let by_pattern = weir_proto::is_pattern(&applied.spec.topic);
         let statuses = groups.iter().filter_map(|g| snapshot.statuses.get(g));
         let mine: Vec<&v1::SubscriptionStatus> = statuses
@@ -142,6 +143,13 @@ impl Declared for Subscription {
             // without figures and other conditions, which would describe the forbidden topics
             let ready = ConditionUpdate::new("Ready", false, Reason::AccessDenied, denied.clone());
             return (SubscriptionStatus::default(), vec![ready]);
+        }
+        let leaderless = snapshot.leaderless(partitions);
+        if leaderless > 0 {
+            // without figures, since those of the other partitions would look like a small backlog
+            let ready = ConditionUpdate::leaderless(leaderless);
+            let known = [Some(ready), dead_letters(applied, snapshot), paused(&applied.spec)];
+            return (SubscriptionStatus::default(), known.into_iter().flatten().collect());
         }
         let ready = if groups.is_empty() && by_pattern && existing.is_some() {
             ConditionUpdate::serving(format!(

@@ -10,6 +10,7 @@ mod disruption;
 mod exchanges;
 mod hibernation;
 mod namespaces;
+mod outages;
 mod ports;
 mod refusals;
 mod repairs;

@@ -1,0 +1,63 @@
+//! Failures that concern a part of a cluster, and must not stop the rest.
+
+use crate::api::Server;
+use crate::brokers::Scripted;
+use crate::world::condition;
+use crate::{
+    ADDRESS, SUBSCRIPTION, TOPIC, context, delete, ready_cluster, reconcile, subscription_object,
+    topic_object,
+};
+use kube::runtime::{reflector, watcher::Event};
+use serde_json::{Value, json};
+
+/// Returns status and reason of a condition.
+pub(crate) fn state(server: &Server, path: &str, kind: &str) -> String {
+    let object = server.get(path).unwrap();
+    let text = |field| condition(&object, kind)[field].as_str().unwrap_or_default().to_owned();
+    format!("{} {}", text("status"), text("reason")).trim().to_owned()
+}
+
+#[tokio::test]
+async fn a_partition_without_a_leader_concerns_only_its_topic_which_can_be_deleted() {
+    let other_path = TOPIC.replace("orders", "other");
+    let mut other = topic_object("Retain");
+    (other["metadata"]["name"], other["metadata"]["uid"]) = (json!("other"), json!("o-uid"));
+    let server = Server::with(&[
+        (TOPIC, topic_object("Delete")),
+        (SUBSCRIPTION, subscription_object()),
+        (&other_path, other),
+    ]);
+    let (scripted, brokers) = Scripted::lonely(&server).await;
+    let context = context(&server, brokers);
+    let settle = async |path: &str| {
+        for _ in 0..2 {
+            context.brokers.forget(ADDRESS);
+            if let Some(object) = server.get(path) {
+                reconcile(object, &context).await.unwrap();
+            }
+        }
+    };
+
+    let mut cluster = ready_cluster();
+    let ready = &mut cluster.status.as_mut().unwrap().conditions[0];
+    (ready.status, ready.reason) = ("False".into(), "Leaderless".into());
+    let (store, mut writer) = reflector::store();
+    let _ = context.clusters.set(store);
+    writer.apply_watcher_event(&Event::InitDone);
+    writer.apply_watcher_event(&Event::Apply(cluster));
+    settle(TOPIC).await;
+    scripted.state().topics.get_mut("shop/orders").unwrap().partitions[0].leader = 0;
+
+    for path in [TOPIC, SUBSCRIPTION, &other_path] {
+        settle(path).await;
+    }
+    assert_eq!(state(&server, &other_path, "Ready"), "True Serving");
+    assert_eq!(state(&server, TOPIC, "Ready"), "False Leaderless");
+    assert_eq!(state(&server, SUBSCRIPTION, "Ready"), "False Leaderless");
+    assert_eq!(server.get(SUBSCRIPTION).unwrap()["status"]["backlog"], Value::Null);
+
+    delete(&server, TOPIC);
+    settle(TOPIC).await;
+    assert_eq!(server.get(TOPIC), None);
+    assert_eq!(Vec::from_iter(scripted.state().topics.keys()), ["shop/other"]);
+}

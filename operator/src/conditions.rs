@@ -25,6 +25,7 @@ pub const KINDS: &[&str] = &[
     "QuotaLowered",
     "Expiring",
     "Expired",
+    "Paused",
 ];
 
 /// New value of one condition.

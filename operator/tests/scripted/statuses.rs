@@ -309,3 +309,20 @@ async fn a_subscription_is_not_ready_while_it_lacks_a_grant() {
         assert_eq!([&ready["status"], &ready["reason"]], wanted);
     }
 }
+
+#[tokio::test]
+async fn the_status_of_a_paused_subscription_is_written_once() {
+    let mut object = subscription_object();
+    object["spec"]["paused"] = json!(true);
+    let server = Server::with(&[(TOPIC, topic_object("Retain")), (SUBSCRIPTION, object)]);
+    let (scripted, context) = with_ready_cluster(&server).await;
+    scripted.state().feature_level = weir_proto::levels::PAUSE;
+    for _ in 0..3 {
+        reconcile_both(&server, &context).await;
+    }
+    assert_eq!(crate::outages::state(&server, SUBSCRIPTION, "Paused"), "True Paused");
+
+    server.take_requests();
+    reconcile_both(&server, &context).await;
+    assert_eq!(server.take_requests(), []);
+}

@@ -189,9 +189,18 @@ impl Brokers {
         self.channels(cluster).member()
     }
 
+    /// Sends the calls for a cluster's Admin service to one broker. `None` ends that.
+    pub fn bypass_service(&self, cluster: &str, broker: Option<&str>) {
+        *self.channels(cluster).substitute.lock() = broker.map(str::to_owned);
+    }
+
     async fn channel(&self, cluster: &str, address: &str) -> Result<Channel, BrokerError> {
+        let channels = self.channels(cluster);
+        let substitute = channels.substitute.lock().clone().filter(|_| address == cluster);
+        let address = substitute.as_deref().unwrap_or(address);
+
         let to = self.always.as_deref().unwrap_or(address);
-        self.channels(cluster).get(address, to).await.map_err(|why| unreachable(address, why))
+        channels.get(address, to).await.map_err(|why| unreachable(address, why))
     }
 
     /// Makes a call to `address`, which is that of `cluster` or of one of its brokers.

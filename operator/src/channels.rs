@@ -17,6 +17,8 @@ pub(crate) struct Channels {
     /// False until it is known whether the cluster uses TLS, and with which certificates.
     is_known: watch::Sender<bool>,
     by_address: Mutex<HashMap<String, Channel>>,
+    /// Address of the broker that gets the calls for the Admin service while no pod is ready.
+    pub(crate) substitute: Mutex<Option<String>>,
 }
 
 impl Channels {

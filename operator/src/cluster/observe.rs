@@ -14,6 +14,9 @@ use kube::{Api, ResourceExt as _};
 use std::sync::Arc;
 use weir_crds::StreamCluster;
 
+/// Limit of the unready brokers that are asked in turn. One with an empty disk knows no cluster.
+const UNREADY_ASKED_MAX: usize = 3;
+
 /// Reads everything that the plan needs from the API server and the brokers.
 pub(super) async fn observe(
     context: &Context,
@@ -51,12 +54,24 @@ pub(super) async fn observe(
         let host = names.broker_host(&name, &context.settings.domain);
         (name, format!("{host}:{ADMIN_PORT}"))
     };
-    let started = started.map(|pod| with_address(pod.name_any())).collect();
+    let started = Vec::from_iter(started.map(|pod| with_address(pod.name_any())));
     let may_respond = !seen_pods.is_empty() || set.is_some() && !cluster.spec.is_hibernated();
-    let ((snapshot, rolled_back, unreachable), reports) = tokio::join!(
-        snapshot(context, &address, may_respond),
-        context.brokers.reports(&address, started)
-    );
+    let reports = context.brokers.reports(&address, started.clone());
+    let (found, reports) = if seen_pods.iter().any(|pod| pod.ready && !pod.terminating) {
+        context.brokers.bypass_service(&address, None);
+        let (found, reports) = tokio::join!(context.brokers.snapshot(&address), reports);
+        (Some(found), reports)
+    } else if may_respond {
+        let reports = reports.await;
+        let responding =
+            Vec::from_iter(started.iter().filter_map(|(name, address)| {
+                reports.contains_key(name).then_some(address.as_str())
+            }));
+        (Some(ask_unready(context, &address, &responding).await), reports)
+    } else {
+        (None, reports.await)
+    };
+    let (snapshot, rolled_back, unreachable) = describe(found);
     let spec = set.as_ref().and_then(|s| s.spec.as_ref());
     let mut claims = Vec::from_iter(claims.iter().filter_map(|c| ClaimSeen::new(c, names)));
     claims.sort_by_key(|claim| claim.ordinal);
@@ -97,23 +112,36 @@ pub(super) async fn observe(
     Ok(seen)
 }
 
-/// Returns the state of the brokers, those whose volumes were rolled back, and why none responds.
-async fn snapshot(
-    context: &Context,
-    address: &str,
-    exist: bool,
-) -> (Option<Arc<ClusterSnapshot>>, Vec<String>, String) {
-    if !exist {
-        return (None, Vec::new(), "the brokers are being created".to_owned());
+type Answer = Result<Arc<ClusterSnapshot>, BrokerError>;
+
+/// Asks brokers by their own addresses. The Admin service leads only to ready pods, and these may
+/// need the operator in order to become ready.
+async fn ask_unready(context: &Context, cluster: &str, responding: &[&str]) -> Answer {
+    let mut asked = 0;
+    loop {
+        context.brokers.bypass_service(cluster, responding.get(asked).copied());
+        asked += 1;
+
+        let is_last = asked >= responding.len().min(UNREADY_ASKED_MAX);
+        match context.brokers.snapshot(cluster).await {
+            Err(BrokerError::Unreachable { .. }) if !is_last => {}
+            answer => return answer,
+        }
     }
-    match &context.brokers.snapshot(address).await {
-        Ok(snapshot) => {
+}
+
+/// Returns the state of the brokers, those whose volumes were rolled back, and why none responds.
+/// There is no answer while no broker exists.
+fn describe(answer: Option<Answer>) -> (Option<Arc<ClusterSnapshot>>, Vec<String>, String) {
+    match &answer {
+        None => (None, Vec::new(), "the brokers are being created".to_owned()),
+        Some(Ok(snapshot)) => {
             (Some(snapshot.clone()), weir_proto::rolled_back(&snapshot.metadata), String::new())
         }
-        Err(error @ BrokerError::RolledBack { brokers }) => {
+        Some(Err(error @ BrokerError::RolledBack { brokers })) => {
             (None, brokers.clone(), error.to_string())
         }
-        Err(error) => (None, Vec::new(), error.to_string()),
+        Some(Err(error)) => (None, Vec::new(), error.to_string()),
     }
 }
 

@@ -525,6 +525,9 @@ fn conditions(
         ConditionUpdate::new("Ready", false, Reason::Unreachable, text)
     } else if health.leaderless > 0 {
         ConditionUpdate::leaderless(health.leaderless)
+    } else if health.ready == 0 {
+        let text = format!("0 of {brokers} brokers are ready");
+        ConditionUpdate::new("Ready", false, Reason::Starting, text)
     } else {
         ConditionUpdate::serving(format!("{} of {brokers} brokers are ready", health.ready))
     };

@@ -33,6 +33,8 @@ pub(crate) struct State {
     pub(crate) push_refusal: String,
     /// the replicas of the first running broker are behind, as with heavy traffic
     pub(crate) is_behind: bool,
+    /// the Admin service has no endpoint
+    pub(crate) is_service_empty: bool,
     /// feature level of the cluster
     pub(crate) feature_level: u32,
     pub(crate) security: crate::security::Stored,
@@ -186,9 +188,10 @@ impl v1::metadata_server::Metadata for Scripted {
         &self,
         request: Request<v1::GetMetadataRequest>,
     ) -> Result<Response<v1::GetMetadataResponse>, Status> {
+        let is_direct = request.extensions().get::<ports::Called>().is_some();
         let after = request.into_inner().page_token;
         let state = self.state();
-        if state.alive.is_empty() {
+        if state.alive.is_empty() || state.is_service_empty && !is_direct {
             return Err(Status::unavailable("no broker runs"));
         }
         let with_address =

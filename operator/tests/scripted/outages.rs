@@ -2,7 +2,7 @@
 
 use crate::api::Server;
 use crate::brokers::Scripted;
-use crate::world::condition;
+use crate::world::{CLUSTER, PODS, SET, World, condition};
 use crate::{
     ADDRESS, SUBSCRIPTION, TOPIC, context, delete, ready_cluster, reconcile, subscription_object,
     topic_object,
@@ -60,4 +60,29 @@ async fn a_partition_without_a_leader_concerns_only_its_topic_which_can_be_delet
     settle(TOPIC).await;
     assert_eq!(server.get(TOPIC), None);
     assert_eq!(Vec::from_iter(scripted.state().topics.keys()), ["shop/other"]);
+}
+
+#[tokio::test]
+async fn the_operator_finds_the_members_of_a_cluster_without_a_ready_pod() {
+    let mut world = World::new().await;
+    world.until_settled(3, &mut |_| 0).await;
+    world.server.change_spec(CLUSTER, "brokers", json!(5));
+    world.until_settled(5, &mut |_| 0).await;
+
+    // Only the brokers know that they are five.
+    (world.ready_after, world.may_be_stopped) = (usize::MAX, true);
+    world.brokers.state().is_service_empty = true;
+    world.server.change_spec(CLUSTER, "brokers", json!(3));
+    world.server.change_spec(SET, "replicas", json!(3));
+    world.server.change(|objects| {
+        objects.retain(|path, _| !path.starts_with(PODS));
+        objects.get_mut(CLUSTER).unwrap()["status"] = json!({});
+    });
+    for _ in 0..=crate::world::IN_SYNC_AFTER {
+        world.turn();
+    }
+
+    world.reconcile(0).await.unwrap();
+    assert_eq!(world.server.get(SET).unwrap()["spec"]["replicas"], 5);
+    assert_eq!(state(&world.server, CLUSTER, "Ready"), "False Starting");
 }

@@ -81,3 +81,16 @@ fn remove(claim: &ClaimSeen, pod: Option<&PodSeen>, is_wanted: bool) -> Option<S
     }
     pod.filter(|pod| !pod.terminating).cloned().map(Step::Release)
 }
+
+/// Returns the number of brokers that an earlier StreamCluster of this name has left volumes for.
+/// Fewer pods than that might not be a majority. Once pods exist, claims say nothing about that.
+pub(super) fn retained(seen: &Seen) -> i32 {
+    if seen.pods_wanted.is_some_and(|pods| pods > 0) {
+        return 0;
+    }
+
+    let is_retained = |(ordinal, claim): &(i32, &ClaimSeen)| {
+        claim.ordinal == *ordinal && claim.is_bound && !claim.terminating
+    };
+    (0..).zip(&seen.claims).take_while(is_retained).count() as i32
+}

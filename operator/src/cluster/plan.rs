@@ -154,7 +154,7 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     let pods = match snapshot {
         Some(snapshot) => scale(brokers, had, names, snapshot, &mut calls),
         // no cluster is known, but one may have been formed: pods may be added, but not removed
-        None if cluster_id.is_empty() => spec.brokers.max(had),
+        None if cluster_id.is_empty() => spec.brokers.max(had).max(claims::retained(seen)),
         None => had.max(known_brokers(&before, names)),
     };
     if let Some(snapshot) = snapshot {
@@ -598,6 +598,7 @@ fn degraded(health: &Health, seen: &Seen, roll: &Roll) -> ConditionUpdate {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::seen::ClaimSeen;
     use std::sync::Arc;
     use weir_crds::StreamClusterSpec;
 
@@ -668,6 +669,18 @@ mod tests {
 
     fn reason(plan: &Plan, kind: &str) -> &'static str {
         plan.conditions.iter().find(|c| c.kind == kind).unwrap().reason.name()
+    }
+
+    #[test]
+    fn a_new_cluster_starts_a_broker_for_each_retained_volume() {
+        let pods = |ordinals: &[i32], pods_wanted| {
+            let claim = |&ordinal| ClaimSeen { ordinal, is_bound: true, ..Default::default() };
+            let claims = ordinals.iter().map(claim).collect();
+            decide(3, &Seen { claims, pods_wanted, ..Default::default() }).wanted.pods
+        };
+        assert_eq!(pods(&[0, 1, 2, 3, 4, 5, 6], None), 7);
+        assert_eq!(pods(&[3, 4], None), 3, "volumes that are kept for a rescue");
+        assert_eq!(pods(&[0, 1, 2, 3, 4], Some(3)), 3, "the first three are new");
     }
 
     #[test]

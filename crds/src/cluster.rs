@@ -151,8 +151,8 @@ pub struct StreamClusterSpec {
     /// Limits of Subscriptions that set none of their own. A change applies to existing ones.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subscription_defaults: Option<crate::backlog::SubscriptionDefaults>,
-    /// What happens to the volumes when the StreamCluster is deleted. `Retain` (the default) keeps
-    /// them, and a new StreamCluster of the same name takes them over.
+    /// What happens to the volumes and the CAs when the StreamCluster is deleted. `Retain` (the
+    /// default) keeps them, and a new StreamCluster of the same name takes them over.
     #[serde(default)]
     pub deletion_policy: DeletionPolicy,
     /// Who finalizes an upgrade. Until then you can return to the previous version by changing the

@@ -723,6 +723,11 @@ async fn other_namespace(k: &Kubernetes) -> anyhow::Result<()> {
 }
 
 async fn reinstall(k: &Kubernetes) -> anyhow::Result<()> {
+    let authority = async || {
+        k.kubectl(&["-n", NAMESPACE, "get", "configmap/weir-default-ca", "-ojsonpath={.data}"])
+            .await
+    };
+    let trusted = authority().await?;
     k.helm(&["uninstall", "weir", "-n", NAMESPACE])?;
     k.until("the brokers are gone", LONG, async || {
         k.brokers().await.is_ok_and(|p| p.is_empty()).then_some(())
@@ -730,6 +735,7 @@ async fn reinstall(k: &Kubernetes) -> anyhow::Result<()> {
     .await?;
     k.install(None, &[])?;
     k.settled(3, LONG).await?;
+    assert_eq!(authority().await?, trusted);
     let consume =
         ["consume", "--topic", "weir/orders", "--from", "earliest", "--max", "10000", "-o", "raw"];
     k.start("again", &consume).await?;

@@ -16,8 +16,9 @@ pub async fn apply<K: Namespaced>(client: &Client, object: &K) -> Result<K, kube
     api.patch(&object.name_any(), &PatchParams::apply(MANAGER).force(), &Patch::Apply(object)).await
 }
 
-/// Creates a Secret or a ConfigMap, or replaces the data of the one that was `found`. It fails with
-/// a conflict if that read is outdated, and makes no request if nothing differs.
+/// Creates a Secret or a ConfigMap, or replaces the data and the StreamCluster that owns the one
+/// that was `found`. It fails with a conflict if that read is outdated, and makes no request if
+/// nothing differs.
 pub async fn replace_data<K: Namespaced>(
     client: &Client,
     found: Option<&K>,
@@ -30,8 +31,11 @@ pub async fn replace_data<K: Namespaced>(
     };
     let before = json!(found);
     let mut patch = json!(wanted);
-    let is_owned = wanted.owner_references().iter().all(|o| found.owner_references().contains(o));
-    if before["data"] == patch["data"] && is_owned {
+    let others = found.owner_references().iter().filter(|owner| owner.kind != "StreamCluster");
+    let owners = Vec::from_iter(others.chain(wanted.owner_references()).cloned());
+    if owners != found.owner_references() {
+        patch["metadata"]["ownerReferences"] = json!(Some(owners).filter(|all| !all.is_empty()));
+    } else if before["data"] == patch["data"] {
         return Ok(());
     }
     for (key, _) in before["data"].as_object().into_iter().flatten() {

@@ -2,7 +2,7 @@
 //! hibernation. A ConfigMap beside the StreamCluster keeps them, by the uid of the resource, until
 //! the brokers are back. Policies and users need no record, because `orphans` finds them.
 
-use crate::cluster::names::{CLUSTER_LABEL, Names, metadata};
+use crate::cluster::names::{CLUSTER_LABEL, Names, data_metadata};
 use crate::context::Context;
 use anyhow::ensure;
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -11,7 +11,7 @@ use kube::{Api, ResourceExt as _};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::BTreeMap;
-use weir_crds::{DeletionPolicy, StreamCluster};
+use weir_crds::StreamCluster;
 use weir_proto::v1;
 
 /// What a deleted resource has asked for.
@@ -49,10 +49,7 @@ pub(crate) async fn record(
         api.patch(&name, &PatchParams::default(), &patch).await?;
         return Ok(());
     }
-    let mut metadata = metadata(cluster, &names, name);
-    if cluster.spec.deletion_policy == DeletionPolicy::Retain {
-        metadata.owner_references = None; // it lasts as long as the volumes
-    }
+    let metadata = data_metadata(cluster, &names, name);
     let data = Some([(owner_uid, deletion)].into());
     api.create(&PostParams::default(), &ConfigMap { metadata, data, ..Default::default() }).await?;
     Ok(())

@@ -5516,9 +5516,10 @@ metadata:
     app.kubernetes.io/version: 0.3.0
     helm.sh/chart: weir-0.3.0
 rules:
+  # OpenShift lets only those change the owner of an object who may delete it
   - apiGroups: [""]
     resources: [secrets]
-    verbs: [get, list, watch, create, patch]
+    verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [apps]
     resources: [statefulsets]
     verbs: [create, patch, delete]

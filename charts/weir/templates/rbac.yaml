@@ -104,9 +104,10 @@ metadata:
   name: weir-operator-secrets
   {{- include "weir.metadata" (dict "root" $) | nindent 2 }}
 rules:
+  # OpenShift lets only those change the owner of an object who may delete it
   - apiGroups: [""]
     resources: [secrets]
-    verbs: [get, list, watch, create, patch]
+    verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [apps]
     resources: [statefulsets]
     verbs: [create, patch, delete]

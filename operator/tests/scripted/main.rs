@@ -14,6 +14,7 @@ mod outages;
 mod ports;
 mod refusals;
 mod repairs;
+mod restores;
 mod sample;
 mod security;
 mod starts;

@@ -11,7 +11,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-use super::names::{CLUSTER_LABEL, FILES_ANNOTATION, Names};
+use super::names::{CLUSTER_LABEL, FILES_ANNOTATION, Names, data_metadata};
 use super::seen::{self, Seen};
 use super::{ClusterError, build, kube};
 use crate::context::Context;
@@ -21,7 +21,7 @@ use authority::{Authority, Phase};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret};
-use kube::api::{Patch, PatchParams};
+use kube::api::{ObjectMeta, Patch, PatchParams};
 use kube::{Api, Resource as _, ResourceExt as _};
 use plan::{DRAIN_MS_MAX, Input, Plan, Stored};
 use serde_json::json;
@@ -185,13 +185,15 @@ impl<'a> Security<'a> {
     async fn write(&self, plan: &mut Plan) -> Result<(), ClusterError> {
         let Self { context, names, cluster, .. } = self;
         for ca in [&plan.internal, &plan.serving] {
-            self.write_secret(names.authority(ca.name), ca.files()).await?;
+            let metadata = data_metadata(cluster, names, names.authority(ca.name));
+            self.write_secret(metadata, ca.files()).await?;
         }
         let found = self.bundle.as_ref();
         let pem = plan.client_bundle();
         let refusal = bundle::write(context, cluster, &names.namespace, found, &pem).await;
         plan.problems.extend(refusal.map_err(kube("writing the ConfigMap of the CA"))?);
-        self.write_secret(names.files(), plan.files.clone()).await?;
+        let metadata = build::metadata(cluster, names, names.files());
+        self.write_secret(metadata, plan.files.clone()).await?;
         if plan.state.revision != self.stored.state.revision {
             self.connect(&plan.internal, plan.state.mode)?;
         }
@@ -203,10 +205,9 @@ impl<'a> Security<'a> {
         Ok(())
     }
 
-    async fn write_secret(&self, name: String, files: Files) -> Result<(), ClusterError> {
-        let found = self.secrets.get(&name);
+    async fn write_secret(&self, metadata: ObjectMeta, files: Files) -> Result<(), ClusterError> {
+        let found = metadata.name.as_ref().and_then(|name| self.secrets.get(name));
         let data = files.into_iter().map(|(key, text)| (key, ByteString(text.into_bytes())));
-        let metadata = build::metadata(&self.cluster, self.names, name);
         let wanted = Secret { metadata, data: Some(data.collect()), ..Default::default() };
         let written = apply::replace_data(&self.context.client, found, &wanted).await;
         written.map_err(kube("writing a Secret"))

@@ -1,5 +1,6 @@
 //! The resource kind StreamUser, see [`Declared`], and the Secret of a generated password.
 
+use crate::apply;
 use crate::brokers::{BrokerError, ClusterSnapshot};
 use crate::conditions::ConditionUpdate;
 use crate::context::{Context, MANAGER};
@@ -19,6 +20,9 @@ use weir_crds::access::{SecretKeyRef, StreamUser, StreamUserStatus};
 use weir_crds::{ClusterRef, StreamCluster};
 use weir_proto::v1;
 use weir_proto::v1::security_client::SecurityClient;
+
+/// Key of the user's full name in a generated Secret.
+const USERNAME_KEY: &str = "username";
 
 impl Declared for StreamUser {
     type Spec = Vec<v1::ScramVerifier>;
@@ -114,6 +118,7 @@ async fn password(user: &StreamUser, context: &Context) -> Result<Vec<u8>, Block
     let secret = match context.secret(&user.namespace().unwrap_or_default(), &name).await {
         named if user.spec.password.is_some() => named?,
         Ok(secret) if is_own(&secret) => secret,
+        Ok(secret) if is_restored(&secret, user) => adopt(&secret, user, context).await?,
         Err(Blocked { reason: Reason::SecretNotFound, .. }) => generate(user, context).await?,
         Ok(_) | Err(Blocked { reason: Reason::SecretNotLabelled, .. }) => {
             let message = format!(
@@ -132,6 +137,39 @@ async fn password(user: &StreamUser, context: &Context) -> Result<Vec<u8>, Block
     Ok(value[..=last].to_vec())
 }
 
+fn username(user: &StreamUser) -> String {
+    format!("{}/{}", user.namespace().unwrap_or_default(), user.name_any())
+}
+
+/// Returns true for a Secret that was generated for a user of this name and has no owner, as after
+/// a restore. One with another owner is about to be deleted with that.
+fn is_restored(secret: &Secret, user: &StreamUser) -> bool {
+    let named = secret.data.as_ref().and_then(|data| data.get(USERNAME_KEY));
+    secret.owner_references().is_empty() && named.is_some_and(|n| n.0 == username(user).as_bytes())
+}
+
+async fn adopt(
+    secret: &Secret,
+    user: &StreamUser,
+    context: &Context,
+) -> Result<Arc<Secret>, Blocked> {
+    check_current(context, user).await?;
+
+    let mut owned = secret.clone();
+    owned.metadata.owner_references = Some(Vec::from_iter(user.owner_ref(&())));
+    match apply::replace_data(&context.client, Some(secret), &owned).await {
+        Ok(()) => Ok(Arc::new(owned)),
+        Err(error) => {
+            let is_outdated = matches!(&error, kube::Error::Api(status) if status.code == 409);
+            let reason = if is_outdated { Reason::Outdated } else { Reason::ApplyFailed };
+            Err(Blocked {
+                reason,
+                message: format!("adopting the Secret of the password: {error}"),
+            })
+        }
+    }
+}
+
 /// Creates the Secret with a new password. Unlike an apply, this fails if the name is taken.
 async fn generate(user: &StreamUser, context: &Context) -> Result<Arc<Secret>, Blocked> {
     check_current(context, user).await?;
@@ -140,12 +178,13 @@ async fn generate(user: &StreamUser, context: &Context) -> Result<Arc<Secret>, B
     let namespace = user.namespace().unwrap_or_default();
     let SecretKeyRef { name, key } = source(user);
     let data = [
-        ("username".to_owned(), format!("{namespace}/{}", user.name_any())),
+        (USERNAME_KEY.to_owned(), username(user)),
         (key, random.map(|byte| format!("{byte:02x}")).concat()),
     ];
     let secret = Secret {
         metadata: ObjectMeta {
             name: Some(name),
+            namespace: Some(namespace.clone()),
             labels: Some([(LABEL.to_owned(), "true".to_owned())].into()),
             owner_references: Some(Vec::from_iter(user.owner_ref(&()))),
             ..Default::default()

@@ -242,6 +242,25 @@ async fn a_password_is_generated_once_and_replaced_with_an_overlap_if_its_secret
 }
 
 #[tokio::test]
+async fn a_user_that_is_restored_with_another_uid_keeps_its_generated_password() {
+    let shop = Shop::new().await;
+    shop.settle(USER).await;
+    let password = shop.password();
+
+    shop.server.change(|objects| {
+        objects.get_mut(USER).unwrap()["metadata"]["uid"] = json!("second");
+    });
+    assert!(shop.settle(USER).await.starts_with("Conflict"), "Kubernetes deletes that Secret");
+
+    shop.server.change(|objects| {
+        objects.get_mut(SECRET).unwrap()["metadata"]["ownerReferences"] = json!([]);
+    });
+    assert_eq!(shop.settle(USER).await, "Serving: sign in as shop/erp");
+    assert!(shop.password() == password && shop.accepts(&password));
+    assert_eq!(shop.server.get(SECRET).unwrap()["metadata"]["ownerReferences"][0]["uid"], "second");
+}
+
+#[tokio::test]
 async fn a_foreign_secret_with_the_generated_name_is_neither_used_nor_changed() {
     for label in ["true", "false"] {
         let shop = Shop::new().await;

@@ -22,6 +22,7 @@ pub mod orphans;
 pub mod policy;
 pub mod reason;
 pub mod recent;
+pub mod retained;
 pub mod retire;
 pub mod secrets;
 pub mod serve;

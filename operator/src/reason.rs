@@ -76,6 +76,8 @@ reasons! {
     Enforced,
     /// Event: an object was deleted in the brokers because its resource no longer exists.
     Withdrawn,
+    /// Event: the brokers keep objects whose resources no longer exist.
+    Retained,
     /// The resource has changed since it was read; it is reconciled again at once.
     Outdated,
     /// Event: a broker was registered and may join.

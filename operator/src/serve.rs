@@ -226,8 +226,17 @@ pub async fn controllers(context: Arc<Context>, health: Arc<Health>) {
         }
     };
     let secrets = context.secrets.watch(&context.client);
-    let upkeep =
-        upkeep::run(&context, measured_policies.store.clone(), measured_users.store.clone());
+    let caches = crate::retained::Caches {
+        topics: measured_topics.store.clone(),
+        subscriptions: measured_subscriptions.store.clone(),
+        exchanges: measured_exchanges.store.clone(),
+    };
+    let upkeep = upkeep::run(
+        &context,
+        measured_policies.store.clone(),
+        measured_users.store.clone(),
+        caches,
+    );
     tokio::join!(
         seen_all,
         clusters,

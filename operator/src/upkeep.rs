@@ -1,11 +1,13 @@
 //! Ends access that no resource declares any more: deleted ServiceAccounts, policies and users.
-//! Each cluster has its own loops, so that an unreachable one does not delay the others.
+//! Releases the other objects of deleted resources. Each cluster has its own loops, so that an
+//! unreachable one does not delay the others.
 
 use crate::cluster::hibernation;
 use crate::context::Context;
 use crate::declared::ReconcileError;
 use crate::locate::admin_address;
 use crate::orphans;
+use crate::retained::{self, Caches};
 use crate::tokens::issuers;
 use crate::tokens::revocation::Deletions;
 use futures::StreamExt as _;
@@ -28,12 +30,18 @@ struct Upkeep<'a> {
     context: &'a Context,
     policies: Store<AccessPolicy>,
     users: Store<StreamUser>,
+    caches: Caches,
     deletions: Deletions,
 }
 
 /// Runs the loops of all clusters that have the feature level for them. It never returns.
-pub async fn run(context: &Context, policies: Store<AccessPolicy>, users: Store<StreamUser>) {
-    let upkeep = Upkeep { context, policies, users, deletions: Deletions::default() };
+pub async fn run(
+    context: &Context,
+    policies: Store<AccessPolicy>,
+    users: Store<StreamUser>,
+    caches: Caches,
+) {
+    let upkeep = Upkeep { context, policies, users, caches, deletions: Deletions::default() };
     let mut running = FuturesUnordered::new();
     let mut uids = HashSet::new();
     let clusters = async {
@@ -75,7 +83,7 @@ impl Upkeep<'_> {
                 has_slept = false;
                 let round = tokio::time::timeout(ROUND, self.round(&cluster, &address)).await;
                 if let Err(error) = round.unwrap_or(Err(ReconcileError::TooLong)) {
-                    tracing::info!(address, %error, "cannot check policies and users; retrying");
+                    tracing::info!(address, %error, "cannot look for objects without a resource; retrying");
                 }
                 tokio::time::sleep(ROUND).await;
             }
@@ -93,6 +101,7 @@ impl Upkeep<'_> {
             let snapshot = self.context.brokers.snapshot(address).await?;
             issuers::apply(self.context, cluster, address, &snapshot).await?;
         }
-        orphans::delete(self.context, cluster, &self.policies, &self.users).await
+        orphans::delete(self.context, cluster, &self.policies, &self.users).await?;
+        retained::release(self.context, cluster, &self.caches).await
     }
 }

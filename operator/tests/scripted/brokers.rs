@@ -321,7 +321,10 @@ impl v1::admin_server::Admin for Scripted {
         let asked = request.into_inner();
         let found = self.state().subscriptions.contains_key(&asked.name);
         self.changed(found, |state| {
-            state.subscriptions.remove(&asked.name);
+            match state.subscriptions.get_mut(&asked.name) {
+                Some(subscription) if asked.release => subscription.owner_uid.clear(),
+                _ => drop(state.subscriptions.remove(&asked.name)),
+            }
             state.deleted.push(asked);
         })?;
         if found { done() } else { Err(not_found()) }

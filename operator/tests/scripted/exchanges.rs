@@ -83,7 +83,13 @@ impl v1::exchanges_server::Exchanges for Scripted {
         &self,
         _: Request<v1::ListExchangesRequest>,
     ) -> Reply<v1::ListExchangesResponse> {
-        Err(Status::unimplemented("the operator reads exchanges by name"))
+        let listed = |found: &v1::ApplyExchangeRequest| v1::Exchange {
+            name: found.name.clone(),
+            owner_uid: found.owner_uid.clone(),
+            ..Default::default()
+        };
+        let exchanges = self.state().exchanges.applied.values().map(listed).collect();
+        Ok(Response::new(v1::ListExchangesResponse { exchanges, ..Default::default() }))
     }
 
     async fn bind(&self, _: Request<v1::Binding>) -> Reply {

@@ -1,8 +1,16 @@
 //! Resources that are deleted and created again, and objects that outlive them.
 
+use crate::api::Server;
+use crate::exchanges::{EXCHANGE, exchange_object};
 use crate::ports::{SECRETS, secret};
 use crate::world::{CLUSTER, World, cluster_object};
+use crate::{
+    ADDRESS, SUBSCRIPTION, TOPIC, ready_cluster, reconcile, subscription_object, topic_object,
+    with_ready_cluster,
+};
 use serde_json::json;
+use weir_operator::retained;
+use weir_proto::levels;
 
 #[tokio::test]
 async fn the_authorities_last_as_long_as_the_volumes() {
@@ -28,4 +36,39 @@ async fn the_authorities_last_as_long_as_the_volumes() {
     });
     world.until_settled(3, &mut |_| 0).await;
     assert_eq!(names.map(|name| secret(&world.server, name).unwrap()), keys);
+}
+
+#[tokio::test]
+async fn objects_are_released_once_their_resources_are_gone_unless_their_deletion_is_pending() {
+    let server = Server::with(&[
+        (TOPIC, topic_object("Retain")),
+        (SUBSCRIPTION, subscription_object()),
+        (EXCHANGE, exchange_object()),
+    ]);
+    let (scripted, context) = with_ready_cluster(&server).await;
+    scripted.state().feature_level = levels::QUEUES;
+    for path in [TOPIC, SUBSCRIPTION, EXCHANGE].repeat(2) {
+        reconcile(server.get(path).unwrap(), &context).await.unwrap();
+    }
+    let owners = async || {
+        context.brokers.forget(ADDRESS);
+        retained::release(&context, &ready_cluster(), &Default::default()).await.unwrap();
+        let state = scripted.state();
+        [
+            state.topics["shop/orders"].owner_uid.clone(),
+            state.subscriptions["shop/mail"].owner_uid.clone(),
+            state.exchanges.applied["shop/billing"].owner_uid.clone(),
+        ]
+    };
+    assert_eq!(owners().await, ["t-uid", "s-uid", "e-uid"], "only the caches lack them");
+
+    let pending = "/api/v1/namespaces/shop/configmaps/default-deletions";
+    let record =
+        json!({"metadata": {"labels": {"weir.dev/cluster": "default"}}, "data": {"s-uid": ""}});
+    server.change(|objects| *objects = [(pending.to_owned(), record)].into());
+    assert_eq!(owners().await, ["", "s-uid", ""]);
+
+    server.change(|objects| objects.clear());
+    assert_eq!(owners().await, ["", "", ""]);
+    assert_eq!(server.notes("Retained")[0], "retained without their Topic resources: shop/orders");
 }

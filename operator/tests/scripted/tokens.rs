@@ -137,7 +137,7 @@ async fn accounts_are_revoked_if_they_are_deleted_while_the_operator_is_down_or_
         seen.map(|(uid, name)| (uid.to_owned(), name.to_owned())).into();
     let context = shop.context.clone();
     let ((policies, _p), (users, _u)) = (reflector::store(), reflector::store());
-    tokio::spawn(async move { upkeep::run(&context, policies, users).await });
+    tokio::spawn(async move { upkeep::run(&context, policies, users, Default::default()).await });
     let is_revoked = |uid: &str| shop.brokers.state().security.revoked.contains(&uid.into());
     eventually("both are revoked", async || is_revoked("recreated") && is_revoked("deleted")).await;
     shop.brokers.state().security.fails = Some(Code::Unavailable);

@@ -425,6 +425,7 @@ async fn apply_to_cluster<K: Declared>(
     let mut version = None;
     if applied != Some(&wanted.spec) || object.must_apply(&wanted.name, &snapshot) {
         check_current(context, object).await?;
+        let is_lost = existing.is_none() && has_existed(object);
         if let Some(before) = existing.filter(|e| !e.owner_uid.is_empty() && e.owner_uid != uid) {
             // This resource takes over the retained data of a deleted one, but no access.
             if !K::GIVES_ACCESS {
@@ -454,6 +455,13 @@ async fn apply_to_cluster<K: Declared>(
         if K::GIVES_ACCESS {
             brokers.on_grants_changed();
         } else {
+            if is_lost {
+                let note = format!(
+                    "{} no longer existed in the brokers, and was created again without its data",
+                    wanted.name
+                );
+                context.event(&object.object_ref(&()), Reason::Recreated, "Apply", note).await;
+            }
             brokers.forget(address);
             snapshot = brokers.snapshot(address).await.map_err(blocked)?;
         }
@@ -462,6 +470,13 @@ async fn apply_to_cluster<K: Declared>(
         brokers.add_reports(address, &snapshot).await;
     }
     Ok(object.observe(&wanted, &snapshot, version))
+}
+
+/// Returns true if the brokers have had the object, and have not deleted it by its own rules.
+fn has_existed<K: Declared>(object: &K) -> bool {
+    object.status().is_some_and(|status| {
+        status.measured_at().is_some() && !holds(status.observed().1, "Expired")
+    })
 }
 
 /// Deletes or releases an object. It succeeds if the brokers do not have it from this owner.

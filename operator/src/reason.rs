@@ -206,6 +206,8 @@ reasons! {
     Expiring => "Expired",
     /// The brokers have deleted a subscription that was not used for `expireAfter`.
     Expired => "Expired",
+    /// Event: the object of a resource was missing in the brokers, and was created again.
+    Recreated => "Recreated",
     /// The brokers have not confirmed a deletion yet.
     DeletionWaits => "DeletionWaits",
 }

@@ -72,3 +72,17 @@ async fn objects_are_released_once_their_resources_are_gone_unless_their_deletio
     assert_eq!(owners().await, ["", "", ""]);
     assert_eq!(server.notes("Retained")[0], "retained without their Topic resources: shop/orders");
 }
+
+#[tokio::test]
+async fn a_topic_that_is_deleted_behind_its_resource_returns_with_a_warning() {
+    let server = Server::with(&[(TOPIC, topic_object("Retain"))]);
+    let (scripted, context) = with_ready_cluster(&server).await;
+    for warnings in 0..2 {
+        scripted.state().topics.clear();
+        for _ in 0..2 {
+            context.brokers.forget(ADDRESS);
+            reconcile(server.get(TOPIC).unwrap(), &context).await.unwrap();
+        }
+        assert_eq!((scripted.state().topics.len(), server.notes("Recreated").len()), (1, warnings));
+    }
+}

@@ -173,6 +173,8 @@ spec:
             - message: 'clusterRef cannot change: create a new policy'
               rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of a policy.
             nullable: true
             properties:

@@ -383,6 +383,8 @@ spec:
             - message: groupId and holdRetention require mode group
               rule: self.mode == 'group' || !has(self.groupId) && !(has(self.holdRetention) && self.holdRetention)
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of a subscription.
             nullable: true
             properties:

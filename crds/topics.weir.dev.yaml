@@ -245,6 +245,8 @@ spec:
             - message: 'durability cannot change to or from memory: create a new topic'
               rule: (self.durability == 'memory') == (oldSelf.durability == 'memory')
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of a topic.
             nullable: true
             properties:

@@ -24,11 +24,9 @@ pub fn crd_files() -> Vec<(String, String)> {
         let name = crd.metadata.name.clone().expect("a derived definition has a name");
         let mut value = serde_json::to_value(crd).expect("a definition is JSON");
         tidy(&mut value);
-        if name == StreamCluster::crd_name() {
-            // Helm and Flux take a resource without a status for ready
-            let schema = &mut value["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
-            schema["properties"]["status"]["default"] = json!({"observedGeneration": -1});
-        }
+        // Helm and Flux take a resource without a status for ready
+        let schema = &mut value["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
+        schema["properties"]["status"]["default"] = json!({"observedGeneration": -1});
         let yaml = serde_yaml_ng::to_string(&value).expect("a definition is YAML");
         // kubectl and Helm read YAML 1.1, in which this word is a boolean
         let yaml = yaml.replace("- Off\n", "- 'Off'\n");

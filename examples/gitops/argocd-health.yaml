@@ -1,4 +1,4 @@
-# Tells Argo CD when a StreamCluster is healthy:
+# Tells Argo CD when Weir's resources are healthy:
 #   kubectl -n argocd patch configmap argocd-cm --patch-file argocd-health.yaml
 data:
   resource.customizations.health.weir.dev_StreamCluster: |
@@ -20,3 +20,25 @@ data:
       end
     end
     return health
+  resource.customizations.health.weir.dev_Topic: &declared |
+    if obj.status == nil or obj.status.observedGeneration ~= obj.metadata.generation then
+      return {status = "Progressing", message = "waiting for the operator"}
+    end
+    local health = {status = "Progressing", message = "waiting for the operator"}
+    for _, condition in ipairs(obj.status.conditions or {}) do
+      if condition.status == "True" and condition.type == "Stalled" then
+        return {status = "Degraded", message = condition.message}
+      elseif condition.type == "Ready" then
+        health.message = condition.message
+        if condition.status == "True" then
+          health.status = "Healthy"
+        elseif condition.reason == "ClusterHibernated" or condition.reason == "Expired" then
+          health.status = "Suspended"
+        end
+      end
+    end
+    return health
+  resource.customizations.health.weir.dev_Subscription: *declared
+  resource.customizations.health.weir.dev_Exchange: *declared
+  resource.customizations.health.weir.dev_AccessPolicy: *declared
+  resource.customizations.health.weir.dev_StreamUser: *declared

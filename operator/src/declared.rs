@@ -5,6 +5,7 @@
 use crate::apply;
 use crate::brokers::{BrokerError, Brokers, ClusterSnapshot};
 use crate::cluster::RECONCILE_TIMEOUT;
+use crate::cluster::kstatus::STALLED;
 use crate::cluster::security::bundle;
 use crate::conditions::{ConditionUpdate, alike, figures_are_due, holds, merge, merge_known, own};
 use crate::context::Context;
@@ -37,6 +38,9 @@ const IDLE: Duration = Duration::from_secs(30);
 const IDLE_ACCESS: Duration = Duration::from_secs(60);
 /// Interval between reconciliations of any other resource.
 const BUSY: Duration = Duration::from_secs(2);
+
+/// Reasons that last until somebody changes a resource. Helm, Flux and Argo CD then stop waiting.
+const LASTING: [Reason; 3] = [Reason::Invalid, Reason::Refused, Reason::Conflict];
 
 /// Response of the brokers to a change.
 pub type Applied = Result<tonic::Response<v1::ApplyResponse>, tonic::Status>;
@@ -336,7 +340,10 @@ async fn apply<K: Declared>(object: &K, context: &Context) -> Result<Action, Rec
         Err(Blocked { reason: Reason::Outdated, .. }) => return Ok(Action::requeue(BUSY)),
         Err(why @ Blocked { reason, message }) => {
             let ready = ConditionUpdate::new("Ready", false, *reason, message.clone());
-            let updates = [vec![ready], K::while_blocked(why)].concat();
+            let mut updates = [vec![ready], K::while_blocked(why)].concat();
+            if LASTING.contains(reason) {
+                updates.push(ConditionUpdate::new(STALLED, true, *reason, message.clone()));
+            }
             (if is_withdrawn { Default::default() } else { before.clone() }, updates)
         }
     };
@@ -361,7 +368,10 @@ async fn apply<K: Declared>(object: &K, context: &Context) -> Result<Action, Rec
     });
     let merge = if outcome.is_ok() { merge } else { merge_known };
     let generation = object.meta().generation;
-    status.set_observed(generation, merge(known, updates, generation, now));
+    let is_stalled = updates.iter().any(|update| update.kind == STALLED);
+    let mut conditions = merge(known, updates, generation, now);
+    conditions.retain(|condition| is_stalled || condition.type_ != STALLED);
+    status.set_observed(generation, conditions);
     write_status(object, &before, &with_recent_figures(&before, status, now), context).await?;
     let idle = if K::GIVES_ACCESS { IDLE_ACCESS } else { IDLE };
     Ok(Action::requeue(if is_settled || is_withdrawn { idle } else { BUSY }))

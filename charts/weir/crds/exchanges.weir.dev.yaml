@@ -152,6 +152,8 @@ spec:
             - message: 'type cannot change: create a new exchange'
               rule: self.type == oldSelf.type
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of an exchange.
             nullable: true
             properties:

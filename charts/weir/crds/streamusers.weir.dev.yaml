@@ -113,6 +113,8 @@ spec:
             - message: 'clusterRef cannot change: create a new user'
               rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)
           status:
+            default:
+              observedGeneration: -1
             description: Observed state of a user.
             nullable: true
             properties:

@@ -158,7 +158,7 @@ fn conditions(cluster: &Value) -> Vec<Trouble> {
         };
         found.push(trouble(rank, reason, text(&c["message"])));
     }
-    if cluster["status"].is_null() {
+    if cluster["status"]["conditions"].is_null() {
         let message = "no operator has written a status; check the chart's watchNamespaces";
         found.push(trouble(Rank::Effect, "NotReconciled", message));
     }
@@ -168,6 +168,7 @@ fn conditions(cluster: &Value) -> Vec<Trouble> {
 fn of_declared(object: &Value) -> Vec<Trouble> {
     let is_bad = |c: &&Value| {
         (c["status"] == "True") != (c["type"] == "Ready")
+            && c["type"] != "Stalled" // it repeats `Ready`
             && !INHERITED.contains(&text(&c["reason"]))
     };
     let namespace = text(&object["metadata"]["namespace"]);
@@ -307,6 +308,13 @@ mod tests {
 
     fn reasons(objects: &Objects) -> String {
         Vec::from_iter(troubles(objects, NOW_MS).into_iter().map(|t| t.reason)).join(" ")
+    }
+
+    #[test]
+    fn the_default_status_of_the_definition_means_that_no_operator_has_seen_the_cluster() {
+        let mut objects = healthy();
+        objects.cluster["status"] = json!({"observedGeneration": -1});
+        assert_eq!(reasons(&objects), "NotReconciled");
     }
 
     #[test]

@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 
 const RECONCILING: &str = "Reconciling";
-const STALLED: &str = "Stalled";
+pub(crate) const STALLED: &str = "Stalled";
 
 /// A fault may pass by itself: a node is added, a volume provisioned, a webhook started. It stalls
 /// a cluster after this time, which is also the default deadline of a Deployment.

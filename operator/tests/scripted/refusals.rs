@@ -123,3 +123,19 @@ async fn a_second_resource_for_a_topic_gets_it_only_after_the_first_is_deleted()
     delete(&server, path);
     assert_eq!(owner_after(path).await, None);
 }
+
+#[tokio::test]
+async fn a_topic_is_stalled_only_while_its_spec_is_invalid() {
+    let server = Server::with(&[(TOPIC, topic_object("Retain"))]);
+    let (_brokers, context) = with_ready_cluster(&server).await;
+    let stalled = async |field: &str, value: Value| {
+        server.change_spec(TOPIC, field, value);
+        reconcile(server.get(TOPIC).unwrap(), &context).await.unwrap();
+        crate::outages::state(&server, TOPIC, "Stalled")
+    };
+
+    assert_eq!(stalled("retention", json!({"time": "50000d"})).await, "True Invalid");
+    assert_eq!(stalled("retention", json!({"time": "5d"})).await, "");
+    assert_eq!(stalled("retention", json!({"time": "50000d"})).await, "True Invalid");
+    assert_eq!(stalled("clusterRef", json!({"name": "later"})).await, "");
+}

@@ -35,6 +35,8 @@ pub struct ConditionUpdate {
     pub kind: &'static str,
     /// The status is `True`.
     pub holds: bool,
+    /// The status is `Unknown`.
+    pub is_unknown: bool,
     /// Reason, for programs.
     pub reason: Reason,
     /// Message, for users.
@@ -50,7 +52,12 @@ impl ConditionUpdate {
         message: impl Into<String>,
     ) -> Self {
         debug_assert!(KINDS.contains(&kind), "{kind} is missing in KINDS");
-        Self { kind, holds, reason, message: message.into() }
+        Self { kind, holds, is_unknown: false, reason, message: message.into() }
+    }
+
+    /// Creates the update of a condition that cannot be observed.
+    pub fn unknown(kind: &'static str, reason: Reason, message: impl Into<String>) -> Self {
+        Self { is_unknown: true, ..Self::new(kind, false, reason, message) }
     }
 
     /// Creates the update of a resource that is ready and serves.
@@ -74,7 +81,11 @@ pub fn merge(
     now: Timestamp,
 ) -> Vec<Condition> {
     let merged = updates.into_iter().map(|update| {
-        let status = if update.holds { "True" } else { "False" };
+        let status = match update {
+            ConditionUpdate { is_unknown: true, .. } => "Unknown",
+            ConditionUpdate { holds: true, .. } => "True",
+            _ => "False",
+        };
         let old = before.iter().find(|c| c.type_ == update.kind && c.status == status);
         Condition {
             type_: update.kind.to_owned(),

@@ -141,7 +141,9 @@ pub fn locate(
     }
     let ready =
         cluster.status.as_ref().and_then(|s| s.conditions.iter().find(|c| c.type_ == "Ready"));
-    let is_enough = |reason: &str| reason == Reason::Leaderless.name();
+    // a pause hides the reason, so the brokers are tried
+    let is_enough =
+        |reason: &str| [Reason::Leaderless, Reason::Paused].iter().any(|r| r.name() == reason);
     if !ready.is_some_and(|ready| ready.status == "True" || is_enough(&ready.reason)) {
         let message = format!("StreamCluster {home}/{name} is not ready yet");
         return Err(Blocked { reason: Reason::ClusterNotReady, message });

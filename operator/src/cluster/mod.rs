@@ -64,6 +64,9 @@ const IDLE: Duration = Duration::from_secs(10);
 /// Interval between reconciliations of any other cluster.
 const BUSY: Duration = Duration::from_secs(1);
 
+/// Conditions that follow the brokers also during a pause.
+const OBSERVED: [&str; 2] = ["Ready", "Degraded"];
+
 /// Reconciles a cluster once, within [`RECONCILE_TIMEOUT`].
 pub async fn reconcile(
     cluster: Arc<StreamCluster>,
@@ -337,14 +340,18 @@ async fn paused(
 ) -> Result<Action, ClusterError> {
     let mut before = own_status(cluster);
     let mut updates: Vec<ConditionUpdate> = Vec::new();
-    if let Some(plan) = renewed {
-        before.security.clone_from(&plan.status.security);
-    }
-    for kind in ["Ready", "Degraded"] {
-        if let Some(c) = before.conditions.iter().find(|c| c.type_ == kind) {
-            let holds = c.status == "True";
-            updates.push(ConditionUpdate::new(kind, holds, Reason::Paused, c.message.clone()));
-        }
+    if let Some(Plan { status, conditions, .. }) = renewed {
+        before.security.clone_from(&status.security);
+        (before.brokers, before.ready_brokers) = (status.brokers, status.ready_brokers);
+        (before.leaderless, before.under_replicated) = (status.leaderless, status.under_replicated);
+
+        let observed = conditions.iter().filter(|c| OBSERVED.contains(&c.kind));
+        updates.extend(observed.map(|c| ConditionUpdate { reason: Reason::Paused, ..c.clone() }));
+    } else {
+        let known =
+            OBSERVED.into_iter().filter(|kind| before.conditions.iter().any(|c| c.type_ == *kind));
+        let text = "the operator cannot observe the brokers; it needs the cluster's three Secrets";
+        updates.extend(known.map(|kind| ConditionUpdate::unknown(kind, Reason::Paused, text)));
     }
     updates.push(ConditionUpdate::new(
         "Progressing",

@@ -86,3 +86,19 @@ async fn the_operator_finds_the_members_of_a_cluster_without_a_ready_pod() {
     assert_eq!(world.server.get(SET).unwrap()["spec"]["replicas"], 5);
     assert_eq!(state(&world.server, CLUSTER, "Ready"), "False Starting");
 }
+
+#[tokio::test]
+async fn a_paused_cluster_whose_brokers_have_stopped_is_not_ready() {
+    let mut world = World::new().await;
+    world.until_settled(3, &mut |_| 0).await;
+    world.server.change_spec(CLUSTER, "paused", json!(true));
+    world.reconcile(0).await.unwrap();
+    assert_eq!(state(&world.server, CLUSTER, "Ready"), "True Paused");
+
+    world.may_be_stopped = true;
+    world.server.change_spec(SET, "replicas", json!(0));
+    world.turn();
+    world.reconcile(0).await.unwrap();
+    assert_eq!(state(&world.server, CLUSTER, "Ready"), "False Paused");
+    assert_eq!(world.server.get(CLUSTER).unwrap()["status"]["readyBrokers"], 0);
+}

@@ -142,7 +142,7 @@ async fn conditions_of_other_controllers_cause_no_writes_and_are_kept() {
 }
 
 #[tokio::test]
-async fn conditions_are_kept_while_the_cluster_is_paused_or_its_brokers_do_not_respond() {
+async fn only_conditions_of_health_change_while_the_brokers_cannot_be_observed() {
     let server = Server::with(&[(CLUSTER, cluster_object()), (TOPIC, topic_object("Retain"))]);
     let holds = |kind: &str, reason: &str| {
         json!({"type": kind, "status": "True", "reason": reason, "message": "known",
@@ -167,7 +167,7 @@ async fn conditions_are_kept_while_the_cluster_is_paused_or_its_brokers_do_not_r
         };
         list.iter().map(brief).collect::<Vec<_>>()
     };
-    let paused = ["Ready True Paused", "Degraded True Paused", "Progressing False Paused"];
+    let paused = ["Ready Unknown Paused", "Degraded Unknown Paused", "Progressing False Paused"];
     assert_eq!(
         conditions(CLUSTER),
         [&paused[..], &["VolumesRolledBack True OlderThanKnown"]].concat()

@@ -10,6 +10,14 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::fmt::Debug;
 
+/// Returns the text of an error for a status or an event, without the dump that kube adds.
+pub(crate) fn explain(error: &kube::Error) -> String {
+    match error {
+        kube::Error::Api(status) if !status.message.is_empty() => status.message.clone(),
+        other => other.to_string(),
+    }
+}
+
 /// Applies an object in its namespace.
 pub async fn apply<K: Namespaced>(client: &Client, object: &K) -> Result<K, kube::Error> {
     let api = object.api(client);

@@ -263,7 +263,7 @@ pub struct Owner {
 #[derive(Debug, Error)]
 pub enum ReconcileError {
     /// A request to the API server failed.
-    #[error("{0}")]
+    #[error("{}", apply::explain(.0))]
     Kube(#[from] kube::Error),
     /// The brokers have not confirmed the deletion of the resource.
     #[error("{0}")]

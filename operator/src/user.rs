@@ -164,7 +164,7 @@ async fn adopt(
             let reason = if is_outdated { Reason::Outdated } else { Reason::ApplyFailed };
             Err(Blocked {
                 reason,
-                message: format!("adopting the Secret of the password: {error}"),
+                message: format!("adopting the Secret of the password: {}", apply::explain(&error)),
             })
         }
     }
@@ -196,6 +196,6 @@ async fn generate(user: &StreamUser, context: &Context) -> Result<Arc<Secret>, B
     let secrets = Api::namespaced(context.client.clone(), &namespace);
     secrets.create(&parameters, &secret).await.map(Arc::new).map_err(|error| Blocked {
         reason: Reason::ApplyFailed,
-        message: format!("creating the Secret of the password: {error}"),
+        message: format!("creating the Secret of the password: {}", apply::explain(&error)),
     })
 }

@@ -1,5 +1,6 @@
 //! The failures of a cluster's reconciliation.
 
+use crate::apply::explain;
 use crate::brokers::BrokerError;
 use crate::reason::Blocked;
 use std::time::Duration;
@@ -12,7 +13,7 @@ pub const RECONCILE_TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Debug, Error)]
 pub enum ClusterError {
     /// A request to the API server failed.
-    #[error("{doing}: {source}")]
+    #[error("{doing}: {}", explain(source))]
     Kube { doing: &'static str, source: kube::Error },
     /// The API server or a broker did not respond in time.
     #[error("the reconciliation took longer than {RECONCILE_TIMEOUT:?}")]

@@ -174,6 +174,8 @@ async fn execute_plan(
     volumes::mark(context, names, &plan.claims.steps).await?;
     // a claim that cannot be deleted must not block the other steps
     let deleted = volumes::delete(context, cluster, names, &plan.claims.steps).await;
+    // a Service that is refused, such as one with a taken node port, must not keep brokers from starting
+    let exposed = apply_services(context, cluster, names, seen, &children, &foreign).await;
     if let Some(refusal) =
         apply_children(context, cluster, names, seen, &children, &foreign).await?
     {
@@ -209,6 +211,7 @@ async fn execute_plan(
                 .await?;
         }
     }
+    exposed?;
     grown?;
     deleted?;
     renewed?;
@@ -407,8 +410,34 @@ fn own_status(cluster: &StreamCluster) -> StreamClusterStatus {
     StreamClusterStatus { conditions: own(&status.conditions), ..status }
 }
 
-/// Applies the children except the budget and the StatefulSet. Returns why the brokers refuse the
-/// log level, if so.
+/// Applies all Services that the API server accepts, and deletes those that are no longer wanted.
+/// Returns the first failure.
+async fn apply_services(
+    context: &Context,
+    cluster: &StreamCluster,
+    names: &Names,
+    seen: &Seen,
+    children: &Children,
+    foreign: &Foreign,
+) -> Result<(), ClusterError> {
+    let services = &children.services;
+    let mut outcome = Ok(());
+    for service in services {
+        outcome = outcome.and(foreign.apply_unless(context, service, "applying a Service").await);
+    }
+
+    for old in seen.services.iter().filter(|s| s.labels().contains_key(LISTENER_LABEL)) {
+        if services.iter().all(|service| service.metadata.name != old.metadata.name) {
+            let all: Api<Service> = Api::namespaced(context.client.clone(), &names.namespace);
+            let deleted = apply::delete_owned(&all, &old.name_any(), &cluster.metadata).await;
+            outcome = outcome.and(deleted.map_err(kube("deleting a Service")));
+        }
+    }
+    outcome
+}
+
+/// Applies the ServiceAccount, the ConfigMap and the NetworkPolicy. Returns why the brokers refuse
+/// the log level, if so.
 async fn apply_children(
     context: &Context,
     cluster: &StreamCluster,
@@ -418,22 +447,12 @@ async fn apply_children(
     foreign: &Foreign,
 ) -> Result<Option<String>, ClusterError> {
     let client = &context.client;
-    let Children { account, config, services, policy, .. } = children;
+    let Children { account, config, policy, .. } = children;
     foreign.apply_unless(context, account, "applying the ServiceAccount").await?;
     let address = names.admin_address(&context.settings.domain);
     let mut refusal = None;
     if !foreign.contains(config) {
         refusal = config::apply_config(context, &address, seen, config).await?;
-    }
-    for service in services {
-        foreign.apply_unless(context, service, "applying a Service").await?;
-    }
-    for old in seen.services.iter().filter(|s| s.labels().contains_key(LISTENER_LABEL)) {
-        if services.iter().all(|service| service.metadata.name != old.metadata.name) {
-            let all: Api<Service> = Api::namespaced(client.clone(), &names.namespace);
-            let deleted = apply::delete_owned(&all, &old.name_any(), &cluster.metadata).await;
-            deleted.map_err(kube("deleting a Service"))?;
-        }
     }
     match policy {
         Some(policy) => foreign.apply_unless(context, policy, "applying the NetworkPolicy").await?,

@@ -139,3 +139,15 @@ async fn a_topic_is_stalled_only_while_its_spec_is_invalid() {
     assert_eq!(stalled("retention", json!({"time": "50000d"})).await, "True Invalid");
     assert_eq!(stalled("clusterRef", json!({"name": "later"})).await, "");
 }
+
+#[tokio::test]
+async fn a_service_that_is_refused_keeps_no_broker_from_starting() {
+    let world = World::new().await;
+    world.until_settled(3, &mut |_| 0).await;
+    world.server.refuse("/api/v1/namespaces/shop/services/default-brokers", Some(422));
+    world.server.change_spec(CLUSTER, "brokers", json!(5));
+    world.until_settled(5, &mut |_| 0).await;
+
+    let message = "applying a Service: denied by a webhook".to_owned();
+    assert_eq!(progressing(&world), ("ApplyFailed".to_owned(), message));
+}

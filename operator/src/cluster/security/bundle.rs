@@ -80,7 +80,8 @@ pub async fn copy_for(context: &Context, cluster: &StreamCluster, resource: &Obj
         Ok(Some(refusal)) => context.event(resource, Reason::Conflict, "CopyCa", refusal).await,
         Err(kube::Error::Api(e)) if e.code == 409 => {} // another resource was faster
         Err(error) => {
-            let note = format!("copying ConfigMap {}: {error}", names.ca_bundle());
+            let note =
+                format!("copying ConfigMap {}: {}", names.ca_bundle(), apply::explain(&error));
             context.event(resource, Reason::ApplyFailed, "CopyCa", note).await;
         }
     }

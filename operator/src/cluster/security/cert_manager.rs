@@ -45,7 +45,7 @@ pub(super) async fn reconcile(
                 let reason = Reason::IssuerKindMissing;
                 return Err(ClusterError::Blocked(Blocked { reason, message }));
             }
-            Err(error) => refusals.push(format!("{field}: {error}")),
+            Err(error) => refusals.push(format!("{field}: {}", crate::apply::explain(&error))),
         }
     }
     for old in before.iter().filter(has_issuer).filter(|l| wanted.iter().all(|w| w.name != l.name))

@@ -79,8 +79,8 @@ pub struct StreamClusterSpec {
     #[serde(default)]
     pub storage: Storage,
     /// CPU and memory of each broker. Default: requests of 250m and 512Mi, and a memory limit of
-    /// 2Gi. A broker divides its memory limit among its pools; with less than 512Mi it logs a
-    /// warning.
+    /// 2Gi. Any value replaces all three. A broker divides its memory limit among its pools; with
+    /// less than 512Mi it logs a warning.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceRequirements>,
     /// Nodes on which brokers run, and how brokers are spread over them.
@@ -359,7 +359,8 @@ pub struct StreamClusterStatus {
     /// credentials and grants. `CertificateInvalid`: a certificate of the spec cannot be used.
     /// These exist only while they are true: `Reconciling`: the spec is not carried out yet.
     /// `Stalled`: that needs an administrator. `Colocated`: a majority of the brokers shares a node
-    /// or a zone. `TemplateIgnored`: `spec.template` has fields that it cannot change.
+    /// or a zone. `MemoryUnlimited`: the brokers have no memory limit. `TemplateIgnored`:
+    /// `spec.template` has fields that it cannot change.
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,

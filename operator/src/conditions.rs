@@ -13,6 +13,7 @@ pub const KINDS: &[&str] = &[
     "Reconciling",
     "Stalled",
     "Colocated",
+    "MemoryUnlimited",
     "TemplateIgnored",
     "TokensVerifiable",
     "UpgradeFinalized",

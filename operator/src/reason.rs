@@ -142,6 +142,8 @@ reasons! {
     SharedNode => "Colocated",
     /// A majority of the brokers runs in one zone.
     SharedZone => "Colocated",
+    /// The containers of the brokers have no memory limit.
+    NoMemoryLimit => "MemoryUnlimited",
     /// `spec.template` sets a field on which the operator relies.
     ProtectedField => "TemplateIgnored",
     /// `spec.paused` is true.

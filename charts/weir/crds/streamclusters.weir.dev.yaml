@@ -163,8 +163,8 @@ spec:
               deletionPolicy:
                 default: Retain
                 description: |-
-                  What happens to the volumes when the StreamCluster is deleted. `Retain` (the default) keeps
-                  them, and a new StreamCluster of the same name takes them over.
+                  What happens to the volumes and the CAs when the StreamCluster is deleted. `Retain` (the
+                  default) keeps them, and a new StreamCluster of the same name takes them over.
                 enum:
                 - Retain
                 - Delete
@@ -949,8 +949,8 @@ spec:
               resources:
                 description: |-
                   CPU and memory of each broker. Default: requests of 250m and 512Mi, and a memory limit of
-                  2Gi. A broker divides its memory limit among its pools; with less than 512Mi it logs a
-                  warning.
+                  2Gi. Any value replaces all three. A broker divides its memory limit among its pools; with
+                  less than 512Mi it logs a warning.
                 nullable: true
                 properties:
                   claims:
@@ -1352,7 +1352,8 @@ spec:
                   credentials and grants. `CertificateInvalid`: a certificate of the spec cannot be used.
                   These exist only while they are true: `Reconciling`: the spec is not carried out yet.
                   `Stalled`: that needs an administrator. `Colocated`: a majority of the brokers shares a node
-                  or a zone. `TemplateIgnored`: `spec.template` has fields that it cannot change.
+                  or a zone. `MemoryUnlimited`: the brokers have no memory limit. `TemplateIgnored`:
+                  `spec.template` has fields that it cannot change.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:

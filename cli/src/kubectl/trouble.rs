@@ -153,7 +153,7 @@ fn conditions(cluster: &Value) -> Vec<Trouble> {
             _ if is_usual => continue,
             _ if HARMLESS.contains(&reason) => Rank::Note,
             _ if EFFECTS.contains(&reason) => Rank::Effect,
-            "Colocated" | "TemplateIgnored" | "Secured" => Rank::Warning,
+            "Colocated" | "MemoryUnlimited" | "TemplateIgnored" | "Secured" => Rank::Warning,
             _ => Rank::Cause,
         };
         found.push(trouble(rank, reason, text(&c["message"])));

@@ -8,7 +8,7 @@ use super::network::external_addresses;
 use super::redundancy::fully_replicated_without;
 use super::repair::{self, Repair};
 use super::seen::{PodSeen, Seen};
-use super::status::{colocated, members, moves, rebuilt, rolled_back};
+use super::status::{colocated, members, memory_unlimited, moves, rebuilt, rolled_back};
 use super::storage::{self, SetStep};
 use super::{cause, hibernation, lost, upgrade};
 use crate::brokers::ClusterSnapshot;
@@ -192,6 +192,7 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     let cause = cause::first(names, seen, pods).or_else(|| cause::terminating(seen, now));
     cause.iter().for_each(|cause| explain(&mut conditions, cause));
     conditions.extend(colocated(seen, pods, &before.conditions));
+    conditions.extend(memory_unlimited(seen));
     conditions.extend(rolled_back(seen, &before.conditions));
     let (finalizes_upgrade, finalized) = upgrade::plan(cluster, seen, &conditions, now);
     conditions.extend(finalized);

@@ -60,6 +60,8 @@ pub struct PodSeen {
     pub too_old: Option<String>,
     /// Value of the annotation that refreshes its files.
     pub files: String,
+    /// The broker's container has no memory limit.
+    pub lacks_memory_limit: bool,
     /// An administrator asks for a restart.
     pub asks_restart: bool,
     /// An administrator asks to replace the broker with this id.
@@ -217,10 +219,19 @@ impl PodSeen {
             ready_since: changed.filter(|_| ready).map(|t| t.0),
             unready_since,
             too_old: too_old(pod).filter(|_| !ready),
+            lacks_memory_limit: lacks_memory_limit(pod),
             asks_restart: pod.annotations().contains_key(RESTART_ANNOTATION),
             asks_replacement_of: pod.annotations().get(REPLACE_ANNOTATION).cloned(),
         }
     }
+}
+
+fn lacks_memory_limit(pod: &Pod) -> bool {
+    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    containers.filter(|container| container.name == CONTAINER).any(|broker| {
+        let limits = broker.resources.as_ref().and_then(|resources| resources.limits.as_ref());
+        limits.is_none_or(|limits| !limits.contains_key("memory"))
+    })
 }
 
 impl ClaimSeen {

@@ -115,6 +115,14 @@ pub(super) fn colocated(seen: &Seen, pods: i32, before: &[Condition]) -> Option<
         .or_else(|| shared(Reason::SharedZone, "zone", |pod| pod.zone.as_ref()))
 }
 
+/// Returns the condition of brokers that size their pools by the memory of their nodes.
+pub(super) fn memory_unlimited(seen: &Seen) -> Option<ConditionUpdate> {
+    let text = "brokers have no memory limit, so each plans with all memory of its node; set \
+        spec.resources.limits.memory";
+    let is_unlimited = seen.pods.iter().any(|pod| pod.current && pod.lacks_memory_limit);
+    is_unlimited.then(|| ConditionUpdate::new("MemoryUnlimited", true, Reason::NoMemoryLimit, text))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -326,3 +326,19 @@ async fn the_status_of_a_paused_subscription_is_written_once() {
     reconcile_both(&server, &context).await;
     assert_eq!(server.take_requests(), []);
 }
+
+#[tokio::test]
+async fn resources_without_a_memory_limit_cause_a_warning() {
+    let world = World::new().await;
+    world.until_settled(3, &mut |_| 0).await;
+    assert_eq!(world.server.notes("NoMemoryLimit").len(), 0);
+
+    world.server.change_spec(CLUSTER, "resources", json!({"requests": {"cpu": "1"}}));
+    for _ in 0..3 {
+        world.turn();
+        world.reconcile(0).await.unwrap();
+    }
+    world.until_settled(3, &mut |_| 0).await;
+    let state = crate::outages::state(&world.server, CLUSTER, "MemoryUnlimited");
+    assert_eq!((&*state, world.server.notes("NoMemoryLimit").len()), ("True NoMemoryLimit", 1));
+}

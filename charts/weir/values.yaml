@@ -112,6 +112,8 @@ secretNamespaces: []
 watchNamespaces: []
 # Refuse to delete a StreamCluster, or a Topic with deletionPolicy Delete, unless it has the annotation weir.dev/allow-deletion=true.
 deletionProtection: false
+# The same for a Subscription with deletionPolicy Delete, its default, whose backlog would be lost.
+subscriptionDeletionProtection: false
 
 global:
   # Registry of all images, also set by a parent chart; it takes precedence over image.registry.

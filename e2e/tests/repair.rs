@@ -8,7 +8,7 @@ use kube::ResourceExt as _;
 use serde_json::json;
 use std::collections::BTreeMap;
 use weir_crds::{StreamCluster, Topic};
-use weir_e2e::invalid::topic;
+use weir_e2e::invalid::{subscription, topic};
 use weir_e2e::load::Load;
 use weir_e2e::plugin::plugin;
 use weir_e2e::{Kubernetes, LONG, NAMESPACE, faults, volumes};
@@ -19,7 +19,8 @@ async fn under_load() -> anyhow::Result<(Kubernetes, Load)> {
     if k.cluster().await.is_err() {
         k.values = vec!["cluster.storage.size=2Gi".to_owned()];
         let resources = "cluster.resources.requests.cpu=50m";
-        k.install(None, &["operator.replicas=1", "deletionProtection=true", resources])?;
+        let protection = "deletionProtection=true,subscriptionDeletionProtection=true";
+        k.install(None, &["operator.replicas=1", protection, resources])?;
         k.apply(&topic("load", "partitions: 3, replicas: 3")).await?;
     }
     k.settled(3, LONG).await?;
@@ -74,12 +75,15 @@ async fn deletion_protection_asks_for_an_annotation() -> anyhow::Result<()> {
     let moved = k.apply(&topic("retained", "partitions: 1, clusterRef: {name: other}")).await;
     assert_refused(moved.map_err(Into::into), "clusterRef cannot change");
     assert_refused(k.change_cluster(json!({"storage": {"size": "10GB"}})).await, "such as 512Mi");
-    for object in ["streamcluster default", "topic precious"] {
+    k.apply(&subscription("backlog", "topic: precious")).await?;
+    k.apply(&subscription("position", "topic: precious, deletionPolicy: Retain")).await?;
+    for object in ["streamcluster default", "topic precious", "subscriptions.weir.dev backlog"] {
         assert_refused(kubectl(&k, &format!("delete {object}")).await, "weir.dev/allow-deletion");
         kubectl(&k, &format!("annotate {object} weir.dev/allow-deletion=true")).await?;
         kubectl(&k, &format!("delete {object} --dry-run=server")).await?;
     }
     kubectl(&k, "annotate streamcluster default weir.dev/allow-deletion-").await?;
+    kubectl(&k, "delete subscriptions.weir.dev backlog position").await?;
     kubectl(&k, "delete topic precious retained").await?;
     load.verify(&k, "deletion protection").await.map(drop)
 }

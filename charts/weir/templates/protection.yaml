@@ -1,4 +1,7 @@
-{{- if .Values.deletionProtection }}
+{{- $resources := list }}
+{{- if .Values.deletionProtection }}{{ $resources = list "streamclusters" "topics" }}{{ end }}
+{{- if .Values.subscriptionDeletionProtection }}{{ $resources = append $resources "subscriptions" }}{{ end }}
+{{- if $resources }}
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -11,10 +14,11 @@ spec:
       - apiGroups: [weir.dev]
         apiVersions: ["*"]
         operations: [DELETE]
-        resources: [streamclusters, topics]
+        resources: [{{ join ", " $resources }}]
   validations:
     - expression: >-
         oldObject.kind == 'Topic' && oldObject.?spec.?deletionPolicy.orValue('Retain') != 'Delete'
+        || oldObject.kind == 'Subscription' && oldObject.?spec.?deletionPolicy.orValue('Delete') != 'Delete'
         || oldObject.metadata.?annotations[?'weir.dev/allow-deletion'].orValue('') == 'true'
       messageExpression: >-
         oldObject.kind + ' ' + oldObject.metadata.name + ' is protected; to delete it, first annotate it with weir.dev/allow-deletion=true'

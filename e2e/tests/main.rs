@@ -11,6 +11,7 @@ mod monitoring;
 mod platform;
 mod prometheus_stack;
 mod queues;
+mod recovery;
 mod release;
 mod repair;
 mod schema;

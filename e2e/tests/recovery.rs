@@ -1,0 +1,153 @@
+//! Tests on Kubernetes of a bad day: a partition without a leader, resources that are deleted or
+//! restored, and a reinstallation. The tests share one installation, and run in the order of their names.
+
+use anyhow::{Context as _, ensure};
+use serde_json::Value;
+use weir_crds::access::StreamUser;
+use weir_crds::{StreamCluster, Topic};
+use weir_e2e::invalid::topic;
+use weir_e2e::plugin::plugin;
+use weir_e2e::{Kubernetes, LONG, NAMESPACE, repository};
+
+const VALUES: [&str; 4] = [
+    "operator.replicas=1",
+    "cluster.storage.size=2Gi",
+    "cluster.resources.requests.cpu=50m,cluster.resources.limits.memory=2Gi",
+    "security.administrators[0].serviceAccount=weir/ops",
+];
+
+/// Installs Weir unless an earlier test has.
+async fn installed() -> anyhow::Result<Kubernetes> {
+    let k = Kubernetes::connect().await?;
+    if k.cluster().await.is_err() {
+        k.install(None, &VALUES)?;
+        kubectl(&k, "create serviceaccount ops").await?;
+    }
+    k.settled(3, LONG).await?;
+    Ok(k)
+}
+
+async fn kubectl(k: &Kubernetes, line: &str) -> anyhow::Result<String> {
+    k.kubectl(&Vec::from_iter(["-n", NAMESPACE].into_iter().chain(line.split(' ')))).await
+}
+
+async fn as_administrator(line: &str) -> anyhow::Result<String> {
+    plugin(&format!("-n {NAMESPACE} --service-account ops run -- {line}")).await
+}
+
+async fn await_event(k: &Kubernetes, reason: &str, words: &str) -> anyhow::Result<()> {
+    let has_event = async || {
+        let events = kubectl(k, &format!("get events --field-selector reason={reason}")).await?;
+        ensure!(events.contains(words), "{events}");
+        Ok(())
+    };
+    k.until_ok(&format!("the event {reason}"), LONG, has_event).await.map(drop)
+}
+
+#[tokio::test]
+#[ignore = "needs Kubernetes: make e2e-recovery"]
+async fn a_partition_without_a_leader_concerns_only_its_topic() -> anyhow::Result<()> {
+    let k = installed().await?;
+    k.apply(&topic("scratch", "partitions: 3, replicas: 1, deletionPolicy: Delete")).await?;
+    k.apply(&topic("steady", "partitions: 3, replicas: 3")).await?;
+    k.topic_ready("scratch").await?;
+    k.topic_ready("steady").await?;
+
+    let node = kubectl(&k, "get pod default-broker-2 -ojsonpath={.spec.nodeName}").await?;
+    kubectl(&k, &format!("cordon {node}")).await?;
+    kubectl(&k, "delete pod default-broker-2").await?;
+    k.reason_is::<StreamCluster>(NAMESPACE, "default", "Leaderless").await?;
+    k.reason_is::<Topic>(NAMESPACE, "scratch", "Leaderless").await?;
+
+    k.apply(&topic("later", "partitions: 3, replicas: 3")).await?;
+    k.topic_ready("later").await?;
+    k.topic_ready("steady").await?;
+    kubectl(&k, "delete topic scratch --timeout=2m").await?;
+    k.ready::<StreamCluster>("default").await?;
+
+    kubectl(&k, &format!("uncordon {node}")).await.map(drop)
+}
+
+#[tokio::test]
+#[ignore = "needs Kubernetes: make e2e-recovery"]
+async fn deletions_of_resources_and_of_their_topics_are_reported() -> anyhow::Result<()> {
+    let k = installed().await?;
+    for name in ["pay", "behind"] {
+        k.apply(&topic(name, "partitions: 1")).await?;
+        k.topic_ready(name).await?;
+    }
+
+    kubectl(&k, "delete topic pay").await?;
+    as_administrator("topic delete weir/behind --yes").await?;
+    await_event(&k, "Recreated", "weir/behind").await?;
+    await_event(&k, "Retained", "weir/pay").await?;
+    as_administrator("topic alter weir/pay --partitions=2").await.map(drop)
+}
+
+#[tokio::test]
+#[ignore = "needs Kubernetes: make e2e-recovery"]
+async fn finalizing_works_as_the_manual_prints_it() -> anyhow::Result<()> {
+    installed().await?;
+    let page = std::fs::read_to_string(repository().join("docs/operations/upgrade.md"))?;
+    let mut commands = page.lines().filter_map(|line| line.strip_prefix("kubectl weir "));
+    let command = commands.find(|line| line.contains("finalize")).context("a command")?;
+
+    let printed = plugin(command).await?;
+    ensure!(printed.contains("level"), "{printed}");
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs Kubernetes: make e2e-recovery"]
+async fn a_user_that_is_restored_with_new_uids_keeps_its_password() -> anyhow::Result<()> {
+    let k = installed().await?;
+    k.apply("{apiVersion: weir.dev/v1alpha1, kind: StreamUser, metadata: {name: su}, spec: {}}")
+        .await?;
+    k.ready::<StreamUser>("su").await?;
+    let password = async || kubectl(&k, "get secret su-weir -ojsonpath={.data.password}").await;
+    let before = password().await?;
+
+    let mut backup = Vec::new();
+    for object in ["secret/su-weir", "streamuser/su"] {
+        let mut saved: Value =
+            serde_json::from_str(&kubectl(&k, &format!("get {object} -ojson")).await?)?;
+        saved.as_object_mut().context("an object")?.remove("status");
+        let metadata = saved["metadata"].as_object_mut().context("metadata")?;
+        metadata.retain(|field, _| field == "name" || field == "labels");
+        backup.push(saved.to_string());
+    }
+    kubectl(&k, "delete streamuser su").await?;
+    kubectl(&k, "delete secret su-weir --ignore-not-found").await?;
+
+    for saved in backup {
+        k.apply(&saved).await?;
+    }
+    k.ready::<StreamUser>("su").await?;
+    assert_eq!(password().await?, before);
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs Kubernetes: make e2e-recovery"]
+async fn reinstalling_a_scaled_cluster_keeps_its_records() -> anyhow::Result<()> {
+    let k = installed().await?;
+    k.scale(5).await?;
+    k.settled(5, LONG).await?;
+    k.apply(&topic("spread", "partitions: 10, replicas: 3")).await?;
+    k.topic_ready("spread").await?;
+    k.run("produce", &["bench", "produce", "--topic=weir/spread", "--records=1000"]).await?;
+    let id = async || anyhow::Ok(k.cluster().await?.status.and_then(|status| status.cluster_id));
+    let before = id().await?;
+
+    k.helm(&["uninstall", "weir", "-n", NAMESPACE])?;
+    let are_gone = async || k.brokers().await.is_ok_and(|pods| pods.is_empty()).then_some(());
+    k.until("the brokers are gone", LONG, are_gone).await?;
+    k.install(None, &VALUES)?;
+    k.settled(3, LONG).await?;
+
+    assert_eq!(id().await?, before);
+    let consume = ["consume", "--topic=weir/spread", "--from=earliest", "--max=1000", "-o", "json"];
+    let records = k.run("consume", &consume).await?;
+    assert_eq!(records.lines().filter(|line| line.starts_with('{')).count(), 1000);
+    Ok(())
+}

@@ -16,7 +16,7 @@ struct Ranking {
     by_age: Option<BTreeMap<u64, u8>>,
     /// Number of the messages of each rank.
     counts: [u64; PRIORITY_MAX as usize + 1],
-    /// Number of calls of [`Self::choose`].
+    /// Number of the chosen messages, without those that were not sent.
     chosen: u64,
 }
 
@@ -166,5 +166,12 @@ impl Pool {
         let (rank, offset) = own.unwrap_or(&mut self.all).choose()?;
         self.remove(rank, offset);
         Some(offset)
+    }
+
+    /// Does not count a message that was taken for a consumer, but not sent, as a delivery.
+    pub(super) fn note_unsent(&mut self, id: ConsumerId) {
+        let own = self.choices.get_mut(&id).map(|choice| &mut choice.ready);
+        let ranking = own.unwrap_or(&mut self.all);
+        ranking.chosen = ranking.chosen.saturating_sub(1);
     }
 }

@@ -184,6 +184,7 @@ impl Delivery {
     pub fn take_back_unsent(&mut self, id: ConsumerId, ranges: &[OffsetRange]) {
         for (held, ()) in self.held_by(id, ranges.iter().map(|range| (*range, ())).collect()) {
             self.window.count_unsent(held.start);
+            self.pool.note_unsent(id);
         }
         self.take_back(id, ranges);
     }

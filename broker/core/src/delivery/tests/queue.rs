@@ -108,6 +108,24 @@ fn only_a_first_delivery_is_not_marked_as_redelivered() {
 }
 
 #[test]
+fn only_sent_messages_bring_the_turn_of_the_oldest_one_closer() {
+    for backlog in 9..20 {
+        let mut d = attached(Policy { priorities: true, ..plain(Mode::Shared) });
+        (0..backlog).for_each(|offset| d.feed(0, u8::from(offset > 0)));
+
+        let send_one = |_| {
+            let granted = offsets(&d.grants(0, 100), 1);
+            d.take_back_unsent(
+                1,
+                &Vec::from_iter(granted[1..].iter().map(|at| range(*at, at + 1))),
+            );
+            granted[0]
+        };
+        assert_eq!([(); 9].map(send_one), [1, 2, 3, 4, 5, 6, 7, 0, 8], "{backlog} messages");
+    }
+}
+
+#[test]
 fn a_message_is_in_doubt_if_its_consumer_leaves_without_releasing_it() {
     let mut d = attached(plain(Mode::Shared));
     (0..2).for_each(|_| d.feed(0, 0));

@@ -87,6 +87,8 @@ GRAMMAR = Grammar(
         [r"subscribe.*topic/t\.>.*durable", r"send.*topic/t\.a\.b", r"send.*topic/t\.a'"],
         # ActiveMQ does not read the decimal number in a header of STOMP if the selector has an integer.
         [r"send\('stomp.*4\.5", r"subscribe.*selector=.*\bn\b"],
+        # ActiveMQ refuses a message of STOMP if the selector of a subscriber computes with one of its headers.
+        [r"send\('stomp.*'n'", r"subscribe.*selector=.*\bn [-+*/%] 2"],
         # These only cost time.
         [r"send.*count=12, size|send.*count.*size=5000000"],
         [r"send.*size=5000000", r"repeat"],

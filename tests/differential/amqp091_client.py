@@ -147,6 +147,10 @@ class Channel:
         self._settled_in_transaction.clear()
         return self._refusal(method) or self.synchronize()
 
+    def owed_queues(self) -> set[str]:
+        """The queues to which messages return if the channel closes."""
+        return set((self.held | self._settled_in_transaction).values())
+
     def requeue_all(self) -> None:
         if self._name == "tx":
             self.end_transaction(spec.Tx.Rollback())

@@ -178,6 +178,11 @@ class Run(Driver):
         return self._is_busy
 
     def is_comparable(self) -> bool:
+        # Only RabbitMQ counts a failed delivery for the messages of a channel that an error has closed.
+        closed = [channel for channel in self._channels.values() if not channel.is_open]
+        if any("x-queue-type" in self._arguments.get(queue, {}) for each in closed for queue in each.owed_queues()):
+            return False
+
         is_ranked = self._has_priorities and any("x-max-priority" in each for each in self._arguments.values())
         return not is_ranked or self._gets + sum(map(len, self._events.values())) < OLDEST_DELIVERY
 

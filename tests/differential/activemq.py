@@ -89,6 +89,8 @@ GRAMMAR = Grammar(
         [r"send\('stomp.*4\.5", r"subscribe.*selector=.*\bn\b"],
         # ActiveMQ refuses a message of STOMP if the selector of a subscriber computes with one of its headers.
         [r"send\('stomp.*'n'", r"subscribe.*selector=.*\bn [-+*/%] 2"],
+        # ActiveMQ stops delivering to a durable subscriber that holds about 10 MB.
+        [r"subscribe.*topic.*durable", r"(?s:(send[^)]*topic[^)]*size=5000000.*?){3})"],
         # These only cost time.
         [r"send.*count=12, size|send.*count.*size=5000000"],
         [r"send.*size=5000000", r"repeat"],

@@ -92,6 +92,8 @@ GRAMMAR = Grammar(
         [r"declare.*quorum", r"settle\('requeue", r"publish.*count|repeat|(?s:publish.*publish)"],
         # Returned messages that exceed the length race with their consumer.
         [r"declare.*max_length", r"consume", r"settle\('requeue.*multiple|recover"],
+        # RabbitMQ moves a routing key that is also in BCC to the end of the keys in `x-death`.
+        [r"declare.*dead_letters", r"publish\('\w+', '(\w)'.* cc=.*bcc='\1'"],
         # Both brokers refuse these, which would leave the program without its queue.
         [r"declare(?!.*quorum).*delivery_limit"],
         [r"declare(?=.*quorum).*auto_delete"],

@@ -18,6 +18,10 @@ impl Rig {
 
     /// Settles the messages that a queue delivers now, and returns their number.
     async fn settle_all(&self, queue: &str, how: &Settlement) -> usize {
+        self.settle_each(queue, |_| how.clone()).await
+    }
+
+    async fn settle_each(&self, queue: &str, how: impl Fn(u64) -> Settlement) -> usize {
         let subscriptions = &self.broker.subscriptions;
         let place = SubscriptionPartition { subscription: full(queue), ..Default::default() };
         let place = subscriptions.permit(&Session::default(), place).unwrap();
@@ -33,7 +37,7 @@ impl Rig {
             items.extend(all.iter().map(|m| Settle {
                 offset: m.offset,
                 lease: m.lease,
-                how: how.clone(),
+                how: how(m.offset),
             }));
         }
 
@@ -216,5 +220,37 @@ fn a_dead_letter_names_the_exchanges_before_its_first_and_its_last_move() {
         let letter = rig.first("dead").await;
         assert_eq!(dead_history::of(&letter)[0].exchange, "first");
         assert_eq!(letter.header(dead_history::LAST_EXCHANGE).unwrap(), "last");
+    });
+}
+
+#[test]
+fn dead_letters_of_one_moment_keep_their_order_after_a_message_between_them_was_moved() {
+    run(1, async |rig| {
+        rig.declare("target", |_| ()).await;
+        let adjust = |spec: &mut QueueSpec| {
+            expire_to(spec, "", Some("target"));
+            spec.subscription.message_ttl_ms = 0;
+        };
+        rig.declare("q", adjust).await;
+
+        let record =
+            |value: &'static str| Record { value: Some(value.into()), ..Default::default() };
+        rig.publish("q", &["a", "b", "c"].map(record)).await.unwrap();
+
+        let (reject, again) = (Settlement::reject("no"), Settlement::Nack { delay_ms: Some(0) });
+        rig.settle_each("q", |offset| if offset == 1 { reject.clone() } else { again.clone() })
+            .await;
+        sleep(1_000).await;
+        assert_eq!(rig.settle_all("q", &reject).await, 2);
+        sleep(1_000).await;
+
+        let view = &rig.broker.engine.view;
+        let log = view.partition(view.metadata().group_of(&full("target"), 0).unwrap()).unwrap();
+        let mut moved = Vec::new();
+        for offset in 0..3 {
+            let batch = &log.read(offset, 1).await.unwrap()[0];
+            moved.push(records::decode(&batch.data).unwrap().remove(0).value.unwrap());
+        }
+        assert_eq!(moved, ["b", "a", "c"]);
     });
 }

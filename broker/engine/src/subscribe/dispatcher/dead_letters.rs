@@ -43,6 +43,8 @@ pub(super) struct DeadLetters {
     offsets: BTreeSet<u64>,
     /// offset from which the next message is chosen
     next: u64,
+    /// A move has failed since the last time that no message waited.
+    has_failed: bool,
     retry_at: Option<Instant>,
     backoff: Duration,
     /// successful moves since the last failure
@@ -122,11 +124,17 @@ impl DeadLetters {
         results: &Results,
         partition: &PartitionReader,
     ) -> Result<(), Error> {
-        if are_held(scope) || delivery.exhausted(0).next().is_none() {
+        let is_idle = delivery.exhausted(0).next().is_none();
+        self.has_failed &= !is_idle;
+        if is_idle || are_held(scope) {
             return Ok(());
         }
         let keeps_order = scope.dead_letter_exchange().is_some()
             && delivery.exhausted(0).nth(IN_ORDER_MAX).is_none();
+        // They take turns only so that a refused message does not block the others.
+        if keeps_order && !self.has_failed {
+            self.next = 0;
+        }
         while self.may_start()
             && (!keeps_order || self.moving.is_empty())
             && let Some(failed) = self.choose(delivery, |offset| results.is_pending(offset))
@@ -219,6 +227,7 @@ impl DeadLetters {
                 self.next = self.next.min(failed.offset);
             }
         }
+        self.has_failed = true;
         self.back_off();
         count("failed");
         if let Some(left_out) = metrics.log_limiter.admit("dead letter", &scope.name) {

@@ -2,6 +2,7 @@
 
 mod long;
 mod queues;
+mod s3;
 mod transactions;
 
 use crate::cluster::*;
@@ -24,6 +25,17 @@ fn file(cluster: &Cluster, name: &str) -> String {
 
 fn json(cluster: &Cluster, args: &[&str]) -> Value {
     serde_json::from_str(&good(cluster, &[args, &["-o", "json"]].concat(), "")).unwrap()
+}
+
+/// The caller sets an endpoint on this machine, and keys.
+fn weir_without_aws_settings(cluster: &Cluster) -> std::process::Command {
+    let mut weir = cluster.weir();
+    for (name, _) in std::env::vars() {
+        if name.starts_with("AWS_") || name.to_lowercase().ends_with("_proxy") {
+            weir.env_remove(name);
+        }
+    }
+    weir
 }
 
 /// Runs a command that must fail, and returns its error.
@@ -436,6 +448,16 @@ async fn a_backup_that_fails_keeps_the_file_of_the_previous_one() {
     assert!(
         refusal(&from, &["backup", &increment, "--since", &last], "").contains("which it needs")
     );
+    let mut newest = last;
+    for name in ["fourth", "fifth"].map(|name| file(&from, name)) {
+        good(&from, &["backup", &name, "--since", &newest], "");
+        newest = name;
+    }
+    let piped = std::fs::read(&newest).unwrap();
+    for needed in [&increment, &newest] {
+        let said = refusal(&from, &["backup", needed, "--since", "-"], &piped);
+        assert!(said.contains("which it needs"), "{said}");
+    }
     std::fs::create_dir(file(&from, "x")).unwrap();
     assert!(
         refusal(&from, &["backup", &backup, "--topic", "x.*"], "").contains("no topic matches")

@@ -6,6 +6,7 @@ mod dead_letters;
 pub mod format;
 mod inspect;
 mod location;
+mod overwrite;
 mod restore;
 mod s3;
 

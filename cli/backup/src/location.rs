@@ -1,8 +1,8 @@
 //! Where a backup is: a file, an object in S3, or a standard stream.
 
-use crate::format::{Catalog, Header, ReadError, Reader, Sink};
+use crate::format::{Catalog, Reader, Sink};
 use crate::s3::{Download, Upload};
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 use std::fs::File;
 use std::io::{self, Read, Write as _};
 use std::os::fd::AsFd as _;
@@ -81,6 +81,10 @@ impl Location {
         }
     }
 
+    pub(crate) fn is_regular_file(&self) -> bool {
+        matches!(self, Self::File(path) if path.is_file())
+    }
+
     /// The context of an error while the backup is read.
     pub(crate) fn unreadable(&self) -> String {
         match self {
@@ -100,39 +104,6 @@ impl Location {
             anyhow::Ok(Reader::open(input)?)
         };
         open().with_context(|| self.unreadable())
-    }
-
-    /// Refuses to replace anything but a backup. An increment that continues `since` replaces no
-    /// full backup and not the predecessor of `since`, because it may need them.
-    pub(crate) async fn check_replaceable(&self, since: Option<&Header>) -> anyhow::Result<()> {
-        let is_file = match self {
-            Self::File(path) if path.is_file() => true,
-            Self::S3 { .. } => false,
-            _ => return Ok(()),
-        };
-        let location = self.clone();
-        let error =
-            match (on_thread(move |runtime| Ok(location.open(runtime)?.0.header)).await, since) {
-                (Ok(old), Some(_)) if old.previous == 0 => {
-                    bail!("an increment cannot replace the full backup {self}; name another")
-                }
-                (Ok(old), Some(since)) if old.id == since.previous => {
-                    bail!("an increment cannot replace {self}, which it needs; name another")
-                }
-                (Ok(_), _) => return Ok(()),
-                (Err(error), _) => error,
-            };
-        match error.downcast_ref() {
-            Some(ReadError::NotABackup) => {
-                bail!("{self} exists and is not a backup; delete it, or name another")
-            }
-            Some(ReadError::Cut(_) | ReadError::Damaged { .. }) => Ok(()),
-            // the object is missing, or the credentials only allow writing
-            None | Some(ReadError::Io { .. }) if !is_file => Ok(()),
-            _ => {
-                Err(error.context(format!("{self} is not replaced, because it cannot be checked")))
-            }
-        }
     }
 
     pub(crate) async fn create(&self) -> anyhow::Result<Output> {
@@ -191,8 +162,8 @@ impl Sink for Output {
 }
 
 impl Output {
-    /// Makes the backup durable.
-    pub(crate) async fn finish(self) -> io::Result<()> {
+    /// Makes the backup durable. `stop` ends an upload, whose requests may be retried for minutes.
+    pub(crate) async fn finish(self, stop: impl Future<Output = ()>) -> io::Result<()> {
         match self {
             Self::Stream(file) if file.metadata()?.is_file() => {
                 spawn_blocking(move || file.sync_all()).await?
@@ -207,7 +178,11 @@ impl Output {
                 spawn_blocking(persist).await?
             }
             Self::S3(mut upload) => {
-                let finished = upload.finish().await;
+                let interrupted = "interrupted; the backup is complete or absent";
+                let finished = tokio::select! {
+                    finished = upload.finish() => finished,
+                    () = stop => Err(io::Error::other(interrupted)),
+                };
                 if finished.is_err() {
                     upload.abort().await;
                 }

@@ -75,10 +75,7 @@ async fn a_backup_under_load_is_restored_with_equal_offsets_and_records() {
 async fn backups_are_written_to_s3_and_restored_from_there() {
     let s3 = S3::start("127.0.0.1");
     let with_s3 = |cluster: &Cluster, secret: &str, args: &[&str]| {
-        let mut weir = cluster.weir();
-        for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("AWS_")) {
-            weir.env_remove(name);
-        }
+        let mut weir = weir_without_aws_settings(cluster);
         weir.envs(s3.variables()).env("AWS_SECRET_ACCESS_KEY", secret);
         let done = weir.args(args).args(["-o", "json"]).output().unwrap();
         serde_json::from_slice::<Value>(&done.stdout)

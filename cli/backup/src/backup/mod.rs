@@ -8,7 +8,7 @@ mod positions;
 use crate::format::{Catalog, Header, Item, LogId, Mark, Subscription, Topic, Writer};
 use crate::inspect::{Contents, inspect};
 use crate::location::{Location, Output};
-use crate::{SharedObserver, Summary, calls};
+use crate::{SharedObserver, Summary, calls, overwrite};
 use anyhow::{Context as _, anyhow, ensure};
 use log::{Copied, Copier, Source, UNWRITTEN};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -36,13 +36,19 @@ pub async fn backup(
     stop: impl Future<Output = ()>,
 ) -> anyhow::Result<Summary> {
     let unwritten = || format!("cannot write the backup to {to}");
-    let mut output = to.create().await.with_context(unwritten)?;
+    let interrupted = || anyhow!("interrupted; the backup is incomplete");
+    let mut stop = std::pin::pin!(stop);
+    let mut output = tokio::select! {
+        created = to.create() => created.with_context(unwritten)?,
+        () = &mut stop => return Err(interrupted()),
+    };
+
     let written = tokio::select! {
         written = write(client, to, &mut output, options, observer) => written,
-        () = stop => Err(anyhow!("interrupted; the backup is incomplete")),
+        () = &mut stop => Err(interrupted()),
     };
     match written {
-        Ok(_) => output.finish().await.with_context(unwritten)?,
+        Ok(_) => output.finish(stop).await.with_context(unwritten)?,
         Err(_) => output.discard().await,
     }
     written
@@ -59,7 +65,7 @@ async fn write(
         Some(location) => Some(inspect(location).await?),
         None => None,
     };
-    to.check_replaceable(previous.as_ref().map(|contents| &contents.catalog.header)).await?;
+    overwrite::check(to, previous.as_ref().map(|contents| &contents.catalog), &observer).await?;
     let is_supported = positions::is_supported(client).await?;
     let cluster = client.connect(calls::WITHIN).await?;
     let mut catalog = catalog(&cluster.metadata, previous.as_ref())?;
@@ -142,6 +148,7 @@ fn catalog(
         started_ms: weir_proto::now_ms(),
         program: env!("CARGO_PKG_VERSION").to_owned(),
         objects: 0,
+        ancestors: previous.map(overwrite::ancestors_after).unwrap_or_default(),
     };
     let id = header.id;
     let schedules = schedules(metadata);

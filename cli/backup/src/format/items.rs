@@ -63,6 +63,10 @@ pub struct Header {
     /// Number of the items of the catalog.
     #[prost(uint64, tag = "6")]
     pub objects: u64,
+    /// Ids of the backups before `previous`, the newest first, and then 0. The list ends sooner if a
+    /// program before 0.3.0 has written a part of the chain.
+    #[prost(fixed64, repeated, tag = "7")]
+    pub ancestors: Vec<u64>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -62,7 +62,7 @@ fn property<'a>(record: &'a Record, name: &str) -> Value<'a> {
         "JMSTimestamp" => return Value::Number(Number::Exact(record.timestamp_ms)),
         "JMSXGroupID" => record.key.as_deref(),
         "JMSXGroupSeq" => header("weir-group-sequence").or_else(|| header(name)),
-        "JMSPriority" => header("weir-priority").or(Some(b"0")),
+        "JMSPriority" => header("weir-priority").or(Some(b"4")),
         "JMSExpiration" => header("weir-expires-ms").or(Some(b"0")),
         "JMSMessageID" => header("message-id"),
         "JMSCorrelationID" => header("weir-correlation-id"),
@@ -109,6 +109,12 @@ mod tests {
         assert!(selector.selects(&record) && !selector.is_costly(&record));
         record.headers.push(("n".into(), Some(vec![b'x'; 10_000].into())));
         assert!(!selector.selects(&record) && selector.is_costly(&record));
+    }
+
+    #[test]
+    fn a_message_without_a_priority_has_the_one_that_jms_shows() {
+        let selector = Selector::parse("JMSPriority = 4").unwrap().unwrap();
+        assert!(selector.selects(&Record::default()));
     }
 
     #[test]

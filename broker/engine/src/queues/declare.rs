@@ -14,7 +14,7 @@ use weir_core::limits::fields::REPLICAS;
 use weir_core::machine::metadata::command::{CommandKind, DeclareQueue};
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::state::{
-    Owner, Phase, Queue, Subscription, SubscriptionSpec, TopicSpec,
+    Obstacle, Owner, Phase, Queue, Subscription, SubscriptionSpec, TopicSpec,
 };
 use weir_core::node::Node;
 use weir_core::pattern::name::namespace;
@@ -60,6 +60,14 @@ fn locked(name: &str) -> Error {
     Error::new(ErrorKind::Locked, format!("queue {name} belongs to another connection"))
 }
 
+fn still_ending(name: &str) -> Error {
+    let text = format!(
+        "the deleted queue {name} still has dead letters that their target does not take; retry, \
+         use another name, or discard them with `weir topic delete`"
+    );
+    Error::new(ErrorKind::Locked, text)
+}
+
 impl Queues {
     /// Finds a queue for an action: `Describe`, `Consume`, `Seek` for a purge, or `Manage`. Fails
     /// with [`ErrorKind::Locked`] if another connection owns it.
@@ -80,11 +88,8 @@ impl Queues {
             }
         }
         let Some(mut subscription) = found else { return Ok(None) };
-        if let Some(other) = owner.filter(|owner| *owner != by.owner) {
-            if !Box::pin(self.has_ended(other)).await {
-                return Err(locked(name));
-            }
-            return Box::pin(self.remove(name, subscription.id)).await.map(|()| None);
+        if let Some(owner) = owner.filter(|owner| *owner != by.owner || subscription.is_ending) {
+            return Box::pin(self.remove_if_ended(&subscription, owner)).await.map(|()| None);
         }
         subscription.spec.push = None;
         // A consumer keeps its own session, which ends with its grant.
@@ -92,11 +97,23 @@ impl Queues {
         Ok(Some(FoundQueue { subscription, session: Session { is_authorized, ..session.clone() } }))
     }
 
-    async fn has_ended(&self, owner: Owner) -> bool {
-        match BrokerId(owner.broker) {
-            here if here == self.engine.view.broker => !self.owners.is_open(owner),
-            there => visibility::is_unreachable(&self.engine, there).await,
+    /// Deletes a temporary queue, or fails if its connection still has it.
+    async fn remove_if_ended(&self, queue: &Subscription, owner: Owner) -> Result<(), Error> {
+        let Subscription { name, id, .. } = queue;
+        let broker = BrokerId(owner.broker);
+        let is_here = broker == self.engine.view.broker;
+        if !is_here && visibility::is_unreachable(&self.engine, broker).await {
+            return self.give_up(name, *id).await;
         }
+
+        // The supervisor repeats the attempts, so that clients which retry cause no writes.
+        let obstacle = queue.closing.as_ref().map(|closing| closing.obstacle());
+        if queue.is_ending && obstacle == Some(Obstacle::DeadLetters) {
+            return Ok(());
+        }
+
+        let has_ended = queue.is_ending || is_here && !self.owners.is_open(owner);
+        if has_ended { self.remove(name, *id).await } else { Err(locked(name)) }
     }
 
     /// Creates a queue that [`Self::find`] has not found. Another client may have created it
@@ -110,6 +127,10 @@ impl Queues {
         Box::pin(async move {
             let name = &spec.subscription.topic;
             self.authorize_declaration(session, &spec)?;
+            if self.engine.view.metadata().is_ending(name) {
+                return Err(still_ending(name));
+            }
+
             if spec.is_temporary {
                 self.owners.admit(by.owner)?;
                 self.await_own_memory().await;

@@ -20,7 +20,7 @@ use weir_security::Session;
 /// Number of queues that are deleted at a time.
 pub(super) const DELETIONS_MAX: usize = 64;
 /// Time for which a deletion waits for the queue's leader, or for a target of its dead letters.
-pub(super) const VOTE_TIMEOUT: Duration = Duration::from_secs(5);
+const VOTE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for which a connection that ends waits for that, and for the deletion that follows.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(7);
 /// Time for which a deletion waits while dead letters are moving.
@@ -129,14 +129,14 @@ impl Queues {
         visibility::spread(&self.engine).await;
     }
 
-    /// Deletes the queue whose subscription has an id, once its dead letters are moved. They cannot
-    /// keep a temporary queue, which must end with its connection.
+    /// Deletes the queue whose subscription has an id, once its dead letters are moved. If they
+    /// cannot be moved now, a temporary queue is left [ending](Subscription::is_ending).
     pub(super) async fn remove(&self, name: &str, id: u64) -> Result<(), Error> {
         self.remove_within(name, id, MOVING_TIMEOUT).await
     }
 
     /// As [`Self::remove`], with another limit of the time for which dead letters may be moving.
-    pub(super) async fn remove_within(
+    async fn remove_within(
         &self,
         name: &str,
         id: u64,
@@ -152,9 +152,22 @@ impl Queues {
             if queue.owner().is_none() {
                 return Err(refusal(name, obstacle));
             }
-            tracing::warn!(queue = name, ?obstacle, "deleting a queue that may owe dead letters");
+
+            tracing::warn!(queue = name, ?obstacle, "a deleted queue stays for its dead letters");
+            return Ok(());
         }
 
+        self.discard(name, id).await
+    }
+
+    /// Deletes a temporary queue with the dead letters that it cannot move at once.
+    pub(super) async fn give_up(&self, name: &str, id: u64) -> Result<(), Error> {
+        self.remove_within(name, id, VOTE_TIMEOUT).await?;
+        if self.engine.view.metadata().subscription_by_id(SubscriptionId(id)).is_none() {
+            return Ok(());
+        }
+
+        tracing::warn!(queue = name, "deleting a queue that may owe dead letters");
         self.discard(name, id).await
     }
 

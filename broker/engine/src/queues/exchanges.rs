@@ -133,9 +133,8 @@ impl Queues {
         let Binding { source, destination, to_exchange, .. } = &binding;
         let queue = meta.subscriptions.get(destination).filter(|_| !to_exchange);
         let owner = queue.and_then(|queue| queue.owner());
-        if owner.is_some() {
-            self.find(session, by, Action::Describe, destination).await?;
-        }
+        let has_ended = owner.is_some()
+            && self.find(session, by, Action::Describe, destination).await?.is_none();
         let is_bound = meta.routes.bindings().contains_key(&binding);
         if is_bound && is_wanted && owner.is_none() {
             // a worker with only `Consume` repeats the binding of its queue
@@ -150,7 +149,7 @@ impl Queues {
             self.spread().await;
             return Ok(());
         }
-        if !to_exchange && !meta.topics.contains_key(destination) {
+        if is_wanted && has_ended || !to_exchange && !meta.topics.contains_key(destination) {
             return Err(not_found(ErrorKind::UnknownTopic, "topic", destination));
         }
         let resource = format!("{source} to {destination}");

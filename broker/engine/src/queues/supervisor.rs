@@ -2,12 +2,13 @@
 //! those that keep publishers waiting for a lost broker. It also tells connections about queues
 //! that they have lost.
 
-use super::delete::{DELETIONS_MAX, VOTE_TIMEOUT};
+use super::delete::DELETIONS_MAX;
 use super::state::Queues;
 use super::visibility::is_unreachable;
 use crate::engine::broker_of_temporary;
 use crate::error::{Error, ErrorKind};
 use crate::runtime::clock;
+use crate::subscribe::closing;
 use futures::StreamExt as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -15,12 +16,15 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use weir_core::ids::{BrokerId, RaftGroupId, SubscriptionId, TopicId};
 use weir_core::machine::metadata::index::Metadata;
-use weir_core::machine::metadata::state::Subscription;
+use weir_core::machine::metadata::state::{Conditions, Owner, Subscription};
 use weir_core::node::Node;
 
 const INTERVAL: Duration = Duration::from_millis(200);
 /// Number of intervals after which all queues are reviewed, even if nothing has changed.
 const REVIEW_INTERVALS: u32 = 300;
+/// Number of intervals between two attempts to delete a queue that waits for its dead letters. Each
+/// attempt writes the metadata.
+const ENDING_INTERVALS: u32 = 50;
 /// Silence of a broker after which publishers no longer wait for its temporary queues, ms.
 const SILENCE_MS_MAX: u64 = 3_000;
 /// Time within which a silent broker must answer a call to keep those queues.
@@ -31,6 +35,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 enum End {
     /// Its connection has ended.
     Orphaned,
+    /// An earlier deletion has left it for its dead letters.
+    Postponed,
     /// It is full. Its memory must be freed soon, also if dead letters are still moving.
     Full,
     /// Its broker is lost, and its dead letters with it.
@@ -55,9 +61,9 @@ impl Queues {
             let Ok(meta) = self.engine.view.recent_metadata() else { continue };
 
             while let Some(outcomes) = deletions.try_join_next() {
-                for (id, is_deleted) in outcomes.expect("a deletion does not panic") {
+                for (id, is_done) in outcomes.expect("a deletion does not panic") {
                     under_way.remove(&id);
-                    reviewed = reviewed.filter(|_| is_deleted);
+                    reviewed = reviewed.filter(|_| is_done);
                 }
             }
 
@@ -72,6 +78,11 @@ impl Queues {
                 let orphans = meta.subscriptions.values().filter(|queue| self.is_orphan(queue));
                 let orphans = orphans.filter(|queue| under_way.insert(queue.id));
                 ended.extend(orphans.map(|queue| (queue, End::Orphaned)));
+            }
+            if round % ENDING_INTERVALS == 0 {
+                let ending = meta.subscriptions.values().filter(|queue| self.ends_here(queue));
+                let ending = ending.filter(|queue| under_way.insert(queue.id));
+                ended.extend(ending.map(|queue| (queue, End::Postponed)));
             }
             let lost = self.awaited_in_vain(&meta).await;
             let lost = lost.into_iter().filter(|queue| under_way.insert(queue.id));
@@ -88,13 +99,17 @@ impl Queues {
         }
     }
 
-    /// Deletes queues by their names and ids. Returns each id, and whether that queue is gone.
+    /// Deletes queues by their names and ids. Returns each id, and false after a failure.
     async fn delete_all(self, ended: Vec<(String, u64, End)>) -> Vec<(u64, bool)> {
         let queues = &self;
         let delete = |(name, id, end): (String, u64, End)| async move {
             let deleted = match end {
                 End::Orphaned => queues.remove(&name, id).await,
-                End::Full => queues.remove_within(&name, id, VOTE_TIMEOUT).await,
+                End::Postponed => {
+                    let id = SubscriptionId(id);
+                    closing::attempt(&queues.engine, id, Conditions::default()).await.map(drop)
+                }
+                End::Full => queues.give_up(&name, id).await,
                 End::Lost => queues.discard(&name, id).await,
             };
             (id, deleted.is_ok())
@@ -166,7 +181,13 @@ impl Queues {
 
     fn is_orphan(&self, queue: &Subscription) -> bool {
         let here = self.engine.view.broker.0;
-        queue.owner().is_some_and(|owner| owner.broker == here && !self.owners.is_open(owner))
+        let has_left = |owner: Owner| owner.broker == here && !self.owners.is_open(owner);
+        !queue.is_ending && queue.owner().is_some_and(has_left)
+    }
+
+    fn ends_here(&self, queue: &Subscription) -> bool {
+        let here = self.engine.view.broker.0;
+        queue.is_ending && queue.owner().is_some_and(|owner| owner.broker == here)
     }
 
     /// Tells the owner of a full queue.

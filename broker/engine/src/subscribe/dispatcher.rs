@@ -336,9 +336,11 @@ impl Dispatcher {
             return Err(self.not_leader());
         }
         let meta = self.scope.engine.view.metadata();
-        let Some(found) = meta.subscription_by_id(self.scope.subscription) else {
-            return Err(Error::new(ErrorKind::UnknownSubscription, "the subscription was deleted"));
-        };
+        let found =
+            meta.subscription_by_id(self.scope.subscription).ok_or_else(inspection::deleted)?;
+        if found.is_ending && found.open_closing().is_none() {
+            self.consumers.evict_all(&mut self.delivery, &inspection::deleted());
+        }
         if found.spec != self.scope.spec && !Box::pin(self.change(found.spec.clone())).await? {
             return Ok(false);
         }

@@ -24,6 +24,12 @@ impl MetadataState {
             self.check_only_a_queue(found)?;
         }
 
+        // It must end with its connection, whatever the vote is. Its bindings stay for now, because
+        // an exchange that is deleted with them may be on the way of its dead letters.
+        if found.owner().is_some() && *conditions == Conditions::default() {
+            self.subscriptions[name].is_ending = true;
+        }
+
         let schedule = self.counted_schedule(name, *conditions).map_or(&[][..], |log| &log.groups);
         let pending = [groups, schedule].concat();
 

@@ -72,6 +72,11 @@ impl MetadataState {
         Ok(Answer::Done)
     }
 
+    /// Returns true for the name of a queue that [is ending](Subscription::is_ending).
+    pub fn is_ending(&self, name: &str) -> bool {
+        self.subscriptions.get(name).is_some_and(|queue| queue.is_ending)
+    }
+
     /// Refuses the name of a temporary queue. It has no snapshots and no further subscriptions, so
     /// its deletion need not look for any.
     pub(super) fn check_not_temporary(&self, name: &str) -> Result<(), MetadataError> {

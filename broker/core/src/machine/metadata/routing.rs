@@ -38,12 +38,14 @@ impl MetadataState {
         message: Routed<'_>,
     ) -> Vec<(&Topic, Way)> {
         if !exchange.is_empty() {
-            let names = self.routes.route(exchange, message).into_iter();
+            let names =
+                self.routes.route(exchange, message, |name| self.is_ending(name)).into_iter();
             return names.filter_map(|(name, way)| Some((self.topics.get(name)?, way))).collect();
         }
 
         let names = message.keys.iter().map(|key| format!("{namespace}/{}", encode(key)));
-        let named = names.filter_map(|name| self.topics.get(&name)).filter(|t| !t.is_internal());
+        let named = names.filter_map(|name| self.topics.get(&name));
+        let named = named.filter(|topic| !topic.is_internal() && !self.is_ending(&topic.name));
         let mut topics = Vec::from_iter(named.map(|topic| (topic, Way::default())));
         topics.sort_by_key(|(topic, _)| topic.id);
         topics.dedup_by_key(|(topic, _)| topic.id);
@@ -52,15 +54,22 @@ impl MetadataState {
 }
 
 impl Routes {
-    /// Returns the full names of the topics for a message.
-    pub fn route<'a>(&'a self, exchange: &'a str, message: Routed<'_>) -> BTreeMap<&'a str, Way> {
+    /// Returns the full names of the topics for a message. The bindings of a topic for which
+    /// `is_ending` holds are ignored.
+    pub fn route<'a>(
+        &'a self,
+        exchange: &'a str,
+        message: Routed<'_>,
+        is_ending: impl Fn(&str) -> bool,
+    ) -> BTreeMap<&'a str, Way> {
         let mut topics = BTreeMap::new();
         let mut visited = BTreeSet::from([(exchange, Way::default())]);
         let mut waiting = vec![(exchange, Way::default())];
         while let Some((source, mut way)) = waiting.pop() {
             let spec = self.exchanges().get(source).map(|found| &found.spec);
             way.delays |= spec.is_some_and(|spec| spec.delays);
-            let selected = self.select(source, message);
+            let mut selected = self.select(source, message);
+            selected.retain(|binding| binding.to_exchange || !is_ending(&binding.destination));
 
             let alternate = spec.map(|spec| (spec.alternate.as_str(), way));
             let alternate = alternate.filter(|(name, _)| selected.is_empty() && !name.is_empty());

@@ -208,6 +208,10 @@ pub struct Subscription {
     /// The last attempt to delete it on conditions; feature level 11.
     #[prost(message, optional, boxed, tag = "80")]
     pub closing: Option<Box<Closing>>,
+    /// Whether it is a temporary queue whose deletion waits only for its dead letters. Nothing is
+    /// routed to it, and no client finds it; feature level 11.
+    #[prost(bool, tag = "81")]
+    pub is_ending: bool,
 }
 
 impl Subscription {

@@ -4,8 +4,10 @@ use super::*;
 use crate::schedule;
 use crate::subscribe::{Receives, SubscriptionPartition, dead_history};
 use std::collections::BTreeSet;
+use weir_core::ids::SubscriptionId;
 use weir_core::machine::metadata::command::{BeginClosing, CommandKind};
 use weir_core::machine::metadata::state::{BacklogQuota, Binding, ExchangeSpec};
+use weir_security::Action;
 
 fn bound_to_one(spec: &mut QueueSpec) {
     spec.subscription.backlog_quota =
@@ -28,9 +30,13 @@ impl Rig {
     }
 
     async fn consume(&self, queue: &str) -> Option<impl Sized + use<>> {
+        self.consume_as(&Session::default(), queue).await
+    }
+
+    async fn consume_as(&self, session: &Session, queue: &str) -> Option<impl Sized + use<>> {
         let subscriptions = &self.broker.subscriptions;
         let place = SubscriptionPartition { subscription: full(queue), ..Default::default() };
-        let place = subscriptions.permit(&Session::default(), place).unwrap();
+        let place = subscriptions.permit(session, place).unwrap();
         let answers = self.broker.budget().answers(Default::default());
         subscriptions.attach(&place, "c", Receives::Messages, &answers).await.ok()
     }
@@ -244,6 +250,82 @@ fn a_dead_letter_that_waits_at_one_target_is_not_stored_there_again_for_another(
         let (deleted, ()) = tokio::join!(rig.delete(&queue, Conditions::default()), elect);
         sleep(60_000).await;
         assert_eq!((deleted, rig.taken("target"), rig.taken("other")), (Ok(()), Some(2), Some(1)));
+    });
+}
+
+#[test]
+fn a_temporary_queue_keeps_its_dead_letters_while_their_target_has_no_leader() {
+    #[derive(Clone, Copy, Debug)]
+    enum End {
+        Deleted,
+        Closed,
+        Dropped,
+    }
+
+    for end in [End::Deleted, End::Closed, End::Dropped] {
+        run(1, async |rig| {
+            let (queues, session) = (&rig.broker.queues, Session::default());
+            rig.declare("target", |_| ()).await;
+            let owner = Rig { broker: rig.broker.clone(), ownership: queues.open().unwrap() };
+            let queue = owner.declare_expiring(true).await;
+
+            let view = &rig.broker.engine.view;
+            let group = view.metadata().group_of("default/target", 0).unwrap();
+            let term = view.partition(group).unwrap().serving().unwrap();
+            view.set_leader(group, None, None);
+            rig.publish("q", &vec![Record::default(); 3]).await.unwrap();
+            sleep(100).await;
+            let _consumer = rig.consume_as(&queue.session, "q").await.unwrap();
+            let own_group = view.metadata().group_of("default/q", 0).unwrap();
+            let key = (own_group, SubscriptionId(queue.subscription.id));
+            sleep(1_000).await;
+            assert_eq!(rig.broker.engine.consumer_counts.consumers(key), 1);
+
+            match end {
+                End::Deleted => owner.delete(&queue, Conditions::default()).await.unwrap(),
+                End::Closed => queues.release(owner.ownership).await,
+                End::Dropped => drop(owner),
+            }
+            sleep(200_000).await;
+            let found = queues.find(&session, &rig.ownership, Action::Describe, "default/q").await;
+            assert!(found.unwrap().is_none(), "{end:?}");
+            assert_eq!(rig.broker.engine.consumer_counts.consumers(key), 0, "{end:?}");
+            let mut again = QueueSpec::default();
+            again.subscription.topic = full("q");
+            let refused = queues.declare(&session, &rig.ownership, again).await.unwrap_err();
+            assert_eq!(refused.kind, ErrorKind::Locked, "{end:?}");
+
+            view.set_leader(group, Some((term, view.broker)), Some(term));
+            sleep(60_000).await;
+            assert_eq!((rig.taken("q"), rig.taken("target")), (None, Some(3)), "{end:?}");
+        });
+    }
+}
+
+#[test]
+fn an_exchange_that_ends_with_a_temporary_queue_first_routes_its_dead_letters() {
+    run(1, async |rig| {
+        let (queues, session) = (&rig.broker.queues, Session::default());
+        rig.declare("target", |_| ()).await;
+        let adjust = |spec: &mut QueueSpec| {
+            expire_to(spec, "default/x", Some("unbound"));
+            spec.is_temporary = true;
+        };
+        let queue = rig.declare("q", adjust).await;
+
+        let alternate = full("amq.fanout");
+        let spec = ExchangeSpec { alternate, auto_delete: true, ..Default::default() };
+        queues.declare_exchange(&session, "default/x", spec).await.unwrap();
+        for (source, to) in [("x", "q"), ("amq.fanout", "target")] {
+            let binding =
+                Binding { source: full(source), destination: full(to), ..Default::default() };
+            queues.set_binding(&session, &rig.ownership, binding, true).await.unwrap();
+        }
+
+        rig.publish("q", &vec![Record::default(); 200]).await.unwrap();
+        assert_eq!(rig.delete(&queue, Conditions::default()).await, Ok(()));
+        assert_eq!(rig.taken("target"), Some(200));
+        assert!(rig.broker.engine.view.metadata().routes.kind_of("default/x").is_none());
     });
 }
 

@@ -30,6 +30,7 @@ fn run<T>(seed: u64, life: impl AsyncFnOnce(&Rig) -> T) -> T {
         let broker = Broker::new(engine);
         tokio::spawn(broker.subscriptions.clone().supervise());
         tokio::spawn(broker.schedules.clone().supervise());
+        tokio::spawn(broker.queues.clone().supervise());
         let ownership = broker.queues.open().unwrap();
         life(&Rig { broker, ownership }).await
     })

@@ -241,6 +241,12 @@ impl Consumers {
         self.end(delivery, id, true);
     }
 
+    pub(super) fn evict_all(&mut self, delivery: &mut Delivery, failure: &Error) {
+        for id in Vec::from_iter(self.attached.keys().copied()) {
+            self.evict(delivery, id, failure.clone());
+        }
+    }
+
     /// Ends backoffs and leases whose time is over.
     pub(super) fn expire_leases(&mut self, scope: &Scope, delivery: &mut Delivery) {
         for id in delivery.tick(scope.now_ms()) {

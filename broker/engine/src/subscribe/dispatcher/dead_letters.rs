@@ -16,7 +16,6 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use weir_core::delivery::Delivery;
-use weir_core::machine::metadata::state::Conditions;
 use weir_core::machine::partition::cursor::Failed;
 use weir_records::Compression;
 
@@ -254,9 +253,7 @@ fn are_held(scope: &Scope) -> bool {
 /// Returns true for a temporary queue that is being deleted, whether or not it owes dead letters.
 fn is_ending(scope: &Scope) -> bool {
     let meta = scope.engine.view.metadata();
-    let queue = meta.subscription_by_id(scope.subscription).filter(|queue| queue.owner().is_some());
-    let closing = queue.and_then(|queue| queue.closing.as_ref());
-    closing.is_some_and(|closing| closing.conditions == Conditions::default())
+    meta.subscription_by_id(scope.subscription).is_some_and(|queue| queue.is_ending)
 }
 
 fn drop_message(scope: &Scope, delivery: &mut Delivery, acks: &mut AckWriter, offset: u64) {

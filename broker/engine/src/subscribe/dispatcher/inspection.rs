@@ -6,12 +6,16 @@ use std::time::Duration;
 use weir_core::delivery::Delivery;
 use weir_core::machine::metadata::state::{Conditions, Obstacle};
 
+/// What the consumers of a deleted subscription are told.
+pub(super) fn deleted() -> Error {
+    Error::new(ErrorKind::UnknownSubscription, "the subscription was deleted")
+}
+
 /// Refuses a consumer while the deletion of its subscription is being decided, or has happened.
 pub(super) fn check_open(scope: &Scope) -> Result<(), Error> {
     let meta = scope.engine.view.metadata();
-    let Some(found) = meta.subscription_by_id(scope.subscription) else {
-        return Err(Error::new(ErrorKind::UnknownSubscription, "the subscription was deleted"));
-    };
+    let found = meta.subscription_by_id(scope.subscription).filter(|found| !found.is_ending);
+    let found = found.ok_or_else(deleted)?;
     if found.open_closing().is_some() {
         let text = "the brokers are deciding whether to delete the subscription; retry";
         return Err(Error::new(ErrorKind::Starting, text));

@@ -73,7 +73,11 @@ async fn declare(client: &Client, name: &str, declare: &QueueDeclare<'_>) -> Res
                 let spec = arguments.declared.spec(&client.full_name(name)?)?;
                 let created =
                     client.queues().declare(&client.session, &client.ownership, spec).await;
-                (created.map_err(|error| explain(client, name, error))?, true)
+                match created {
+                    // RabbitMQ has no text for a queue that stays for its dead letters.
+                    Err(error) if error.kind == ErrorKind::Locked => return Err(error.into()),
+                    created => (created.map_err(|error| explain(client, name, error))?, true),
+                }
             }
         };
         if let Some(declared) = queue.declared() {

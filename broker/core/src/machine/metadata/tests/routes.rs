@@ -67,11 +67,14 @@ fn a_topic_is_delayed_if_every_way_to_it_passes_a_delaying_exchange() {
     ]);
     let message = Routed { keys: &[""], headers: &[] };
     let delayed = Way { delays: true, ..Way::default() };
-    assert_eq!(state.routes.route("default/front", message), [("default/q", delayed)].into());
+    assert_eq!(
+        state.routes.route("default/front", message, |_| false),
+        [("default/q", delayed)].into()
+    );
 
     apply(&mut state, link("front", "back")).unwrap();
     assert_eq!(
-        state.routes.route("default/front", message),
+        state.routes.route("default/front", message, |_| false),
         [("default/q", Way::default())].into()
     );
 }
@@ -103,7 +106,8 @@ fn headers_match_as_in_rabbitmq() {
         let arguments = all.map(|(name, value)| argument(name, value)).collect();
         let state =
             after([CommandKind::Bind(Binding { arguments, ..binding("amq.match", "k", "q") })]);
-        let topics = state.routes.route("default/amq.match", Routed { keys: &[""], headers });
+        let topics =
+            state.routes.route("default/amq.match", Routed { keys: &[""], headers }, |_| false);
         assert_eq!(topics.len() == 1, expected, "{mode:?} {conditions:?}");
     }
 }
@@ -362,7 +366,7 @@ proptest! {
             prop_assert!(bindings.eq(BTreeSet::<&Binding>::from_iter(&model.bindings)));
             let keys = Vec::from_iter(keys.iter().map(String::as_str));
             for source in model.exchanges.keys() {
-                let routed = state.routes.route(source, Routed { keys: &keys, headers: &[] });
+                let routed = state.routes.route(source, Routed { keys: &keys, headers: &[] }, |_| false);
                 let without = |ignored| model.route(source, &keys, ignored, &mut BTreeSet::new());
                 let required = routed.iter().filter(|(_, way)| !way.is_optional).map(|(name, _)| *name);
                 prop_assert_eq!(BTreeSet::from_iter(required), without(&model.of_readers));

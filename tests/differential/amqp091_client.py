@@ -1,6 +1,7 @@
 """A client of AMQP 0-9-1 without threads or timers, which notes all that it receives."""
 
 import itertools
+from collections import Counter
 from typing import Any, NamedTuple
 
 import wire
@@ -147,9 +148,9 @@ class Channel:
         self._settled_in_transaction.clear()
         return self._refusal(method) or self.synchronize()
 
-    def owed_queues(self) -> set[str]:
-        """The queues to which messages return if the channel closes."""
-        return set((self.held | self._settled_in_transaction).values())
+    def owed_queues(self) -> Counter[str]:
+        """The queues to which messages return if the channel closes, with the number of these messages."""
+        return Counter((self.held | self._settled_in_transaction).values())
 
     def requeue_all(self) -> None:
         if self._name == "tx":

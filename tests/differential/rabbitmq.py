@@ -2,7 +2,7 @@
 
 import itertools
 import os
-from collections import defaultdict
+from collections import Counter, defaultdict
 from typing import Any
 
 from amqp091_client import Channel, Refusal
@@ -123,6 +123,7 @@ class Run(Driver):
         self._numbers = itertools.count(1)
         self._has_priorities = False
         self._had_quorum_queue = False
+        self._has_intended_difference = False
         self._gets = 0
         self._is_busy = False
 
@@ -180,6 +181,9 @@ class Run(Driver):
         return self._is_busy
 
     def is_comparable(self) -> bool:
+        if self._has_intended_difference:
+            return False
+
         # Only RabbitMQ counts a failed delivery for the messages of a channel that an error has closed.
         closed = [channel for channel in self._channels.values() if not channel.is_open]
         if any("x-queue-type" in self._arguments.get(queue, {}) for each in closed for queue in each.owed_queues()):
@@ -305,8 +309,15 @@ class Run(Driver):
         return self._channel("tx").end_transaction(Tx.Rollback())
 
     def disconnect(self, client: str, abruptly: bool = False) -> None:
-        if client in self._channels:
-            self._channels.pop(client).disconnect(abruptly)
+        if client not in self._channels:
+            return
+
+        # Of several messages that were lost together, Weir lets none reach its delivery limit.
+        channel = self._channels.pop(client)
+        shared = [queue for queue, count in channel.owed_queues().items() if count > 1]
+        limited = [queue for queue in shared if "x-delivery-limit" in self._arguments.get(queue, {})]
+        self._has_intended_difference |= abruptly and bool(limited)
+        channel.disconnect(abruptly)
 
     def disconnect_all(self, restart: bool = False) -> None:
         # Without consumers, the messages that one client returns cannot reach another that is about to leave.
@@ -316,6 +327,13 @@ class Run(Driver):
         ]
         for consumer, channel in sorted(consumers, reverse=True):
             channel.cancel(consumer.queue)
+
+        # The messages of several channels can become dead letters at once, which Weir moves in the queue's order.
+        holders = Counter(queue for channel in self._open_channels() for queue in channel.owed_queues())
+        for queue, arguments in self._arguments.items():
+            has_limit = arguments.keys() & {"x-max-length", "x-max-length-bytes", "x-delivery-limit"}
+            if holders[queue] > 1 and has_limit and "x-dead-letter-exchange" in arguments:
+                self._has_intended_difference = True
 
         # Only RabbitMQ would count the closing of a channel as a failed delivery.
         if any("x-queue-type" in arguments for arguments in self._arguments.values()):

@@ -212,7 +212,7 @@ fn dead_letters_wait_at_their_only_target_also_if_a_reader_has_bound_it() {
         rig.publish("q", &vec![Record::default(); 3]).await.unwrap();
 
         assert_eq!(rig.delete(&queue, Conditions::default()).await, Ok(()));
-        assert_eq!(rig.taken("target"), Some(1));
+        assert_eq!((rig.taken("q"), rig.taken("target")), (None, Some(1)));
         sleep(400_000).await;
         assert_eq!(rig.taken("target"), Some(3));
     });

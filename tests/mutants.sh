@@ -304,6 +304,7 @@ mutate "deletion: a checkpoint lacks the ranges" core/tests::deletions:: $metada
 mutate "deletion: a replica in a range remains" scenarios/only_a_range $core/node/replicas.rs 'changed.extend(self.groups.range(ids.clone()).map(|(id, _)| id));' ''
 
 sizes=$core/node/memory_topics.rs
+mutate "a deposed leader delivers until its next tick" engine/a_deposed_leader $dispatcher.rs 'if at.serving() != Some(scope.term) {' 'if false {'
 mutate "closing: the vote on an earlier attempt counts" core/tests::closing:: $metadata/closing.rs 'open.attempt == vote.attempt' 'open.attempt >= vote.attempt'
 mutate "queues: waiting dead letters keep others out" engine/queues::tests::dead_letters $core/node/requests.rs 'dead_letters().is_none_or(exceeds)' 'dead_letters().is_none_or(|_| true)'
 mutate "queues: any number of waiting dead letters is free" engine/queues::tests::dead_letters $core/replica/backlog.rs 'dead_letters.min(quota.messages)' 'dead_letters'

@@ -653,6 +653,12 @@ impl Dispatcher {
         }
         let first = delivery.next();
         let mut more = ahead.fill(scope, delivery, acks, unreadable, at).await?;
+        // A follower's log grows too, by messages that the new leader delivers. The next tick ends
+        // this dispatcher.
+        if at.serving() != Some(scope.term) {
+            return Ok((false, 0));
+        }
+
         let end = at.tail.stable_offset();
         let sifts = limits.sift(scope, delivery, acks, ahead, at).await?;
         let is_asked = !self.questions.is_idle();

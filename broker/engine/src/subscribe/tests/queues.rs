@@ -4,6 +4,7 @@ use super::leases::received;
 use super::limits::{Rig, empty, quota};
 use super::*;
 use crate::subscribe::outlet::Inlet;
+use crate::subscribe::response::Content;
 use crate::subscribe::{Consumer, Standing};
 use weir_core::machine::metadata::state::Queue;
 
@@ -50,6 +51,26 @@ fn a_burst_overflows_only_after_a_waiting_consumer_is_served() {
             });
         }
     }
+}
+
+#[test]
+fn a_deposed_leader_delivers_nothing_before_its_next_tick() {
+    run(&Arc::default(), 1, async |rig| {
+        rig.declare(Queue::default(), |_| ()).await;
+        let (consumer, mut inlet) = rig.consume("c", false).await.unwrap();
+        rig.publish(2, empty).await.unwrap();
+        assert_eq!(offsets(&mut inlet).await, [0]);
+        // After a tick, the credit does not cause another one.
+        consumer.update(Update::default()).await;
+        sleep(1).await;
+
+        let view = &rig.engine.view;
+        view.set_leader(view.metadata().group_of("default/s", 0).unwrap(), None, None);
+        consumer.update(credit()).await;
+        while let Ok(sent) = inlet.recv().await.unwrap() {
+            assert!(!matches!(sent.response.content, Content::Messages(_)));
+        }
+    });
 }
 
 #[test]

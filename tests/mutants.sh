@@ -148,6 +148,7 @@ mutate "a drain is lost with the broker's disk" core/metadata:: $core/machine/me
         };'
 mutate "a record of a newer version is skipped" core/machine:: $core/features.rs 'if self <= supported {' 'if self <= supported || true {'
 mutate "a record of a newer version is written before all brokers know it" scenarios/a_newer_version $core/machine/metadata/command.rs 'self.kind.is_some() && self.required_level() <= level' 'self.kind.is_some()'
+mutate "a transfer leaves its partition quiescent" scenarios/can_be_transferred $core/node/maintenance.rs 'self.wake(id); // only an awake' '// only an awake'
 mutate "heartbeats wait for the disk" scenarios/announces_quiescence $core/replica/mod.rs 'message.term <= self.term_synced,' 'false,'
 mutate "replicas that are far behind share what the disks leave" core/catch_up:: $core/node/catch_up.rs 'f.group == first.group || !self.lags(f.group),' 'f.group == first.group || true,'
 mutate "the first replicas of a group are forgotten at its reassignment" scenarios/reassigned_before $core/machine/metadata/topics.rs 'assignment.founders.clone_from(&assignment.replicas);' ''

@@ -375,6 +375,14 @@ impl World {
         self.hosts.get_mut(&id)?.node.as_mut()
     }
 
+    /// Asks the partition's leader, if it has one, to transfer its leadership.
+    pub fn transfer_leadership(&mut self, to: BrokerId) {
+        let group = self.group();
+        if let Some(node) = self.leader_of(group).and_then(|leader| self.node(leader)) {
+            node.transfer_leadership(group, to);
+        }
+    }
+
     fn run_disk(&mut self, id: BrokerId) {
         let now = self.now;
         let host = self.hosts.get_mut(&id).expect("a host");

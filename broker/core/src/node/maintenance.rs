@@ -184,6 +184,7 @@ impl Node {
 impl Node {
     /// Begins to transfer the leadership of a group to the replica of another broker.
     pub fn transfer_leadership(&mut self, id: RaftGroupId, to: BrokerId) {
+        self.wake(id); // only an awake group sends the request, and gives it up in time
         let replicas = self.meta.assignment(id).map_or(&[][..], |assignment| &assignment.replicas);
         let replica = replicas.iter().find(|replica| replica.broker == to.0);
         if let Some((group, replica)) = self.groups.get_mut(&id).zip(replica) {

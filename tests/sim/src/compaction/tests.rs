@@ -201,10 +201,7 @@ fn a_replica_that_is_built_from_changing_leaders_has_no_deleted_key() {
         world.lose_volume(followers[1]);
         world.read_ms = 150;
         for turn in 0..30 {
-            let (to, group) = ([followers[0], cleaned][turn % 2], world.group());
-            if let Some(node) = world.leader_of(group).and_then(|leader| world.node(leader)) {
-                node.transfer_leadership(group, to);
-            }
+            world.transfer_leadership([followers[0], cleaned][turn % 2]);
             world.run(250, Faults::None);
         }
         world.check_after_removals();

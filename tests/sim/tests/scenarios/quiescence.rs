@@ -50,6 +50,16 @@ fn an_idle_partition_sends_nothing_and_accepts_the_next_message_at_once() {
 }
 
 #[test]
+fn the_leadership_of_a_quiescent_partition_can_be_transferred() {
+    let (mut world, leader) = asleep(0);
+    let claim = world.claims()[0];
+    let to = world.sleepers().into_iter().find(|broker| *broker != leader).unwrap();
+
+    world.transfer_leadership(to);
+    until_replaced(&mut world, claim, "after a transfer");
+}
+
+#[test]
 fn a_leader_lost_while_its_partition_is_quiescent_is_replaced_as_soon_as_any() {
     for seed in 0..30 {
         let (mut world, leader) = asleep(seed);

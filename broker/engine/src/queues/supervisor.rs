@@ -75,12 +75,12 @@ impl Queues {
             }
             if reviewed.replace(meta.version) != Some(meta.version) || round == 0 {
                 self.owners.review(|id, name| end_of(&meta, id, name));
-                let orphans = meta.subscriptions.values().filter(|queue| self.is_orphan(queue));
+                let orphans = self.owned_here(&meta).filter(|queue| self.is_orphan(queue));
                 let orphans = orphans.filter(|queue| under_way.insert(queue.id));
                 ended.extend(orphans.map(|queue| (queue, End::Orphaned)));
             }
             if round % ENDING_INTERVALS == 0 {
-                let ending = meta.subscriptions.values().filter(|queue| self.ends_here(queue));
+                let ending = self.owned_here(&meta).filter(|queue| queue.is_ending);
                 let ending = ending.filter(|queue| under_way.insert(queue.id));
                 ended.extend(ending.map(|queue| (queue, End::Postponed)));
             }
@@ -179,15 +179,15 @@ impl Queues {
             && self.is_silent(broker, SILENCE_MS_MAX).await
     }
 
-    fn is_orphan(&self, queue: &Subscription) -> bool {
+    /// The temporary queues that connections to this broker have declared.
+    fn owned_here<'a>(&self, meta: &'a Metadata) -> impl Iterator<Item = &'a Subscription> {
         let here = self.engine.view.broker.0;
-        let has_left = |owner: Owner| owner.broker == here && !self.owners.is_open(owner);
-        !queue.is_ending && queue.owner().is_some_and(has_left)
+        let is_here = move |owner: Owner| owner.broker == here;
+        meta.subscriptions.values().filter(move |queue| queue.owner().is_some_and(is_here))
     }
 
-    fn ends_here(&self, queue: &Subscription) -> bool {
-        let here = self.engine.view.broker.0;
-        queue.is_ending && queue.owner().is_some_and(|owner| owner.broker == here)
+    fn is_orphan(&self, queue: &Subscription) -> bool {
+        !queue.is_ending && queue.owner().is_some_and(|owner| !self.owners.is_open(owner))
     }
 
     /// Tells the owner of a full queue.

@@ -29,6 +29,15 @@ impl Rig {
         self.declare("q", adjust).await
     }
 
+    /// Takes the leader from a queue, and returns a function that gives it back.
+    fn depose(&self, queue: &str) -> impl FnOnce() {
+        let view = &self.broker.engine.view;
+        let group = view.metadata().group_of(&full(queue), 0).unwrap();
+        let term = view.partition(group).unwrap().serving().unwrap();
+        view.set_leader(group, None, None);
+        move || view.set_leader(group, Some((term, view.broker)), Some(term))
+    }
+
     async fn consume(&self, queue: &str) -> Option<impl Sized + use<>> {
         self.consume_as(&Session::default(), queue).await
     }
@@ -233,21 +242,18 @@ fn a_dead_letter_that_waits_at_one_target_is_not_stored_there_again_for_another(
         };
         let queue = rig.declare("q", adjust).await;
 
-        let view = &rig.broker.engine.view;
-        let group = view.metadata().group_of("default/other", 0).unwrap();
-        let term = view.partition(group).unwrap().serving().unwrap();
-        view.set_leader(group, None, None);
+        let elect = rig.depose("other");
         rig.publish("target", &[Record::default()]).await.unwrap();
         let mut record = Record::default();
         record.set_header(dead_history::ROUTING_KEY, "target");
         record.set_header(dead_history::CC, "\tother");
         rig.publish("q", &[record]).await.unwrap();
 
-        let elect = async {
+        let election = async {
             sleep(4_000).await;
-            view.set_leader(group, Some((term, view.broker)), Some(term));
+            elect();
         };
-        let (deleted, ()) = tokio::join!(rig.delete(&queue, Conditions::default()), elect);
+        let (deleted, ()) = tokio::join!(rig.delete(&queue, Conditions::default()), election);
         sleep(60_000).await;
         assert_eq!((deleted, rig.taken("target"), rig.taken("other")), (Ok(()), Some(2), Some(1)));
     });
@@ -269,15 +275,12 @@ fn a_temporary_queue_keeps_its_dead_letters_while_their_target_has_no_leader() {
             let owner = Rig { broker: rig.broker.clone(), ownership: queues.open().unwrap() };
             let queue = owner.declare_expiring(true).await;
 
-            let view = &rig.broker.engine.view;
-            let group = view.metadata().group_of("default/target", 0).unwrap();
-            let term = view.partition(group).unwrap().serving().unwrap();
-            view.set_leader(group, None, None);
+            let elect = rig.depose("target");
             rig.publish("q", &vec![Record::default(); 3]).await.unwrap();
             sleep(100).await;
             let _consumer = rig.consume_as(&queue.session, "q").await.unwrap();
-            let own_group = view.metadata().group_of("default/q", 0).unwrap();
-            let key = (own_group, SubscriptionId(queue.subscription.id));
+            let group = rig.broker.engine.view.metadata().group_of("default/q", 0).unwrap();
+            let key = (group, SubscriptionId(queue.subscription.id));
             sleep(1_000).await;
             assert_eq!(rig.broker.engine.consumer_counts.consumers(key), 1);
 
@@ -295,7 +298,7 @@ fn a_temporary_queue_keeps_its_dead_letters_while_their_target_has_no_leader() {
             let refused = queues.declare(&session, &rig.ownership, again).await.unwrap_err();
             assert_eq!(refused.kind, ErrorKind::Locked, "{end:?}");
 
-            view.set_leader(group, Some((term, view.broker)), Some(term));
+            elect();
             sleep(60_000).await;
             assert_eq!((rig.taken("q"), rig.taken("target")), (None, Some(3)), "{end:?}");
         });
@@ -333,8 +336,7 @@ fn an_exchange_that_ends_with_a_temporary_queue_first_routes_its_dead_letters() 
 fn a_queue_with_dead_letters_is_not_deleted_without_its_leader() {
     run(1, async |rig| {
         let queue = rig.declare_expiring(false).await;
-        let view = &rig.broker.engine.view;
-        view.set_leader(view.metadata().group_of("default/q", 0).unwrap(), None, None);
+        let _elect = rig.depose("q");
 
         assert_eq!(rig.delete(&queue, Conditions::default()).await, Err(ErrorKind::NoAnswer));
         assert!(rig.taken("q").is_some());

@@ -318,6 +318,7 @@ mutate "closing: the only target of a temporary queue misses its dead letters" e
 mutate "closing: a retry ignores that its dead letter was scheduled" engine/queues::tests::deletion broker/engine/src/subscribe/dead_letter.rs 'if !is_tried {' 'if true {'
 mutate "closing: a deletion gives up refused dead letters" engine/queues::tests::deletion broker/engine/src/queues/delete.rs 'if queue.owner().is_none() {' 'if false {'
 mutate "closing: a temporary queue is deleted while its target has no leader" engine/queues::tests::deletion broker/engine/src/queues/delete.rs 'for its dead letters"); return Ok(());' 'for its dead letters");'
+mutate "closing: a lookup gives up an ending queue" engine/queues::tests::deletion:: broker/engine/src/queues/declare.rs 'if queue.is_ending {' 'if false {'
 mutate "closing: an exchange routes to an ending queue" core/tests::closing:: $metadata/routing.rs '!is_ending(&binding.destination)' '!is_ending("")'
 mutate "closing: a busy queue is never sealed" engine/queues::tests::deletion broker/engine/src/subscribe/votes.rs 'is_late && is_requested &&' 'false && is_requested &&'
 mutate "closing: delayed messages do not count" engine/queues::tests::deletion $metadata/closing.rs '[groups, schedule].concat()' '[groups, &schedule[..0]].concat()'

@@ -62,8 +62,8 @@ fn locked(name: &str) -> Error {
 
 fn still_ending(name: &str) -> Error {
     let text = format!(
-        "the deleted queue {name} still has dead letters that their target does not take; retry, \
-         use another name, or discard them with `weir topic delete`"
+        "the deleted queue {name} may have dead letters that cannot be moved now; retry, use \
+         another name, or discard them with `weir topic delete`"
     );
     Error::new(ErrorKind::Locked, text)
 }
@@ -100,19 +100,21 @@ impl Queues {
     /// Deletes a temporary queue, or fails if its connection still has it.
     async fn remove_if_ended(&self, queue: &Subscription, owner: Owner) -> Result<(), Error> {
         let Subscription { name, id, .. } = queue;
+        // It only waits for its dead letters, which a pause of its broker must not lose.
+        if queue.is_ending {
+            // The supervisor repeats the attempts, so that clients which retry cause no writes.
+            let obstacle = queue.closing.as_ref().map(|closing| closing.obstacle());
+            let is_blocked = obstacle == Some(Obstacle::DeadLetters);
+            return if is_blocked { Ok(()) } else { self.remove(name, *id).await };
+        }
+
         let broker = BrokerId(owner.broker);
         let is_here = broker == self.engine.view.broker;
         if !is_here && visibility::is_unreachable(&self.engine, broker).await {
             return self.give_up(name, *id).await;
         }
 
-        // The supervisor repeats the attempts, so that clients which retry cause no writes.
-        let obstacle = queue.closing.as_ref().map(|closing| closing.obstacle());
-        if queue.is_ending && obstacle == Some(Obstacle::DeadLetters) {
-            return Ok(());
-        }
-
-        let has_ended = queue.is_ending || is_here && !self.owners.is_open(owner);
+        let has_ended = is_here && !self.owners.is_open(owner);
         if has_ended { self.remove(name, *id).await } else { Err(locked(name)) }
     }
 

@@ -306,6 +306,28 @@ fn a_temporary_queue_keeps_its_dead_letters_while_their_target_has_no_leader() {
 }
 
 #[test]
+fn no_lookup_discards_the_dead_letters_of_an_ended_queue_whose_broker_is_silent() {
+    run(1, async |rig| {
+        let (queues, session) = (&rig.broker.queues, Session::default());
+        rig.declare("target", |_| ()).await;
+        let mut ownership = queues.open().unwrap();
+        ownership.owner.broker = 99;
+        let owner = Rig { broker: rig.broker.clone(), ownership };
+        owner.declare_expiring(true).await;
+
+        let elect = rig.depose("target");
+        rig.publish("q", &vec![Record::default(); 3]).await.unwrap();
+        queues.release(owner.ownership).await;
+        let found = queues.find(&session, &rig.ownership, Action::Describe, "default/q").await;
+        assert!(found.unwrap().is_none());
+
+        elect();
+        sleep(60_000).await;
+        assert_eq!(rig.taken("target"), Some(3));
+    });
+}
+
+#[test]
 fn an_exchange_that_ends_with_a_temporary_queue_first_routes_its_dead_letters() {
     run(1, async |rig| {
         let (queues, session) = (&rig.broker.queues, Session::default());

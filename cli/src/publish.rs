@@ -71,8 +71,7 @@ pub(crate) struct Publish {
     /// output has the arguments of `weir scheduled cancel` for each message.
     #[arg(long, value_parser = args::delay, allow_hyphen_values = true)]
     delay: Option<Duration>,
-    /// Let each message expire this long after it is due, such as 10m. Exclusive and failover
-    /// subscriptions ignore this unless they have a `messageTtl`.
+    /// Let each message expire this long after it is due, such as 10m.
     #[arg(long, value_parser = args::lifetime, allow_hyphen_values = true)]
     expires_in: Option<Duration>,
 }

@@ -100,7 +100,7 @@ impl Queues {
     /// Deletes a temporary queue, or fails if its connection still has it.
     async fn remove_if_ended(&self, queue: &Subscription, owner: Owner) -> Result<(), Error> {
         let Subscription { name, id, .. } = queue;
-        // It only waits for its dead letters, which a pause of its broker must not lose.
+        // It only waits for its dead letters, which a short pause of its broker must not lose.
         if queue.is_ending {
             // The supervisor repeats the attempts, so that clients which retry cause no writes.
             let obstacle = queue.closing.as_ref().map(|closing| closing.obstacle());

@@ -35,8 +35,7 @@ pub const BATCH: &str = "weir-dead-batch-records";
 
 pub use weir_filter::routing::ONLY_FOR;
 
-/// Header with the time at which a message expires, in decimal ms since the epoch. Subscriptions
-/// that deliver whole batches ignore it.
+/// Header with the time at which a message expires, in decimal ms since the epoch.
 pub const EXPIRES: &str = "weir-expires-ms";
 /// Header with the ids of the subscriptions whose limits have moved a message since a consumer last
 /// decided about it, each followed by a comma.

@@ -288,6 +288,7 @@ mutate "transaction: a reservation overtakes its key" core/delivery:: $core/deli
 mutate "suspects are delivered together" core/delivery:: $core/delivery/suspects.rs 'consumer.gate == Gate::Removed' 'consumer.gate != Gate::Removed'
 mutate "an overflow is forgotten at a failover" core/delivery:: $cursor 'cursor.set_removal(removed.offset, removed.removal());' 'let _ = removed;'
 mutate "queue: a crash forgets the deliveries" core/replica::deliveries $core/replica/deliveries.rs 'set.term = mark.term;' 'set.term = 0;'
+mutate "succession: a rival goes unnoticed" engine/subscribe::tests::queues broker/engine/src/subscribe/dispatcher/succession.rs 'self.has_rival |= !is_passive &&' 'self.has_rival |= false &&'
 mutate "queue: a checkpoint forgets the active consumer" core/machine::partition:: $cursor 'cursor.active_consumer = r.active_consumer;' ''
 mutate "a lifetime runs behind an open transaction" core/machine::partition:: $core/machine/partition/mod.rs 'if control.dates_visibility {' 'if false {'
 mutate "queue: its position waits for a tick" scenarios/a_queue_has_its_position $core/node/mod.rs 'self.start_queue(id);' ''

@@ -3,7 +3,7 @@
 
 use super::consumers::{ConsumerId, ExclusiveConflict, Precedence, Sharing};
 use super::window::{Slot, State};
-use super::{Delivery, PRIORITY_AHEAD};
+use super::{Delivery, Mode, PRIORITY_AHEAD};
 use crate::machine::partition::cursor::OffsetRange;
 use std::collections::BTreeSet;
 
@@ -79,7 +79,8 @@ impl Delivery {
     /// Name of the consumer that has the turn or must be alone.
     pub fn active_consumer(&self) -> Option<&str> {
         let (_, first) = self.consumers.listening().find(|(_, one)| one.is_subscribed())?;
-        (first.precedence.sharing != Sharing::Freely).then_some(&first.name)
+        let is_sole = matches!(self.policy.mode, Mode::Exclusive | Mode::Failover);
+        (is_sole || first.precedence.sharing != Sharing::Freely).then_some(&first.name)
     }
 
     /// Number of the consumers that are not cancelled.

@@ -458,7 +458,7 @@ impl Dispatcher {
     }
 
     fn handle(&mut self, command: ConsumerCommand) {
-        let Some(command) = self.active.admit(command) else { return };
+        let Some(command) = self.active.admit(command, &self.delivery) else { return };
         let Self { scope, delivery, consumers, acks, .. } = self;
         match command {
             ConsumerCommand::Attach { name, caller, messages, standing, mut out, reply } => {

@@ -1,4 +1,4 @@
-//! What the leader of a queue records for its successor, and learns from its predecessor.
+//! What the leader of a partition records for its successor, and learns from its predecessor.
 
 use super::acks::propose;
 use super::command::ConsumerCommand;
@@ -14,11 +14,14 @@ use weir_core::entry::{CursorUpdate, DeliveredMark};
 /// Time for which other consumers wait until the active one of the previous leader has attached.
 const RETURNS_WITHIN: Duration = Duration::from_secs(3);
 
-/// Keeps a queue's single active or exclusive consumer through a change of its leader. The first
-/// consumer to attach has that role, so the others attach only after it.
+/// Keeps the single active or exclusive consumer through a change of leader. The first consumer to
+/// attach has that role, so the others attach only after it.
 pub(super) struct ActiveConsumer {
     /// hash of its name as the log has it; 0 for none
     recorded: u64,
+    /// Whether another consumer has asked for its role. Outside queues, it is recorded only then,
+    /// so that a lone consumer causes no write, and its replacement does not wait for it.
+    has_rival: bool,
     /// set until it has attached here, or its time is over
     expected_until: Option<Instant>,
     /// attachments of other consumers, in the order of their arrival
@@ -34,7 +37,7 @@ impl ActiveConsumer {
     pub(super) fn new(delivery: &Delivery) -> Self {
         let recorded = delivery.cursor().active_consumer();
         let expected_until = (recorded != 0).then(|| Instant::now() + RETURNS_WITHIN);
-        Self { recorded, expected_until, deferred: Vec::new() }
+        Self { recorded, has_rival: recorded != 0, expected_until, deferred: Vec::new() }
     }
 
     /// Returns true while the consumers of the previous leader are not all attached.
@@ -43,13 +46,24 @@ impl ActiveConsumer {
     }
 
     /// Returns a command, unless it attaches a consumer that must wait.
-    pub(super) fn admit(&mut self, command: ConsumerCommand) -> Option<ConsumerCommand> {
-        if self.expected_until.is_some()
-            && let ConsumerCommand::Attach { name, standing, .. } = &command
-        {
+    pub(super) fn admit(
+        &mut self,
+        command: ConsumerCommand,
+        delivery: &Delivery,
+    ) -> Option<ConsumerCommand> {
+        let (name, is_passive) = match &command {
+            ConsumerCommand::Attach { name, standing, .. } => (name, standing.is_passive),
+            ConsumerCommand::Pull { name, .. } | ConsumerCommand::Probe { name, .. } => {
+                (name, false)
+            }
+            _ => return Some(command),
+        };
+        self.has_rival |= !is_passive && delivery.active_consumer().is_some_and(|own| own != name);
+
+        if self.expected_until.is_some() {
             if name_hash(name) == self.recorded {
                 self.expected_until = None;
-            } else if !standing.is_passive && self.deferred.len() < CONSUMERS_MAX {
+            } else if !is_passive && self.deferred.len() < CONSUMERS_MAX {
                 self.deferred.push(command);
                 return None;
             }
@@ -60,7 +74,17 @@ impl ActiveConsumer {
     /// Returns the attachments that need not wait any longer.
     pub(super) fn take_due(&mut self) -> Vec<ConsumerCommand> {
         self.expected_until.take_if(|until| *until <= Instant::now());
-        if self.expected_until.is_some() { Vec::new() } else { std::mem::take(&mut self.deferred) }
+        if self.expected_until.is_some() {
+            return Vec::new();
+        }
+
+        // A pull that was given up would keep the role for a whole deadline.
+        self.deferred.retain(|command| match command {
+            ConsumerCommand::Pull { reply, .. } => !reply.is_closed(),
+            ConsumerCommand::Probe { probe, .. } => !probe.reply.is_closed(),
+            _ => true,
+        });
+        std::mem::take(&mut self.deferred)
     }
 
     /// Records a change of the consumer. Returns false if it must not receive messages yet.
@@ -69,7 +93,7 @@ impl ActiveConsumer {
         scope: &Scope,
         delivery: &Delivery,
     ) -> Result<bool, Error> {
-        if scope.queue.is_none() || self.is_expected() {
+        if scope.queue.is_none() && !self.has_rival || self.is_expected() {
             return Ok(true);
         }
         let current = delivery.active_consumer().map_or(0, name_hash);

@@ -175,3 +175,46 @@ fn the_active_consumer_keeps_its_role_under_the_next_leader_if_it_returns() {
         });
     }
 }
+
+#[test]
+fn the_consumer_of_an_ordered_subscription_keeps_its_role_against_a_rival() {
+    for (mode, refusal) in [(Mode::Failover, None), (Mode::Exclusive, Some(&ErrorKind::Exclusive))]
+    {
+        let store = Arc::default();
+        run(&store, 1, async |rig| {
+            rig.subscribe("s", |spec| spec.mode = mode.into()).await;
+            let _active = rig.consume("active", false).await.unwrap();
+            let rival = rig.consume("rival", false).await;
+            assert_eq!(rival.as_ref().err(), refusal);
+            sleep(500).await;
+        });
+        run(&store, 9_000, async |rig| {
+            let (rival, active) = tokio::join!(rig.consume("rival", false), async {
+                sleep(1_000).await;
+                rig.consume("active", false).await
+            });
+            let (_active, mut inlet) = active.unwrap();
+            assert_eq!(rival.as_ref().err(), refusal);
+
+            rig.publish(1, empty).await.unwrap();
+            assert_eq!(offsets(&mut inlet).await, [0]);
+        });
+    }
+}
+
+#[test]
+fn the_next_leader_does_not_wait_for_a_consumer_that_had_no_rival() {
+    let store = Arc::default();
+    run(&store, 1, async |rig| {
+        rig.subscribe("s", |spec| spec.mode = Mode::Exclusive.into()).await;
+        let _lone = rig.consume("lone", false).await.unwrap();
+        sleep(500).await;
+    });
+    run(&store, 9_000, async |rig| {
+        let (replacement, lone) = tokio::join!(rig.consume("replacement", false), async {
+            sleep(1_000).await;
+            rig.consume("lone", false).await
+        });
+        assert_eq!((replacement.is_ok(), lone.err()), (true, Some(ErrorKind::Exclusive)));
+    });
+}

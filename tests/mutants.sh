@@ -110,7 +110,7 @@ mutate "retention above the smallest cursor" scenarios/retention_keeps_what $cor
 mutate "positions of redrives hold back retention of dead letters" scenarios/retention_keeps_what $core/node/maintenance.rs 'positions.filter(|(id, _)| holds(*id))' 'positions'
 mutate "scheduled messages are removed before it is known which were published" core/retention:: $core/replica/retention.rs 'is_queue && keep_from.is_some()' 'is_queue'
 mutate "a checkpoint whose response was lost is not sent again" scenarios/is_sent_again $core/replica/checkpoint.rs 'self.raft.report_snapshot(id, SnapshotStatus::Failure);' ''
-mutate "a membership change that waits for a lost broker is not replaced" core/metadata:: $core/machine/metadata/plan.rs 'assignment.replicas.iter().any(|r| lost(r.broker))' 'assignment.replicas.iter().any(|r| lost(r.broker)) && false'
+mutate "a membership change that waits for a lost broker is not replaced" core/metadata:: $core/machine/metadata/moves.rs 'any(|r| is_lost(meta, r.broker))' 'any(|r| is_lost(meta, r.broker) && false)'
 mutate "a removed leader does not step down" scenarios/while_it_is_removed $core/replica/conf_change.rs 'if self.is_leader() && !votes {' 'if self.is_leader() && !votes && false {'
 mutate "partitions that are quiescent because of a silent broker are not woken" scenarios/a_leader_lost_while $core/node/mod.rs 'self.quiescence.wake_with(&mut self.groups, broker, silence as usize);' ''
 mutate "damage at the leader of a quiescent partition wakes no replica" scenarios/a_leader_lost_while $core/node/messages.rs 'self.controller.replace(group, replica);
@@ -140,6 +140,19 @@ mutate "a replica that cannot be opened is quarantined at once" scenarios/cannot
         self.out.opened.push(stored.group);' '        self.damaged.insert(stored.group, stored.replica);
         self.ops.push(WriteOp::Quarantine { group: stored.group, replica: stored.replica });
         self.out.opened.push(stored.group);'
+moves=$core/machine/metadata/moves.rs voters=$core/machine/metadata/voters.rs
+mutate "placement: new replicas go to silent brokers" core/metadata:: $core/machine/metadata/placement.rs '(b.is_avoided, in_rack(b),' '(in_rack(b),'
+mutate "placement: a move goes to a silent broker" core/metadata:: $moves '!b.is_avoided && (accepts_leaving' '(accepts_leaving'
+mutate "placement: a move that waits keeps its slot" core/metadata:: $moves 'group.is_joining(r) && is_stalled(r.broker)' 'group.is_joining(r) && false'
+mutate "placement: a move waits for an absent broker" core/metadata:: $moves 'Some(Outage::Absent | Outage::DiskFull)' 'Some(Outage::DiskFull)'
+mutate "placement: a move begins without a majority" core/metadata:: $moves 'group.is_settled() && self.has_majority(group) }' 'group.is_settled() }'
+mutate "placement: the spread over racks is not repaired" core/metadata:: $moves 'planner.spread_over_racks();' ''
+mutate "placement: balancing worsens the spread" core/metadata:: $moves '.filter(|(_, members)| keeps_spread(members))' ''
+mutate "placement: fewer replicas keep a silent broker" core/metadata:: $moves '(!self.runs(id.0), in_rack_of' '(false, in_rack_of'
+mutate "placement: the first five brokers vote" core/metadata:: $voters 'in_rack_of(meta, *id, &voters), !votes(*id))' '!votes(*id))'
+mutate "placement: one rack has half of the votes" core/metadata:: $voters 'voters.truncate(VOTERS_MIN);' ''
+mutate "placement: two of three brokers vote" core/metadata:: $voters '|| is_needed && has_data(id)' ''
+mutate "placement: voters leave although the others are down" core/membership:: $core/replica/membership.rs '2 * running > voters().count()' 'true'
 mutate "the only replica is replaced" scenarios/nothing_replaces $core/machine/metadata/plan.rs '.filter(|_| assignment.replicas.len() > 1)?;' '.filter(|_| !assignment.replicas.is_empty())?;'
 mutate "a replica is destroyed before its successor is requested" scenarios/is_kept_until $core/node/replicas.rs '            _ if self.held_replica(id).is_some() => return,' '            _ if self.damaged.contains_key(&id) => return,
             _ if self.held_replica(id).is_some() => self.destroy(id),'

@@ -7,6 +7,7 @@ use crate::machine::channel::ChannelMessage;
 use crate::machine::coordinator::requests::GroupOutcome;
 use crate::machine::coordinator::transactions::requests::{TransactionEvent, TransactionOutcome};
 use crate::machine::metadata::command::{Answer, MetadataError};
+use crate::machine::metadata::outages::Outages;
 use crate::machine::metadata::state::MetadataState;
 use crate::machine::partition::producer::SequenceError;
 use crate::storage::{StoreError, WriteOp};
@@ -331,6 +332,8 @@ pub struct Effects {
     pub startup: Option<Startup>,
     /// The brokers whose volumes are known to be rolled back, if they changed.
     pub rolled_back: Option<BTreeSet<BrokerId>>,
+    /// The brokers that are silent or have a full disk, if they changed.
+    pub outages: Option<Outages>,
     /// The newest known incarnation, if this broker's volume was rolled back and the others have
     /// all data without it. The broker must start again as a new one, without its data.
     pub start_without_data: Option<Incarnation>,

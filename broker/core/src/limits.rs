@@ -54,6 +54,8 @@ pub struct Limits {
     pub silence_ticks: u64,
     /// Ticks without a word from a broker after which what it led counts as without a leader.
     pub gone_ticks: u64,
+    /// Ticks without a word from a broker after which a move to it gets another target.
+    pub absent_ticks: u64,
     /// A broker whose clock differs from the median of all by more than this neither leads nor
     /// decides about retention, ms.
     pub clock_offset_ms_max: u64,
@@ -131,6 +133,7 @@ impl Default for Limits {
             ticked_max: 1_000,
             silence_ticks: 6,
             gone_ticks: 30,
+            absent_ticks: 1_200,
             clock_offset_ms_max: 10_000,
             behind_bytes_min: BEHIND_BYTES_MIN,
             fetch_bytes: 4 << 20,

@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::machine::metadata::command::{Command, Placement};
 use weir_core::machine::metadata::index::Metadata;
+use weir_core::machine::metadata::outages::Outages;
 use weir_core::machine::metadata::placement;
 use weir_core::machine::metadata::state::{Phase, Topic, TopicSpec};
 use weir_security::settings::Settings;
@@ -228,6 +229,7 @@ fn no_controller() -> Error {
 /// Chooses brokers for the partitions that a topic lacks.
 pub(crate) fn placements(
     meta: &Metadata,
+    outages: &Outages,
     name: &str,
     spec: &TopicSpec,
 ) -> Result<Vec<Placement>, Error> {
@@ -241,9 +243,10 @@ pub(crate) fn placements(
     }
 
     let placed = match spec.memory {
-        true => placement::place_in_memory(meta, name, spec.partitions)?,
+        true => placement::place_in_memory(meta, outages, name, spec.partitions)?,
         false => {
-            placement::place_topic(meta, meta.candidates(), name, spec.partitions, spec.replicas)?
+            let brokers = outages.mark(meta.candidates());
+            placement::place_topic(meta, brokers, name, spec.partitions, spec.replicas)?
         }
     };
     Ok(placed.iter().map(|p| Placement { brokers: p.iter().map(|b| b.0).collect() }).collect())

@@ -107,7 +107,8 @@ impl Engine {
     pub(crate) async fn create_topic_named(&self, name: &str, partitions: u32) -> Vec<RaftGroupId> {
         let (name, replicas) = (name.to_owned(), 1);
         let spec = TopicSpec { partitions, replicas, ..Default::default() };
-        let placements = placements(&self.view.metadata(), &name, &spec).unwrap();
+        let placements =
+            placements(&self.view.metadata(), &self.view.outages(), &name, &spec).unwrap();
         let change = ApplyTopic { name: name.clone(), spec, placements, ..Default::default() };
         self.propose(CommandKind::ApplyTopic(change)).await.unwrap();
         let meta = self.view.metadata();

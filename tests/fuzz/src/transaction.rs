@@ -122,7 +122,9 @@ impl Core {
         let mut meta = MetadataState::form("c", &[broker]);
         meta.apply(&topic("default/t", 1, TopicSpec::default())).expect("a valid topic");
         meta.feature_level = LEVEL_MAX.stored();
-        let create = CommandKind::CreateCoordinators(meta.place_coordinators(1).expect("a broker"));
+        let create = CommandKind::CreateCoordinators(
+            meta.place_coordinators(1, &Default::default()).expect("a broker"),
+        );
         meta.apply(&create.into()).expect("the first coordinators");
         let mut node = Single::new(1, &meta, Limits::default(), at(1));
         node.settle();

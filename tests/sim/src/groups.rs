@@ -32,7 +32,7 @@ impl World {
     /// Creates a cluster with a coordinator, whose log is short, and with a consumer group.
     pub fn with_consumer_group(seed: u64, brokers: u64) -> Self {
         let mut meta = first_state(brokers, 3, TopicSpec::default(), LEVEL_MAX);
-        let create = meta.place_coordinators(1).expect("enough brokers");
+        let create = meta.place_coordinators(1, &Default::default()).expect("enough brokers");
         meta.apply(&CommandKind::CreateCoordinators(create).into()).expect("a right command");
         let consumers = Consumers {
             coordinator: meta.coordinator_of(GROUP).expect("just made"),

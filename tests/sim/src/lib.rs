@@ -201,7 +201,13 @@ fn placed(meta: &MetadataState, name: &str, spec: TopicSpec) -> CommandKind {
 
 /// Limits that a few seconds of simulated traffic reach.
 fn small_limits() -> Limits {
-    Limits { checkpoint_bytes: 4_000, tail_bytes_max: 8_000, idle_ticks: 6, ..Default::default() }
+    Limits {
+        checkpoint_bytes: 4_000,
+        tail_bytes_max: 8_000,
+        idle_ticks: 6,
+        absent_ticks: 60,
+        ..Default::default()
+    }
 }
 
 impl World {
@@ -230,6 +236,16 @@ impl World {
             first_state_from(term, 5, 3, TopicSpec::default(), LEVEL_MAX),
             small_limits(),
         )
+    }
+
+    /// Creates a cluster with a broker for each letter, which is its rack. The replicas were placed
+    /// before the racks were known.
+    pub fn in_racks(seed: u64, racks: &str) -> Self {
+        let mut meta = first_state(racks.len() as u64, 3, TopicSpec::default(), LEVEL_MAX);
+        for (id, rack) in (1..).zip(racks.chars()) {
+            meta.brokers[&id].rack = rack.to_string();
+        }
+        Self::of(seed, meta, small_limits())
     }
 
     /// Creates a cluster with the given topic, replicated to all brokers, and the given limits.

@@ -4,6 +4,7 @@
 use crate::ids::{BrokerId, RaftGroupId, ReplicaId};
 use crate::machine::metadata::command::{Command, CommandKind, Settled};
 use crate::machine::metadata::index::Metadata;
+use crate::machine::metadata::outages::Outages;
 use crate::machine::metadata::plan;
 use crate::machine::metadata::state::MetadataState;
 use std::collections::BTreeMap;
@@ -32,6 +33,11 @@ impl Controller {
         self.damaged.insert(group, replica);
     }
 
+    /// The outages have changed, so an empty plan may not be empty any more.
+    pub(super) fn plan_again(&mut self) {
+        self.planned = None;
+    }
+
     /// Forgets reports that new metadata contains.
     pub(super) fn forget_recorded(&mut self, meta: &MetadataState) {
         self.settled.retain(|g, _| meta.assignment(*g).is_some_and(|a| !a.is_settled()));
@@ -41,7 +47,12 @@ impl Controller {
     }
 
     /// The commands to propose now. `starts` are those that record starts of brokers.
-    pub(super) fn commands(&mut self, meta: &Arc<Metadata>, starts: Vec<Command>) -> Vec<Command> {
+    pub(super) fn commands(
+        &mut self,
+        meta: &Arc<Metadata>,
+        outages: &Outages,
+        starts: Vec<Command>,
+    ) -> Vec<Command> {
         let settled = self.settled.iter().filter(|(group, epoch)| {
             meta.assignment(**group).is_some_and(|a| a.epoch == **epoch && !a.is_settled())
         });
@@ -56,7 +67,7 @@ impl Controller {
         if !reported.is_empty() || is_planned {
             return reported;
         }
-        let planned = plan::plan(meta);
+        let planned = plan::plan(meta, outages);
         self.planned = planned.is_empty().then(|| meta.clone());
         planned
     }

@@ -53,6 +53,7 @@ impl Node {
         if is_due(MEMBERSHIP_TICKS, tick) {
             self.compare_with_others();
             self.maintain_leaders();
+            self.observe_outages();
             self.run_controller();
             self.progress.observe(self.quiescence.awake(&self.groups), self.now.mono_ms);
             self.enforce_size_limits();
@@ -155,7 +156,7 @@ impl Node {
             return;
         }
         let starts = self.guard.unrecorded_starts(&self.meta);
-        let mut commands = self.controller.commands(&self.meta, starts);
+        let mut commands = self.controller.commands(&self.meta, &self.outages.current, starts);
         if self.ticks.is_multiple_of(PACE_TICKS) {
             let silence =
                 |b| if b == self.broker { 0 } else { self.liveness.silence(b, self.ticks) };

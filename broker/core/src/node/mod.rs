@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `rounds.rs`, `progress.rs` | group commit, and groups that commit nothing |
 //! | `liveness.rs`, `clocks.rs`, `sync_times.rs` | the other brokers: contact, clocks, disks |
+//! | `outages.rs` | the brokers that get no new replicas |
 //! | `quiescence.rs` | which replicas take part in ticks |
 //! | `disk_pressure.rs` | free space |
 //! | `catch_up.rs`, `pace.rs` | followers that are behind |
@@ -35,6 +36,7 @@ mod liveness;
 mod maintenance;
 mod memory_topics;
 mod messages;
+mod outages;
 mod pace;
 mod progress;
 mod quiescence;
@@ -123,6 +125,7 @@ pub struct Node {
     cleaner: Cleaner,
     clocks: Clocks,
     controller: Controller,
+    outages: outages::OutageWatch,
     disk: DiskPressure,
     guard: Guard,
     liveness: Liveness,
@@ -209,6 +212,7 @@ impl Node {
             cleaner: Cleaner::default(),
             clocks: Clocks::new(limits.clock_offset_ms_max),
             controller: Controller::default(),
+            outages: Default::default(),
             disk: DiskPressure::new(broker),
             guard,
             liveness: Liveness::new(&limits),

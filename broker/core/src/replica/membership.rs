@@ -60,7 +60,11 @@ pub fn next_step(
         .chain(remove.map(|id| (ConfChangeType::RemoveNode, id)))
         .collect();
     if !list.is_empty() {
-        return change(list);
+        // The present voters could commit a change after which no majority runs.
+        let leaving_leader = (!want_voters.contains(&me)).then_some(&me);
+        let voters = || want_voters.iter().chain(leaving_leader);
+        let running = voters().filter(|id| **id == me || caught_up(**id)).count();
+        return if 2 * running > voters().count() { change(list) } else { Step::Wait };
     }
     if want_voters.contains(&me) {
         return Step::Settled;
@@ -98,5 +102,16 @@ mod tests {
         assert_eq!(next_step(3, &conf(&[1, 2, 3], &[]), &[1, 2], &[], |_| false), Step::Wait);
         let removed = kinds(next_step(1, &conf(&[1, 2, 3], &[]), &[1, 2], &[], |_| true));
         assert_eq!(removed, vec![(ConfChangeType::RemoveNode, 3)]);
+    }
+
+    #[test]
+    fn no_voter_leaves_unless_a_majority_of_the_remaining_ones_runs() {
+        let five = conf(&[1, 2, 3, 4, 5], &[]);
+        for learners in [&[][..], &[2, 3]] {
+            let step =
+                |down: &[u64]| next_step(5, &five, &[1, 4, 5], learners, |id| !down.contains(&id));
+            assert_eq!(step(&[1, 4]), Step::Wait);
+            assert_eq!(kinds(step(&[1])).len(), 2);
+        }
     }
 }

@@ -21,6 +21,7 @@ use weir_core::machine::metadata::command::{
 };
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::names;
+use weir_core::machine::metadata::outages::Outages;
 use weir_core::machine::metadata::placement;
 use weir_core::machine::metadata::state::{self, MetadataState, Phase};
 use weir_security::{Action, Resource, Session};
@@ -57,12 +58,12 @@ fn drain(meta: &MetadataState, id: u64, cancel: bool) -> Result<Command, Error> 
 
 /// Chooses the brokers for a topic. An even number of replicas is raised by one, because it
 /// survives no more failures than one less. A topic that already has that number keeps it.
-fn place(meta: &Metadata, mut change: ApplyTopic) -> Result<ApplyTopic, Error> {
+fn place(meta: &Metadata, outages: &Outages, mut change: ApplyTopic) -> Result<ApplyTopic, Error> {
     let asked = change.spec.replicas;
     let is_kept = meta.topics.get(&change.name).is_some_and(|topic| topic.spec.replicas == asked);
     let is_raised = asked.is_multiple_of(2) && !is_kept;
     change.spec.replicas += u32::from(is_raised);
-    match placements(meta, &change.name, &change.spec) {
+    match placements(meta, outages, &change.name, &change.spec) {
         Ok(placements) => Ok(ApplyTopic { placements, ..change }),
         Err(Error { kind, message, .. }) if is_raised => {
             let text = format!(
@@ -199,7 +200,8 @@ impl Broker {
             let expected_spec = expected_spec.cloned().map(Box::new);
             // also without new partitions, so that more replicas than brokers are refused and not
             // waited for
-            let kind = CommandKind::ApplyTopic(place(meta, change.clone())?);
+            let placed = place(meta, &self.engine.view.outages(), change.clone())?;
+            let kind = CommandKind::ApplyTopic(placed);
             Ok(Command { expected_id, expected_spec, ..kind.into() })
         });
         act.end(changed.await)
@@ -211,7 +213,8 @@ impl Broker {
         self.check_not_legacy(&change.name)?;
         let object = Object::Topic { partitions: change.spec.partitions };
         self.engine.admit_declaration(session, &change.name, &change.owner_uid, object).await?;
-        let placed = place(&self.engine.view.metadata(), change.clone())?;
+        let view = &self.engine.view;
+        let placed = place(&view.metadata(), &view.outages(), change.clone())?;
         self.try_command(&CommandKind::ApplyTopic(placed).into())
     }
 
@@ -537,17 +540,20 @@ mod tests {
     #[test]
     fn an_even_number_of_replicas_is_raised_or_refused_unless_the_topic_has_it() {
         for (asked, stored) in [(1, 1), (2, 3), (3, 3), (4, 5), (6, 7)] {
-            let placed = place(&cluster(7).into(), topic(asked)).unwrap();
+            let placed = place(&cluster(7).into(), &Outages::default(), topic(asked)).unwrap();
             assert_eq!(placed.spec.replicas, stored);
             assert_eq!(placed.placements[0].brokers.len(), stored as usize);
         }
         let mut two = cluster(2);
         assert_eq!(
-            place(&two.clone().into(), topic(2)).unwrap_err().kind,
+            place(&two.clone().into(), &Outages::default(), topic(2)).unwrap_err().kind,
             ErrorKind::TooFewBrokers
         );
         let ApplyTopic { name, spec, .. } = topic(2);
         two.topics.insert(name.clone(), state::Topic { name, spec, ..Default::default() });
-        assert_eq!(place(&two.clone().into(), topic(2)).unwrap().spec.replicas, 2);
+        assert_eq!(
+            place(&two.clone().into(), &Outages::default(), topic(2)).unwrap().spec.replicas,
+            2
+        );
     }
 }

@@ -437,8 +437,9 @@ impl Groups {
         let _alone = self.creating.lock().await;
         if shard().is_none() {
             let created = self.engine.propose_with_retry(|meta| {
-                Ok(CommandKind::CreateCoordinators(meta.place_coordinators(COORDINATORS_COUNT)?)
-                    .into())
+                let outages = self.engine.view.outages();
+                let create = meta.place_coordinators(COORDINATORS_COUNT, &outages)?;
+                Ok(CommandKind::CreateCoordinators(create).into())
             });
             created.await?;
         }

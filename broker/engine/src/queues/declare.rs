@@ -193,7 +193,7 @@ impl Queues {
         };
         let brokers = match owner.map(|owner| owner.broker).filter(is_active) {
             Some(here) => vec![here],
-            None => placements(meta, "", &topic)?.remove(0).brokers,
+            None => placements(meta, &self.engine.view.outages(), "", &topic)?.remove(0).brokers,
         };
         Ok(CommandKind::DeclareQueue(Box::new(DeclareQueue {
             name,

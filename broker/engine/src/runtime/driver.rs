@@ -622,6 +622,9 @@ impl CoreLoop {
         if effects.startup.is_some() || effects.rolled_back.is_some() {
             self.view.set_startup(effects.startup, effects.rolled_back.take());
         }
+        if let Some(outages) = effects.outages.take() {
+            self.view.set_outages(outages);
+        }
         for (group, limit) in effects.paces.drain(..) {
             tracing::info!(%group, bytes_per_second = limit, "changed the publish rate limit");
             self.view.set_pace(group, limit, self.view.now().mono_ms);

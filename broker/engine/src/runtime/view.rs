@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use weir_core::effects::Now;
 use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
 use weir_core::machine::metadata::index::Metadata;
+use weir_core::machine::metadata::outages::Outages;
 use weir_core::node::incarnation::Startup;
 use weir_core::rate::Bucket;
 use weir_core::replica::log::GroupLog;
@@ -223,6 +224,7 @@ pub struct BrokerView {
     pub incarnation: AtomicU64,
     /// whether this broker takes part, and the brokers whose volumes are known to be rolled back
     startup: RwLock<(Startup, BTreeSet<BrokerId>)>,
+    outages: RwLock<Outages>,
     /// rate limits of partitions led here whose publishers are slowed
     paces: RwLock<HashMap<RaftGroupId, Arc<Mutex<Bucket>>>>,
     /// number of entries in `paces`
@@ -267,6 +269,7 @@ impl BrokerView {
             lacking: AtomicUsize::new(usize::MAX),
             incarnation: AtomicU64::new(0),
             startup: RwLock::default(),
+            outages: RwLock::default(),
             paces: RwLock::default(),
             slowed: AtomicUsize::new(0),
             metadata,
@@ -301,6 +304,15 @@ impl BrokerView {
         if let Some(rolled_back) = rolled_back {
             held.1 = rolled_back;
         }
+    }
+
+    /// Brokers that are silent or have a full disk.
+    pub fn outages(&self) -> Outages {
+        self.outages.read().clone()
+    }
+
+    pub(crate) fn set_outages(&self, outages: Outages) {
+        *self.outages.write() = outages;
     }
 
     pub(crate) fn set_pace(&self, group: RaftGroupId, limit: Option<u64>, now_ms: u64) {

@@ -59,7 +59,7 @@ pub(crate) async fn prepare(engine: &Engine, topic: &str, topic_id: u64) -> Resu
                 .ok_or_else(|| missing_topic(topic))?;
             let there = meta.topics.get(&name);
             let spec = schedule_spec(target, there);
-            let placements = placements(meta, &name, &spec)?;
+            let placements = placements(meta, &engine.view.outages(), &name, &spec)?;
             Ok(CommandKind::ApplyTopic(ApplyTopic {
                 name: name.clone(),
                 spec,

@@ -102,7 +102,7 @@ mod tests {
         engine.await_positions(&name).await.unwrap();
         let key = (partition, SubscriptionId(engine.view.metadata().subscriptions[&name].id));
         assert_eq!(engine.follow_group(key, None).await, Some((key, 0)), "no coordinators");
-        let create = engine.view.metadata().place_coordinators(1).unwrap();
+        let create = engine.view.metadata().place_coordinators(1, &Default::default()).unwrap();
         engine.propose(CommandKind::CreateCoordinators(create)).await.unwrap();
         assert_eq!(engine.follow_group(key, None).await, None);
         let answer = GroupPositions { name, members: 2, offsets: Default::default() };

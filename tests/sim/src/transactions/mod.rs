@@ -61,7 +61,9 @@ impl World {
         for command in [
             placed(&meta, OUTPUT, output),
             CommandKind::ApplySubscription(input),
-            CommandKind::CreateCoordinators(meta.place_coordinators(2).expect("enough brokers")),
+            CommandKind::CreateCoordinators(
+                meta.place_coordinators(2, &Default::default()).expect("enough brokers"),
+            ),
         ] {
             meta.apply(&command.into()).expect("a right command");
         }

@@ -11,6 +11,7 @@ mod metadata;
 mod origins;
 mod publishing;
 mod quiescence;
+mod racks;
 mod restore;
 mod retention;
 mod rollback;

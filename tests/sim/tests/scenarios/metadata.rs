@@ -95,7 +95,7 @@ fn a_broker_that_loses_its_disk_while_it_is_drained_gets_no_replicas_again() {
             waited += 1;
             assert!(waited < 10_000, "seed {seed}: nothing is moved");
         };
-        // the drain cannot end before the disk is replaced
+        // the drain waits for this broker, or chooses another one some seconds later
         world.stop(takes_over, 1 << 40);
         world.lose_volume(drained);
         while world.brokers().len() < 6 {
@@ -106,7 +106,7 @@ fn a_broker_that_loses_its_disk_while_it_is_drained_gets_no_replicas_again() {
         world.run(10_000, Faults::None);
         assert_eq!(world.metadata_replica(new), None, "seed {seed}: it is active");
         let after = holding(&world);
-        assert!(after.len() == 3 && after.contains(&takes_over), "seed {seed}: {after:?}");
+        assert!(after.len() == 3 && !after.contains(&new), "seed {seed}: {after:?}");
         world.check();
     }
 }

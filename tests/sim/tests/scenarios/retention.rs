@@ -63,7 +63,7 @@ fn an_adopted_group_keeps_its_offsets_and_holds_records_only_on_request() {
         let adopted = Some(AdoptedGroup { id: "g".into(), holds_retention });
         meta.apply(&subscription(SubscriptionSpec { group: adopted, ..Default::default() }))
             .unwrap();
-        let create = meta.place_coordinators(1).unwrap();
+        let create = meta.place_coordinators(1, &Default::default()).unwrap();
         meta.apply(&CommandKind::CreateCoordinators(create).into()).unwrap();
         let mut limits = Limits::default();
         limits.groups.retention_ms = 1_000;

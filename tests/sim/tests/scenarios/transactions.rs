@@ -24,7 +24,8 @@ struct Till {
 fn with_coordinator(spec: TopicSpec, level: FeatureLevel) -> MetadataState {
     let mut meta = formed(1, spec);
     meta.feature_level = level.stored();
-    let create = CommandKind::CreateCoordinators(meta.place_coordinators(1).unwrap());
+    let create =
+        CommandKind::CreateCoordinators(meta.place_coordinators(1, &Default::default()).unwrap());
     meta.apply(&create.into()).unwrap();
     meta
 }

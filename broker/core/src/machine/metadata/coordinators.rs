@@ -3,6 +3,7 @@
 
 use super::command::{Answer, CreateCoordinators, MetadataError, Placement};
 use super::names::COORDINATORS;
+use super::outages::Outages;
 use super::placement::{self, PlacementError};
 use super::state::{MetadataState, Phase, Topic, TopicSpec};
 use crate::hash::mix;
@@ -31,9 +32,13 @@ impl MetadataState {
     ///
     /// # Errors
     /// If the brokers have no capacity for their replicas.
-    pub fn place_coordinators(&self, count: u32) -> Result<CreateCoordinators, PlacementError> {
-        let placed =
-            placement::place(placement::candidates(self), count, self.coordinator_replicas())?;
+    pub fn place_coordinators(
+        &self,
+        count: u32,
+        outages: &Outages,
+    ) -> Result<CreateCoordinators, PlacementError> {
+        let brokers = outages.mark(placement::candidates(self));
+        let placed = placement::place(brokers, count, self.coordinator_replicas())?;
         let placements =
             placed.iter().map(|p| Placement { brokers: p.iter().map(|b| b.0).collect() });
         Ok(CreateCoordinators { placements: placements.collect() })

@@ -15,8 +15,9 @@
 //! | `routing.rs` | the topics to which an exchange passes a message |
 //! | `coordinators.rs` | the Raft groups that coordinate consumer groups |
 //! | `restore.rs` | the staged topics of a restore, and its commit |
-//! | `placement.rs` | the choice of brokers for replicas |
+//! | `placement.rs`, `outages.rs` | the choice of brokers for replicas, and those that it avoids |
 //! | `plan.rs` | commands that the metadata leader proposes on its own |
+//! | `moves.rs`, `voters.rs` | its changes to the replicas of partitions, and of the metadata |
 //! | `legacy.rs` | the effects of commands that a build before 0.1.0 has logged |
 //! | `names.rs` | names of internal objects |
 
@@ -35,7 +36,9 @@ mod legacy;
 mod levels;
 mod machine;
 mod memory;
+mod moves;
 pub mod names;
+pub mod outages;
 pub mod placement;
 pub mod plan;
 mod queues;
@@ -45,6 +48,7 @@ pub mod security;
 pub mod state;
 mod subscriptions;
 mod topics;
+mod voters;
 
 #[cfg(test)]
 mod tests;

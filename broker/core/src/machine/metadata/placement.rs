@@ -1,9 +1,10 @@
-//! Choice of brokers for replicas. Replicas are spread over racks first, and then by load. Pure.
+//! Choice of brokers for replicas. Brokers with an outage come last. Among the others, replicas are
+//! spread over racks first, and then by load. Pure.
 
+use super::outages::Outages;
 use super::state::{Assignment, MetadataState, Phase};
 use crate::ids::BrokerId;
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use thiserror::Error;
 
 /// Limit of the replicas on a broker when partitions or replicas are added. Replicas that move from
@@ -48,6 +49,8 @@ pub struct Candidate {
     pub replicas: u32,
     /// Number of partitions whose preferred leader it is.
     pub leaders: u32,
+    /// Whether it gets a new replica only if no other broker is left.
+    pub is_avoided: bool,
 }
 
 /// All active brokers with their loads of stored replicas.
@@ -86,7 +89,8 @@ impl Loads {
         active
             .map(|b| {
                 let (replicas, leaders) = self.0.get(&b.id).copied().unwrap_or_default();
-                Candidate { id: BrokerId(b.id), rack: b.rack.clone(), replicas, leaders }
+                let rack = b.rack.clone();
+                Candidate { id: BrokerId(b.id), rack, replicas, leaders, is_avoided: false }
             })
             .collect()
     }
@@ -137,11 +141,12 @@ pub fn place_topic(
 /// Chooses brokers for the partitions that a memory topic lacks.
 pub fn place_in_memory(
     meta: &MetadataState,
+    outages: &Outages,
     name: &str,
     partitions: u32,
 ) -> Result<Vec<Vec<BrokerId>>, PlacementError> {
     let had = meta.topics.get(name).map_or(0, |t| t.groups.len() as u32);
-    place(loads(meta, true), partitions.saturating_sub(had), 1)
+    place(outages.mark(loads(meta, true)), partitions.saturating_sub(had), 1)
 }
 
 /// Adds brokers to `chosen` until a partition has `replicas` of them, or no other broker is active.
@@ -151,7 +156,7 @@ fn add_replicas(
     replicas: u32,
 ) -> Result<(), PlacementError> {
     while chosen.len() < replicas as usize
-        && let Some(id) = next_broker(brokers, chosen)
+        && let Some(id) = next_broker(brokers, chosen, |_| true)
     {
         let free = brokers.iter_mut().find(|b| b.id == id && b.replicas < REPLICAS_MAX);
         free.ok_or(PlacementError::TooManyReplicas)?.replicas += 1;
@@ -177,7 +182,7 @@ pub fn place(
         let leader = brokers
             .iter()
             .filter(|b| chosen.contains(&b.id))
-            .min_by_key(|b| (b.leaders, b.id))
+            .min_by_key(|b| (b.is_avoided, b.leaders, b.id))
             .map(|b| b.id);
         let leader = leader.expect("at least one replica");
         chosen.sort_by_key(|id| *id != leader);
@@ -187,76 +192,30 @@ pub fn place(
     Ok(out)
 }
 
-/// The best broker to add to `chosen`: one of the rack that is used least, and of those the one
-/// with the fewest replicas.
-pub fn next_broker(brokers: &[Candidate], chosen: &[BrokerId]) -> Option<BrokerId> {
+/// The best of the allowed brokers to add to `chosen`: one without an outage, in the rack that is
+/// used least, and of those the one with the fewest replicas.
+pub(super) fn next_broker(
+    brokers: &[Candidate],
+    chosen: &[BrokerId],
+    is_allowed: impl Fn(&Candidate) -> bool,
+) -> Option<BrokerId> {
     let racks: Vec<&str> =
         brokers.iter().filter(|b| chosen.contains(&b.id)).map(|b| b.rack.as_str()).collect();
-    brokers
-        .iter()
-        .filter(|b| !chosen.contains(&b.id))
-        .min_by_key(|b| {
-            (racks.iter().filter(|r| **r == b.rack).count(), b.replicas, b.leaders, b.id)
-        })
-        .map(|b| b.id)
+    let in_rack = |b: &Candidate| racks.iter().filter(|rack| **rack == b.rack).count();
+
+    let free = brokers.iter().filter(|b| !chosen.contains(&b.id) && is_allowed(b));
+    free.min_by_key(|b| (b.is_avoided, in_rack(b), b.replicas, b.leaders, b.id)).map(|b| b.id)
 }
 
-/// Chooses one replica to move, so that the numbers of replicas become more equal. The two brokers
-/// must differ by more than one replica, and the partition must not be in fewer racks afterwards.
-/// The pair with the largest difference is preferred. A sequence of moves ends, because each
-/// reduces a difference. Returns (group, from, to).
-pub fn rebalance_step(meta: &MetadataState) -> Option<(u64, BrokerId, BrokerId)> {
-    let brokers = candidates(meta);
-    let racks: BTreeMap<u64, &str> = brokers.iter().map(|b| (b.id.0, b.rack.as_str())).collect();
-    let mut pairs: Vec<(&Candidate, &Candidate)> = brokers
-        .iter()
-        .flat_map(|from| brokers.iter().map(move |to| (from, to)))
-        .filter(|(from, to)| from.replicas > to.replicas + 1)
-        .collect();
-    pairs.sort_by_key(|(from, to)| (Reverse(from.replicas - to.replicas), to.id, Reverse(from.id)));
-    pairs
-        .into_iter()
-        .find_map(|(from, to)| Some((movable(meta, &racks, from.id, to.id)?, from.id, to.id)))
+/// Returns the rack of a broker, which is empty if it is not known.
+pub(super) fn rack_of(meta: &MetadataState, broker: BrokerId) -> &str {
+    meta.broker(broker).map_or("", |broker| &broker.rack)
 }
 
-/// A group whose replica can move from one broker to another without being in fewer racks.
-fn movable(
-    meta: &MetadataState,
-    racks: &BTreeMap<u64, &str>,
-    from: BrokerId,
-    to: BrokerId,
-) -> Option<u64> {
-    let spread = |ids: &mut dyn Iterator<Item = u64>| {
-        ids.filter_map(|id| racks.get(&id)).collect::<BTreeSet<_>>().len()
-    };
-    meta.groups
-        .iter()
-        .filter(|(_, a)| a.topic != 0 && a.is_settled() && !a.is_volatile)
-        .filter(|(_, a)| a.replica_on(from).is_some() && a.replica_on(to).is_none())
-        .filter(|(_, a)| {
-            let before = spread(&mut a.replicas.iter().map(|r| r.broker));
-            let swap = |b: u64| if b == from.0 { to.0 } else { b };
-            spread(&mut a.replicas.iter().map(|r| swap(r.broker))) >= before
-        })
-        // Followers are preferred: the move of a leader changes leadership.
-        .min_by_key(|(id, a)| (a.replicas[0].broker == from.0, **id))
-        .map(|(id, _)| *id)
-}
-
-/// Chooses one group that gets another preferred leader, so that the numbers of led partitions
-/// become more equal. No data moves. Returns (group, new preferred leader).
-pub fn lead_step(meta: &MetadataState) -> Option<(u64, BrokerId)> {
-    let leaders: BTreeMap<u64, u32> =
-        candidates(meta).iter().map(|b| (b.id.0, b.leaders)).collect();
-    let gain = |a: &Assignment| {
-        let (first, rest) = a.replicas.split_first()?;
-        let most = *leaders.get(&first.broker)?;
-        let least = rest.iter().filter_map(|r| Some((*leaders.get(&r.broker)?, r.broker))).min()?;
-        (most > least.0 + 1).then(|| (most - least.0, BrokerId(least.1)))
-    };
-    let groups = meta.groups.iter().filter(|(_, a)| a.topic != 0 && a.is_settled());
-    let best = groups.filter_map(|(id, a)| gain(a).map(|(by, to)| (Reverse(by), *id, to))).min()?;
-    Some((best.1, best.2))
+/// Counts the members that are in the rack of a broker.
+pub(super) fn in_rack_of(meta: &MetadataState, broker: BrokerId, members: &[BrokerId]) -> usize {
+    let rack = rack_of(meta, broker);
+    members.iter().filter(|member| rack_of(meta, **member) == rack).count()
 }
 
 #[cfg(test)]
@@ -265,6 +224,7 @@ mod tests {
     use super::super::state::TopicSpec;
     use super::*;
     use proptest::prelude::*;
+    use std::collections::BTreeSet;
 
     fn brokers(racks: &[&str]) -> Vec<Candidate> {
         let one = |(i, r): (usize, &&str)| Candidate {
@@ -272,6 +232,7 @@ mod tests {
             rack: (*r).to_owned(),
             replicas: 0,
             leaders: 0,
+            is_avoided: false,
         };
         racks.iter().enumerate().map(one).collect()
     }
@@ -280,6 +241,21 @@ mod tests {
     fn more_replicas_than_brokers_is_refused() {
         let error = place(brokers(&["a", "b"]), 1, 3).unwrap_err();
         assert_eq!(error, PlacementError::TooFewBrokers { replicas: 3, brokers: 2 });
+    }
+
+    #[test]
+    fn an_avoided_broker_gets_a_replica_only_if_no_other_is_left_and_never_leads() {
+        let mut all = brokers(&["a", "a", "b", "b", "c"]);
+        all[0].is_avoided = true;
+        all[4].is_avoided = true;
+        let is_avoided = |id: &BrokerId| [1, 5].contains(&id.0);
+
+        for (replicas, avoided) in [(1, 0), (3, 0), (5, 2)] {
+            for placed in place(all.clone(), 10, replicas).unwrap() {
+                assert_eq!(placed.iter().filter(|id| is_avoided(id)).count(), avoided);
+                assert!(!is_avoided(&placed[0]));
+            }
+        }
     }
 
     #[test]

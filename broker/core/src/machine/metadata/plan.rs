@@ -2,14 +2,10 @@
 //! topics declare. The plan is empty once all of them have. Pure.
 
 use super::command::{Command, CommandKind, LoseMemory, Reassign, SetPhase};
-use super::names::COORDINATORS;
-use super::placement::{candidates, lead_step, next_broker, rebalance_step};
-use super::state::{Assignment, METADATA_VOTERS_MAX, MetadataState, Phase};
-use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
-use std::collections::BTreeMap;
-
-/// Limit of the groups that change their replicas at one time, which protects live traffic.
-pub const MOVES_MAX: usize = 4;
+use super::outages::Outages;
+use super::state::{Assignment, MetadataState, Phase};
+use super::{moves, voters};
+use crate::ids::{BrokerId, RaftGroupId, ReplicaId};
 
 /// Replaces a damaged replica by a new one on the same broker. Returns `None` if the replica is not
 /// assigned to the group any more, or is its only one.
@@ -25,9 +21,8 @@ pub fn replace_replica(
         .find(|r| r.id == damaged.0)
         .filter(|_| assignment.replicas.len() > 1)?;
     let brokers = assignment.replicas.iter().map(|r| r.broker).collect();
-    let learners = assignment.replicas.iter().any(|r| r.learner);
-    let voters_max =
-        if group == METADATA_GROUP || learners { METADATA_VOTERS_MAX as u32 } else { 0 };
+    let first_learner = assignment.replicas.iter().position(|r| r.learner);
+    let voters_max = first_learner.unwrap_or(0) as u32;
     let change = Reassign {
         group: group.0,
         expected_epoch: assignment.epoch,
@@ -39,122 +34,12 @@ pub fn replace_replica(
 }
 
 /// Commands to propose now.
-pub fn plan(meta: &MetadataState) -> Vec<Command> {
-    let mut out: Vec<Command> = Vec::new();
-    out.extend(plan_metadata_group(meta));
-    let mut moving = meta.groups.values().filter(|a| a.topic != 0 && !a.is_settled()).count();
-    let mut replicas: BTreeMap<u64, u32> =
-        meta.topics.values().map(|t| (t.id, t.spec.replicas)).collect();
-    replicas.extend(meta.topics.get(COORDINATORS).map(|t| (t.id, meta.coordinator_replicas())));
-    for (group, assignment) in meta.groups.iter().filter(|(_, a)| a.topic != 0 && !a.is_volatile) {
-        // A change in progress continues, unless it waits for a broker that was lost.
-        let under_way = !assignment.is_settled();
-        let may = if under_way { waits_for_the_lost(meta, assignment) } else { moving < MOVES_MAX };
-        if !may {
-            continue;
-        }
-        let Some(wanted) = replicas.get(&assignment.topic) else { continue };
-        if let Some(brokers) = changed_brokers(meta, assignment, *wanted as usize) {
-            let change = Reassign {
-                group: *group,
-                expected_epoch: assignment.epoch,
-                brokers,
-                ..Default::default()
-            };
-            out.push(CommandKind::Reassign(change).into());
-            moving += usize::from(!under_way);
-        }
-    }
-    if out.is_empty() && moving == 0 {
-        out.extend(rebalance(meta));
-    }
-    out.extend(plan_removals(meta));
-    out
-}
-
-/// Returns true if a replica is assigned to a broker whose disk was lost.
-fn waits_for_the_lost(meta: &MetadataState, assignment: &Assignment) -> bool {
-    let lost = |id: u64| meta.brokers.get(&id).is_none_or(|b| b.phase() == Phase::Lost);
-    assignment.replicas.iter().any(|r| lost(r.broker))
-}
-
-/// Assigns a replica of the metadata group to every active broker. The first
-/// [`METADATA_VOTERS_MAX`] vote.
-fn plan_metadata_group(meta: &MetadataState) -> Option<Command> {
-    let assignment = meta.assignment(METADATA_GROUP)?;
-    if !assignment.is_settled() && !waits_for_the_lost(meta, assignment) {
-        return None;
-    }
-    // A draining broker needs the metadata as long as it has replicas of partitions.
-    let leaving = |id: u64| match meta.brokers.get(&id).map(|b| b.phase()) {
-        Some(Phase::Active) => false,
-        Some(Phase::Draining) => !holds_partitions(meta, id),
-        _ => true,
-    };
-    let mut brokers: Vec<u64> =
-        assignment.replicas.iter().map(|r| r.broker).filter(|b| !leaving(*b)).collect();
-    let missing =
-        meta.brokers.values().filter(|b| b.phase() == Phase::Active && !brokers.contains(&b.id));
-    let missing: Vec<u64> = missing.map(|b| b.id).collect();
-    if missing.is_empty() && brokers.len() == assignment.replicas.len() {
-        return None;
-    }
-    brokers.extend(missing);
-    if brokers.is_empty() {
-        return None;
-    }
-    let voters_max = METADATA_VOTERS_MAX as u32;
-    let change =
-        Reassign { group: 0, expected_epoch: assignment.epoch, brokers, voters_max, replaced: 0 };
-    Some(CommandKind::Reassign(change).into())
-}
-
-/// New brokers for a group that has too many or too few replicas, or replicas on draining or lost
-/// brokers. Returns `None` if nothing can be changed.
-fn changed_brokers(
-    meta: &MetadataState,
-    assignment: &Assignment,
-    replicas: usize,
-) -> Option<Vec<u64>> {
-    let active = |id: u64| meta.brokers.get(&id).is_some_and(|b| b.phase() == Phase::Active);
-    let (stay, go): (Vec<u64>, Vec<u64>) =
-        assignment.replicas.iter().map(|r| r.broker).partition(|b| active(*b));
-    if go.is_empty() && stay.len() == replicas {
-        return None;
-    }
-    let free = candidates(meta);
-    let mut brokers: Vec<BrokerId> = stay.into_iter().map(BrokerId).collect();
-    while brokers.len() < replicas
-        && let Some(id) = next_broker(&free, &brokers)
-    {
-        brokers.push(id);
-    }
-    // If no other broker is free, a draining broker keeps its replica, and the drain waits.
-    brokers.extend(go.into_iter().map(BrokerId));
-    brokers.truncate(replicas); // keeps the preferred leader, which is the first
-    let mut before: Vec<u64> = assignment.replicas.iter().map(|r| r.broker).collect();
-    let after: Vec<u64> = brokers.iter().map(|b| b.0).collect();
-    let mut sorted = after.clone();
-    before.sort_unstable();
-    sorted.sort_unstable();
-    (sorted != before).then_some(after)
-}
-
-/// Balances the numbers of replicas, and after that the numbers of preferred leaders.
-fn rebalance(meta: &MetadataState) -> Option<Command> {
-    let brokers_of = |group: u64| meta.groups[&group].replicas.iter().map(|r| r.broker);
-    let (group, brokers): (u64, Vec<u64>) = if let Some((group, from, to)) = rebalance_step(meta) {
-        (group, brokers_of(group).map(|b| if b == from.0 { to.0 } else { b }).collect())
-    } else {
-        let (group, leader) = lead_step(meta)?;
-        let others = brokers_of(group).filter(|b| *b != leader.0);
-        (group, std::iter::once(leader.0).chain(others).collect())
-    };
-    let expected_epoch = meta.groups[&group].epoch;
-    Some(
-        CommandKind::Reassign(Reassign { group, expected_epoch, brokers, ..Default::default() })
-            .into(),
-    )
+pub fn plan(meta: &MetadataState, outages: &Outages) -> Vec<Command> {
+    let mut commands = Vec::from_iter(voters::plan(meta, outages));
+    let may_balance = commands.is_empty();
+    commands.extend(moves::plan(meta, outages, may_balance));
+    commands.extend(plan_removals(meta));
+    commands
 }
 
 /// Gives up the memory of brokers that are silent or lost, and of draining ones that store no
@@ -183,11 +68,6 @@ pub fn lose_memory(
         .collect()
 }
 
-fn holds_partitions(meta: &MetadataState, id: u64) -> bool {
-    let partitions = meta.groups.values().filter(|a| a.topic != 0);
-    partitions.flat_map(|a| a.replicas.iter().chain(&a.leaving)).any(|r| r.broker == id)
-}
-
 /// Removes draining and lost brokers that have no replicas left.
 fn plan_removals(meta: &MetadataState) -> Vec<Command> {
     let holds = |id: u64| {
@@ -206,6 +86,13 @@ mod tests {
     use super::super::command::*;
     use super::super::state::*;
     use super::*;
+    use crate::machine::metadata::moves::MOVES_MAX;
+    use crate::machine::metadata::placement::candidates;
+    use crate::machine::metadata::voters::holds_partitions;
+
+    fn plan(state: &MetadataState) -> Vec<Command> {
+        super::plan(state, &Outages::default())
+    }
 
     fn cluster(brokers: u64, partitions: u32) -> MetadataState {
         let mut state = super::super::tests::formed(brokers);

@@ -185,8 +185,9 @@ impl Broker {
             self.engine.raise_first_term(&topic.name).await?;
             let stage = self.decide_change(|meta| {
                 let spec = TopicSpec { partitions: schedule_partitions, ..topic.spec.clone() };
-                let schedule = placements(meta, &schedule, &spec)?;
-                let placements = placements(meta, &name, &topic.spec)?;
+                let outages = self.engine.view.outages();
+                let schedule = placements(meta, &outages, &schedule, &spec)?;
+                let placements = placements(meta, &outages, &name, &topic.spec)?;
                 let topic = ApplyTopic { placements, ..topic.clone() };
                 Ok(command(restore, RestoreStep::Stage(RestoreStage { number, topic, schedule })))
             });

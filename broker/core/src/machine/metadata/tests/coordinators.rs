@@ -10,7 +10,8 @@ fn with_coordinators(brokers: u64) -> MetadataState {
     let mut state = formed(brokers);
     state.feature_level = LEVEL_KAFKA.stored();
     assert_eq!(state.coordinator_of("default/g"), None);
-    let create = CommandKind::CreateCoordinators(state.place_coordinators(16).unwrap());
+    let create =
+        CommandKind::CreateCoordinators(state.place_coordinators(16, &Default::default()).unwrap());
     assert!(Command::read(&Command::from(create.clone()).to_bytes(), LEVEL_REACH).is_err());
     for _ in 0..2 {
         apply(&mut state, create.clone()).unwrap();
@@ -20,7 +21,7 @@ fn with_coordinators(brokers: u64) -> MetadataState {
 
 /// Carries out the plan, and returns the numbers of replicas that the coordinators then have.
 fn settle(state: &mut MetadataState) -> BTreeSet<usize> {
-    while let Some(command) = plan(state).first() {
+    while let Some(command) = plan(state, &Default::default()).first() {
         state.apply(command).unwrap();
         for (group, assignment) in state.groups.clone() {
             apply(state, CommandKind::Settled(Settled { group, epoch: assignment.epoch })).unwrap();

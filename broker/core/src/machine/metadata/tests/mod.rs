@@ -10,6 +10,7 @@ mod deletions;
 mod expiry;
 mod legacy;
 mod memory;
+mod outages;
 mod queues;
 mod routes;
 mod subscriptions;

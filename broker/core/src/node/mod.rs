@@ -156,11 +156,13 @@ impl Node {
         let stored = store.load()?;
         let guard = Guard::open(broker, &store.incarnations()?, stored.is_empty(), seed);
         let mut node = Self::without_replicas(broker, store, limits, seed, now, guard);
+        let held = stored.iter().filter(|stored| !stored.destroyed).count();
+        let tail_bytes_max = node.limits.tail_bytes_max / held.max(1) as u64;
         for stored in stored {
             if stored.destroyed {
                 node.tombstones.insert(stored.group, stored.replica);
             } else {
-                node.open_group(&stored);
+                node.open_group(&stored, tail_bytes_max);
             }
         }
         if let Some(meta) = node.groups.get(&METADATA_GROUP).and_then(|g| g.machine().metadata()) {

@@ -53,11 +53,12 @@ impl Node {
             checkpoints,
             last_index,
         };
-        self.open_group(&stored);
+        self.open_group(&stored, u64::MAX);
         self.configure(group);
     }
 
-    pub(super) fn open_group(&mut self, stored: &StoredGroup) {
+    /// Keeps at most `tail_bytes_max` of the replica's committed entries in memory.
+    pub(super) fn open_group(&mut self, stored: &StoredGroup, tail_bytes_max: u64) {
         let is_volatile = self.volatile.groups.contains(&stored.group);
         let opened = if is_volatile {
             Replica::open(stored, self.volatile.store.clone(), &Volatile::limits(&self.limits))
@@ -67,7 +68,7 @@ impl Node {
         } else {
             Replica::open(stored, self.store.clone(), &self.limits)
         };
-        match opened {
+        match opened.and_then(|group| self.replay(group, tail_bytes_max)) {
             Ok(mut group) => {
                 group.is_volatile = is_volatile;
                 if group.conf().voters == [stored.replica.0] && self.takes_part() {
@@ -80,6 +81,18 @@ impl Node {
             Err(StoreError::Unsupported(record)) => self.out.fatal = Some(Box::new(record)),
             Err(error) => self.keep_closed(stored, error),
         }
+    }
+
+    /// Applies the committed entries of a replica that was just opened, if they exceed its share of
+    /// the memory. Otherwise a start after a crash would hold those of all replicas at once.
+    fn replay(&mut self, mut group: Replica, tail_bytes_max: u64) -> Result<Replica, StoreError> {
+        if group.id() != METADATA_GROUP && group.log().tail().bytes() > tail_bytes_max {
+            let mut parts = Vec::new();
+            group.process_ready(&mut self.ops, &mut parts, &mut self.out)?;
+            assert!(parts.is_empty(), "Raft has had no input, so it waits for no write");
+            group.evict(tail_bytes_max);
+        }
+        Ok(group)
     }
 
     /// Keeps a replica out of service that could not be opened. Nothing is written about it, so it

@@ -219,6 +219,11 @@ impl Replica {
         self.replica
     }
 
+    /// Append time of the last applied entry, ms since the epoch.
+    pub fn applied_time_ms(&self) -> u64 {
+        self.applied.log_totals.append_time_ms
+    }
+
     /// Applied state.
     pub fn machine(&self) -> &Machine {
         &self.applied.machine

@@ -31,7 +31,7 @@ fn last_append_ms(replica: &Replica) -> u64 {
     let first = log.tail().first_index();
     let recent = log.tail().entries(first, replica.last_index() + 1, u64::MAX).unwrap_or_default();
     let recent = recent.iter().filter_map(EntryContext::of).map(|context| context.append_time_ms);
-    recent.chain(log.checkpoints().back().map(|c| c.append_time_ms)).max().unwrap_or(0)
+    recent.fold(replica.applied_time_ms(), u64::max)
 }
 
 /// Number of partitions whose last record is at least a day ahead of `now`, and the largest

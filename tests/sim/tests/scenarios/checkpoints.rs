@@ -100,3 +100,23 @@ fn records_before_a_burst_expire_in_time() {
     let start = log.node.start_offset();
     assert!((38..=51).contains(&start), "{start} records of 50 have expired");
 }
+
+#[test]
+fn a_start_after_a_crash_keeps_the_entries_since_the_checkpoint_within_the_memory_limit() {
+    let mut node = start(1, &formed(1, TopicSpec::default()), Limits::default());
+    for ticket in 1..=100 {
+        node.produce(ticket, 1, &[0; 1_000]);
+        node.settle();
+    }
+    assert!(node.replica().log().tail().bytes() > 100_000);
+
+    let limits = Limits { tail_bytes_max: 10_000, ..Limits::default() };
+    node.node = Node::open(BrokerId(1), node.store.clone(), limits, 1, at(1)).unwrap();
+    assert!(node.replica().log().tail().bytes() <= 10_000);
+
+    for ms in (50..2_000).step_by(50) {
+        node.tick(at(ms));
+        node.settle();
+    }
+    assert_eq!(node.replica().log().tail().high_watermark(), 100);
+}

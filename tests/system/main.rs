@@ -26,6 +26,7 @@ mod messages;
 mod names;
 mod network;
 mod omitted;
+mod outages;
 mod prefetch;
 mod processes;
 mod queues;

@@ -35,4 +35,4 @@ pub use facade::tasks::tasks;
 pub use inbox::{Inbox, Inboxes, closed as inbox_closed};
 pub use metrics::status::PartitionStatus;
 pub use publish::TopicRoute;
-pub use runtime::readiness::why_not_ready;
+pub use runtime::readiness::is_ready_and_led;

@@ -8,7 +8,7 @@ use crate::engine::placements;
 use crate::metrics::Metrics;
 use crate::runtime::clock::Clock;
 use crate::runtime::driver::{self, Driver};
-use crate::runtime::readiness::why_not_ready;
+use crate::runtime::readiness::is_ready_and_led;
 use crate::runtime::view::BrokerView;
 use crate::subscribe::SubscriptionPartition;
 use std::sync::Arc;
@@ -72,7 +72,7 @@ fn open(
 }
 
 async fn when_ready(engine: Engine) -> Engine {
-    while why_not_ready(&engine.view).is_some() {
+    while !is_ready_and_led(&engine.view) {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     engine

@@ -44,7 +44,7 @@ use weir_engine::metrics::Metrics;
 use weir_engine::runtime::clock::Clock;
 use weir_engine::runtime::driver::{self, Driver};
 use weir_engine::runtime::view::BrokerView;
-use weir_engine::{Engine, runtime::exit, why_not_ready};
+use weir_engine::{Engine, is_ready_and_led, runtime::exit};
 use weir_grpc::GrpcContext;
 use weir_peer::formation::Identity;
 use weir_peer::introductions::Introductions;
@@ -421,7 +421,7 @@ impl Running {
 
     /// Waits until every Raft group with a replica here has a leader.
     pub async fn ready(&self) {
-        while why_not_ready(&self.view).is_some() || self.api().awaits_policies() {
+        while !is_ready_and_led(&self.view) || self.api().awaits_policies() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }

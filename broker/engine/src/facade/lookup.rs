@@ -4,7 +4,7 @@
 use super::broker::Broker;
 use crate::error::{Error, ErrorKind};
 use crate::model::{Subscription, Topic};
-use crate::runtime::readiness::why_outdated;
+use crate::runtime::readiness::why_not_ready;
 use weir_security::{Action, Resource, Session};
 
 impl Broker {
@@ -77,7 +77,7 @@ impl Broker {
     ) -> Result<Topic, Error> {
         self.check_visible(session, intent, Resource::Topic(name))?;
         let view = &self.engine.view;
-        view.metadata().topics.get(name).cloned().ok_or_else(|| match why_outdated(view) {
+        view.metadata().topics.get(name).cloned().ok_or_else(|| match why_not_ready(view) {
             Some(why) => Error::new(ErrorKind::NotReady, format!("broker not ready: {why}")),
             None => Error::new(ErrorKind::UnknownTopic, format!("topic {name} does not exist")),
         })

@@ -5,6 +5,7 @@ use crate::engine::Engine;
 use prometheus::IntCounter;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::coordinator::leader::GroupSummary;
+use weir_core::machine::metadata::state::Assignment;
 use weir_core::node::Node;
 use weir_core::node::status::{CursorStatus, GroupStatus};
 use weir_security::settings::METRICS_TOPICS_MAX;
@@ -93,6 +94,25 @@ impl Engine {
         let _ = self.driver.update(count).await;
     }
 
+    /// Counts the groups without a leader that have a replica here. The controller also counts
+    /// those whose brokers are all silent, which nobody else would report.
+    fn count_leaderless(&self) -> usize {
+        let view = &self.view;
+        let outages = view.outages();
+        let is_controller = view.controller() == Some(view.broker);
+        let is_reported = |group: &Assignment| {
+            let is_silent = group.replicas.iter().all(|r| outages.is_silent(r.broker));
+            group.replica_on(view.broker).is_some()
+                || is_controller && is_silent && !group.is_volatile
+        };
+        // a leader that commits nothing, not even its first entry, does not count
+        let is_led = |g| view.leader(g).is_some_and(|b| b != view.broker || view.serves(g));
+
+        let metadata = view.metadata();
+        let reported = metadata.groups.iter().filter(|(_, group)| is_reported(group));
+        reported.filter(|(id, _)| !is_led(RaftGroupId(**id))).count()
+    }
+
     /// Measures everything that metrics show. What the core knows is missing once it has stopped.
     pub(crate) async fn measure(&self) -> BrokerStatus {
         self.count_deleted().await;
@@ -115,10 +135,7 @@ impl Engine {
         partitions.retain(|(at, _)| {
             metadata.topics.get(&at.topic).is_none_or(|topic| !topic.is_temporary)
         });
-        let here = metadata.groups.iter().filter(|(_, a)| a.replica_on(view.broker).is_some());
-        // a leader that commits nothing, not even its first entry, does not count
-        let is_led = |g| view.leader(g).is_some_and(|b| b != view.broker || view.serves(g));
-        let leaderless = here.filter(|(g, _)| !is_led(RaftGroupId(**g))).count();
+        let leaderless = self.count_leaderless();
         let tails = view.tails();
         self.metrics.memory.set(&self.budget, tails.iter().map(|(_, tail)| tail.bytes()).sum());
         let topics_max = self.settings.borrow().metrics_topics_max.unwrap_or(METRICS_TOPICS_MAX);

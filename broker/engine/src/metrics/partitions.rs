@@ -16,7 +16,8 @@ table! {
         feature_level: IntGauge = "weir_feature_level",
         /// Partitions this broker leads
         led: IntGauge = "weir_partitions_led",
-        /// Partitions with a replica here and no known leader, or a local leader that cannot commit
+        /// Partitions with a replica here and no known leader, or a local leader that cannot commit;
+        /// the controller adds those whose brokers are all down
         leaderless: IntGauge = "weir_partitions_leaderless",
         /// Partitions led here with fewer replicas in sync than configured
         under_replicated: IntGauge = "weir_partitions_under_replicated",

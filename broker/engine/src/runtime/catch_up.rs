@@ -4,7 +4,8 @@
 //! that falls behind later stays ready: that is caused by traffic, and clients need brokers.
 //!
 //! The leaders report how far each group is committed ([`weir_core::node::Node::committed_for`]). A
-//! replica that was lost with its disk counts too, because this broker has to take it over.
+//! replica that was lost with its disk counts too, because this broker has to take it over. A
+//! group that gets no leader stops counting, or one partition could keep all brokers unready.
 
 use super::clock;
 use super::readiness::why_not_ready;
@@ -27,6 +28,8 @@ const TARGET_LASTS: Duration = Duration::from_secs(10);
 /// A broker that was not ready for this long, for whatever reason, starts over, since it may have
 /// missed much. An election takes less time.
 const AWAY_AFTER: Duration = Duration::from_secs(10);
+/// Time without progress after which the groups that have no leader are no longer waited for.
+const LEADERLESS_AFTER: Duration = Duration::from_secs(10);
 
 /// Updates [`BrokerView::lacking`] for as long as the broker runs.
 pub async fn watch(engine: Engine) {
@@ -64,6 +67,8 @@ struct Seen {
     /// groups with a replica here when the metadata had caught up; a replica that is assigned later
     /// has missed nothing
     held: Option<HashSet<RaftGroupId>>,
+    /// when the last group caught up
+    progressed_at: Option<Instant>,
 }
 
 impl Seen {
@@ -74,8 +79,19 @@ impl Seen {
             *target = (now, committed);
         }
         if applied >= target.1 {
-            self.whole.insert(group);
+            self.note_caught_up(group, now);
         }
+    }
+
+    fn note_caught_up(&mut self, group: RaftGroupId, now: Instant) {
+        if self.whole.insert(group) {
+            self.progressed_at = Some(now);
+        }
+    }
+
+    /// Elections may be under way as long as groups keep catching up.
+    fn awaits_elections(&self, now: Instant) -> bool {
+        self.progressed_at.is_none_or(|at| now.saturating_duration_since(at) < LEADERLESS_AFTER)
     }
 }
 
@@ -94,8 +110,11 @@ fn held(view: &BrokerView, meta: &MetadataState) -> HashSet<RaftGroupId> {
 /// taken over.
 fn open(view: &BrokerView, meta: &MetadataState, seen: &Seen) -> (HashSet<RaftGroupId>, usize) {
     let was_held = |g: &RaftGroupId| seen.held.as_ref().is_none_or(|held| held.contains(g));
-    let is_open =
-        |g: &RaftGroupId| was_held(g) && !view.not_opened.contains(g) && !seen.whole.contains(g);
+    let awaits_elections = seen.awaits_elections(Instant::now());
+    let counts = |g: RaftGroupId| awaits_elections || view.leader(g).is_some();
+    let is_open = |g: &RaftGroupId| {
+        was_held(g) && !view.not_opened.contains(g) && !seen.whole.contains(g) && counts(*g)
+    };
     let name = meta.broker(view.broker).map(|b| b.name.as_str());
     let lost = |id: u64| {
         let broker = meta.broker(BrokerId(id));
@@ -103,8 +122,9 @@ fn open(view: &BrokerView, meta: &MetadataState, seen: &Seen) -> (HashSet<RaftGr
     };
     // the only replica of a partition cannot be recovered from others: waiting for it would never
     // end
-    let replicated = meta.groups.values().filter(|a| a.replicas.len() > 1);
-    let members = replicated.map(|a| a.replicas.iter().chain(&a.leaving));
+    let replicated =
+        meta.groups.iter().filter(|(g, a)| a.replicas.len() > 1 && counts(RaftGroupId(**g)));
+    let members = replicated.map(|(_, a)| a.replicas.iter().chain(&a.leaving));
     let left = members.filter(|m| m.clone().any(|r| lost(r.broker))).count();
     (held(view, meta).into_iter().filter(is_open).collect(), left)
 }
@@ -114,8 +134,9 @@ async fn count_lacking(engine: &Engine, seen: &mut Seen) -> usize {
     let view = &engine.view;
     let meta = engine.view.metadata();
     let (open_now, _) = open(view, &meta, seen);
-    let leads = |g: &RaftGroupId| view.leads(*g);
-    seen.whole.extend(open_now.iter().copied().filter(leads));
+    for group in open_now.iter().filter(|group| view.leads(**group)) {
+        seen.note_caught_up(*group, Instant::now());
+    }
     let leaders: HashSet<BrokerId> = open_now.iter().filter_map(|g| view.leader(*g)).collect();
     let others = leaders.into_iter().filter(|broker| *broker != view.broker);
     let questions = others
@@ -147,6 +168,19 @@ async fn count_lacking(engine: &Engine, seen: &mut Seen) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn elections_are_awaited_only_while_groups_keep_catching_up() {
+        let begun = Instant::now();
+        let after = |seconds| begun + Duration::from_secs(seconds);
+        let mut seen = Seen::default();
+        assert!(seen.awaits_elections(after(60)), "not even the metadata has caught up");
+
+        for (group, seconds) in [(0, 60), (7, 65), (7, 70)] {
+            seen.note_caught_up(RaftGroupId(group), after(seconds));
+        }
+        assert_eq!([74, 75].map(|seconds| seen.awaits_elections(after(seconds))), [true, false]);
+    }
 
     #[test]
     fn a_broker_slightly_behind_becomes_ready_and_one_that_falls_behind_does_not() {

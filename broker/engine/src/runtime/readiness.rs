@@ -11,18 +11,8 @@ use weir_core::node::incarnation::Startup;
 const STALLED_MS_MAX: u64 = 5_000;
 
 /// Returns why the broker cannot serve. A broker is ready if it commits, not merely if its process
-/// runs.
-pub fn why_not_ready(view: &BrokerView) -> Option<String> {
-    let is_led = || is_member(view) && are_replicas_led(view);
-    why_not(view, is_led, "a partition held here has no leader")
-}
-
-/// Returns why the broker's metadata may be outdated. The leaders of partitions do not matter.
-pub(crate) fn why_outdated(view: &BrokerView) -> Option<String> {
-    why_not(view, || is_member(view), "the metadata group has no leader")
-}
-
-fn why_not(view: &BrokerView, is_led: impl Fn() -> bool, leaderless: &str) -> Option<String> {
+/// runs. A partition without a leader does not matter, because the broker serves all others.
+pub(crate) fn why_not_ready(view: &BrokerView) -> Option<String> {
     match view.startup() {
         Startup::TakingPart => {}
         Startup::Asking => {
@@ -45,8 +35,8 @@ fn why_not(view: &BrokerView, is_led: impl Fn() -> bool, leaderless: &str) -> Op
             stalled / 1_000
         ));
     }
-    if !is_led() {
-        return Some(leaderless.to_owned());
+    if !is_member(view) {
+        return Some("the metadata group has no leader".to_owned());
     }
     (!view.is_metadata_current()).then(|| "the metadata has not caught up".to_owned())
 }
@@ -56,14 +46,15 @@ fn is_member(view: &BrokerView) -> bool {
     view.metadata().broker(view.broker).is_some() && view.controller().is_some()
 }
 
-/// Returns true if every group with a replica here has a leader. Damaged groups without another
-/// replica do not count.
-fn are_replicas_led(view: &BrokerView) -> bool {
+/// Returns true if the broker is ready, and every group with a replica here has a leader. Damaged
+/// groups without another replica do not count.
+pub fn is_ready_and_led(view: &BrokerView) -> bool {
     let meta = view.metadata();
     let mut mine = meta.groups.iter().filter(|(_, a)| a.replica_on(view.broker).is_some());
-    mine.all(|(id, _)| {
-        view.leader(RaftGroupId(*id)).is_some() || view.not_opened.contains(&RaftGroupId(*id))
-    })
+    why_not_ready(view).is_none()
+        && mine.all(|(id, _)| {
+            view.leader(RaftGroupId(*id)).is_some() || view.not_opened.contains(&RaftGroupId(*id))
+        })
 }
 
 /// Describes what this broker lacks, for health probes; `None` if it has caught up.

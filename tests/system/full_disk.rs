@@ -1,7 +1,7 @@
 //! Brokers on small file systems that become full. Mounting them needs root.
 
 use crate::cluster::writer::{Writer, check};
-use crate::cluster::{in_sync, launch, leader, make_subscription, make_topic, read_all, weir};
+use crate::cluster::{in_sync, launch, leader, make_subscription, make_topic, read_all, run, weir};
 use crate::faults::{another_leads, publish};
 use std::path::PathBuf;
 use std::process::Command;
@@ -108,6 +108,11 @@ async fn publishers_are_refused_while_a_majority_of_the_disks_is_full() {
     })
     .await;
     println!("two of three disks are full: publishers were refused after {:?}", begun.elapsed());
+    eventually("the health names both disks", async || {
+        let (code, out, _) = run(&cluster, &["cluster", "health", "-o", "json"], "");
+        if code != 0 && out.matches("DiskFull").count() == 2 { Ok(()) } else { Err(out) }
+    })
+    .await;
     // Small writes still succeed: retention could free no space without acknowledgements.
     eventually("acknowledgements are kept", async || {
         let seen = client.describe(&["asked".to_owned()]).await.map_err(|e| e.to_string())?;

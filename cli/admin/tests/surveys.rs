@@ -94,6 +94,13 @@ fn silence(survey: &mut Survey, brokers: &[u64]) {
     survey.silent.extend(brokers.iter().map(|id| (*id, "refused".to_owned())));
 }
 
+/// Gives each broker the zone of its letter, and adds brokers for further letters.
+fn place_in_zones(survey: &mut Survey, zones: &str) {
+    let first = survey.metadata.brokers[0].clone();
+    let broker = |(id, zone): (u64, char)| v1::Broker { id, rack: zone.into(), ..first.clone() };
+    survey.metadata.brokers = (1..).zip(zones.chars()).map(broker).collect();
+}
+
 type Change = fn(&mut Survey);
 
 #[test]
@@ -132,6 +139,10 @@ fn each_fault_of_brokers_and_partitions_is_found_and_its_cause_comes_first() {
         (|s| partition(s).slowed_percent = 10, "PublishersSlowed"),
         (|s| s.metadata.topics[0].partitions[0].settled = false, "Moving"),
         (|s| s.metadata.rolled_back_brokers = vec![2], "VolumeRolledBack"),
+        (|s| s.metadata.full_brokers = vec![2], "DiskFull"),
+        (|s| place_in_zones(s, "abc"), ""),
+        (|s| place_in_zones(s, "aab"), ""),
+        (|s| place_in_zones(s, "aabc"), "Colocated"),
         (|s| s.metadata.brokers[1].phase = "lost".into(), "BrokerLost"),
         (|s| s.metadata.brokers[1].phase = "draining".into(), "BrokerDraining"),
         (|s| s.metadata.brokers[1].phase = "expected".into(), "BrokerExpected"),

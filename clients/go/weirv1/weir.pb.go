@@ -5887,7 +5887,9 @@ type GetMetadataResponse struct {
 	// levels cannot take part.
 	FeatureLevel uint32 `protobuf:"varint,11,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	// Namespace of the names that the caller writes without one.
-	Namespace     string `protobuf:"bytes,12,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Namespace string `protobuf:"bytes,12,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// Ids of running brokers whose disks are too full for new records.
+	FullBrokers   []uint64 `protobuf:"varint,13,rep,packed,name=full_brokers,json=fullBrokers,proto3" json:"full_brokers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6004,6 +6006,13 @@ func (x *GetMetadataResponse) GetNamespace() string {
 		return x.Namespace
 	}
 	return ""
+}
+
+func (x *GetMetadataResponse) GetFullBrokers() []uint64 {
+	if x != nil {
+		return x.FullBrokers
+	}
+	return nil
 }
 
 type Broker struct {
@@ -12810,7 +12819,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x12GetMetadataRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x02 \x01(\tR\tpageToken\"\xf5\x03\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\"\x98\x04\n" +
 	"\x13GetMetadataResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x18\n" +
@@ -12828,7 +12837,8 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x0fnext_page_token\x18\n" +
 	" \x01(\tR\rnextPageToken\x12#\n" +
 	"\rfeature_level\x18\v \x01(\rR\ffeatureLevel\x12\x1c\n" +
-	"\tnamespace\x18\f \x01(\tR\tnamespace\"\x91\x02\n" +
+	"\tnamespace\x18\f \x01(\tR\tnamespace\x12!\n" +
+	"\ffull_brokers\x18\r \x03(\x04R\vfullBrokers\"\x91\x02\n" +
 	"\x06Broker\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12%\n" +

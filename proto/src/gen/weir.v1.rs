@@ -1251,6 +1251,9 @@ pub struct GetMetadataResponse {
     /// Namespace of the names that the caller writes without one.
     #[prost(string, tag = "12")]
     pub namespace: ::prost::alloc::string::String,
+    /// Ids of running brokers whose disks are too full for new records.
+    #[prost(uint64, repeated, tag = "13")]
+    pub full_brokers: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Broker {

@@ -120,6 +120,11 @@ impl ClusterView<'_> {
         self.engine.view.rolled_back()
     }
 
+    /// Running brokers whose disks are too full for batches.
+    pub fn full_brokers(&self) -> Vec<BrokerId> {
+        self.engine.view.outages().full_disks().collect()
+    }
+
     /// Leader of a Raft group, if it is known.
     pub fn leader(&self, group: RaftGroupId) -> Option<BrokerId> {
         self.engine.view.leader(group)

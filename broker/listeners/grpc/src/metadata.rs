@@ -206,6 +206,7 @@ impl Metadata for GrpcContext {
             feature_level: cluster.feature_level(),
             namespace: session.namespace.to_string(),
             rolled_back_brokers: cluster.rolled_back().iter().map(|b| b.0).collect(),
+            full_brokers: cluster.full_brokers().iter().map(|b| b.0).collect(),
             ..Default::default()
         };
         if cluster.is_hidden() {

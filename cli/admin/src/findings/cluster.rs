@@ -3,7 +3,7 @@
 use super::finding::{Finding, Severity, Subject};
 use crate::survey::Survey;
 use crate::words::{counted, listed};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use weir_proto::v1;
 
 /// Returns the findings about brokers and partitions, the most severe first. One finding covers
@@ -70,6 +70,12 @@ fn of_broker(survey: &Survey, broker: &v1::Broker, has_stopped: bool) -> Option<
             "BrokerDown",
             &format!("it does not answer at {address}: {error}"),
             "start it, and delete no volume; `kubectl weir status` says why a pod does not run",
+        ),
+        _ if survey.metadata.full_brokers.contains(id) => found(
+            Severity::Critical,
+            "DiskFull",
+            "its disk is full, so it takes no new records",
+            "enlarge the volume, or delete records with `weir topic trim` or `weir topic delete`",
         ),
         ("draining", None) => found(
             Severity::Note,
@@ -150,8 +156,32 @@ fn of_partitions(survey: &Survey) -> Vec<Finding> {
         "publishers are slowed for a replica that is far behind",
         "if it lasts, give that broker a faster disk or network",
     );
+    let zones = zones(&survey.metadata);
+    check(
+        Severity::Warning,
+        "Colocated",
+        &|p| depends_on_one_zone(&zones, p),
+        "the loss of one zone would leave no majority",
+        "wait while replicas are moved; if it lasts, add brokers in the other zones",
+    );
     check(Severity::Note, "Moving", &|p| !p.settled, "replicas are being moved", "wait");
     all
+}
+
+/// Returns the zones of the brokers, by id. With fewer than three zones, no placement survives the
+/// loss of each, so the result is empty.
+fn zones(metadata: &v1::GetMetadataResponse) -> BTreeMap<u64, &str> {
+    let placed = weir_proto::running(metadata).filter(|broker| !broker.rack.is_empty());
+    let zones = BTreeMap::from_iter(placed.map(|broker| (broker.id, broker.rack.as_str())));
+    if BTreeSet::from_iter(zones.values()).len() < 3 { BTreeMap::new() } else { zones }
+}
+
+/// Fewer than three replicas survive no failure anywhere, as their topic has asked.
+fn depends_on_one_zone(zones: &BTreeMap<u64, &str>, partition: &v1::Partition) -> bool {
+    let replicas = partition.replicas.len();
+    let used = || partition.replicas.iter().filter_map(|broker| zones.get(broker));
+    replicas >= 3
+        && used().any(|zone| 2 * used().filter(|other| *other == zone).count() >= replicas)
 }
 
 fn of_restore(metadata: &v1::GetMetadataResponse) -> Option<Finding> {

@@ -960,7 +960,7 @@ class GetMetadataRequest(_message.Message):
     def __init__(self, topics: _Optional[_Iterable[str]] = ..., page_token: _Optional[str] = ...) -> None: ...
 
 class GetMetadataResponse(_message.Message):
-    __slots__ = ("cluster_id", "version", "brokers", "topics", "subscriptions", "answered_by", "controller", "metadata_group", "rolled_back_brokers", "next_page_token", "feature_level", "namespace")
+    __slots__ = ("cluster_id", "version", "brokers", "topics", "subscriptions", "answered_by", "controller", "metadata_group", "rolled_back_brokers", "next_page_token", "feature_level", "namespace", "full_brokers")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     BROKERS_FIELD_NUMBER: _ClassVar[int]
@@ -973,6 +973,7 @@ class GetMetadataResponse(_message.Message):
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     FEATURE_LEVEL_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    FULL_BROKERS_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     version: int
     brokers: _containers.RepeatedCompositeFieldContainer[Broker]
@@ -985,7 +986,8 @@ class GetMetadataResponse(_message.Message):
     next_page_token: str
     feature_level: int
     namespace: str
-    def __init__(self, cluster_id: _Optional[str] = ..., version: _Optional[int] = ..., brokers: _Optional[_Iterable[_Union[Broker, _Mapping]]] = ..., topics: _Optional[_Iterable[_Union[Topic, _Mapping]]] = ..., subscriptions: _Optional[_Iterable[_Union[Subscription, _Mapping]]] = ..., answered_by: _Optional[int] = ..., controller: _Optional[int] = ..., metadata_group: _Optional[_Union[Partition, _Mapping]] = ..., rolled_back_brokers: _Optional[_Iterable[int]] = ..., next_page_token: _Optional[str] = ..., feature_level: _Optional[int] = ..., namespace: _Optional[str] = ...) -> None: ...
+    full_brokers: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, cluster_id: _Optional[str] = ..., version: _Optional[int] = ..., brokers: _Optional[_Iterable[_Union[Broker, _Mapping]]] = ..., topics: _Optional[_Iterable[_Union[Topic, _Mapping]]] = ..., subscriptions: _Optional[_Iterable[_Union[Subscription, _Mapping]]] = ..., answered_by: _Optional[int] = ..., controller: _Optional[int] = ..., metadata_group: _Optional[_Union[Partition, _Mapping]] = ..., rolled_back_brokers: _Optional[_Iterable[int]] = ..., next_page_token: _Optional[str] = ..., feature_level: _Optional[int] = ..., namespace: _Optional[str] = ..., full_brokers: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Broker(_message.Message):
     __slots__ = ("id", "name", "client_address", "admin_address", "rack", "phase", "rebuilt_because", "version", "feature_level_max")

@@ -35,6 +35,7 @@ run: deps ## build weir without optimization, start an embedded broker, publish 
 	./examples/run.sh
 
 test: ## the checks of CI in stages: fast, build, unit, system; the first failure ends them
+	@$(MAKE) --no-print-directory --keep-going toolchains deps MORE_PACKAGES=skopeo
 	@for stage in fast build unit system; do \
 	  begun=$$SECONDS; $(MAKE) --no-print-directory $$stage || exit; echo "stage $$stage: $$((SECONDS - begun)) s"; \
 	done
@@ -186,8 +187,15 @@ buf: ## install buf, with which the tests compare the gRPC API with its releases
 fmt: ## format the code
 	cargo fmt --all
 
-lint: deps ## run clippy, and the linters and type checkers of the other languages
-	@command -v go > /dev/null || { echo "please install Go 1.26 or newer first (https://go.dev)"; exit 1; }
+# Names all that the tests need and Debian's packages do not provide.
+toolchains:
+	@status=0; needs() { echo "please install $$1 first ($$2)"; status=1; }; \
+	command -v cargo > /dev/null || needs Rust https://rustup.rs; \
+	go version 2> /dev/null | grep -qE 'go1\.(2[6-9]|[3-9][0-9])' || needs 'Go 1.26 or newer' https://go.dev; \
+	command -v micromamba > /dev/null || command -v npm > /dev/null || needs 'micromamba or npm' https://mamba.readthedocs.io; \
+	exit $$status
+
+lint: toolchains deps ## run clippy, and the linters and type checkers of the other languages
 	@./.ci/tool ruff 0.17.8 $(TOOLS)
 	@./.ci/tool mypy 2.5.0 $(TOOLS) types-grpcio==1.85.0.20261028 types-protobuf==7.37.0.20261223
 	@./.ci/tool actionlint 1.7.12 $(TOOLS)

@@ -37,6 +37,8 @@ class Channel:
         self.consumers: dict[str, Consumer] = {}
         # The queue of each unsettled delivery, by its tag.
         self.held: dict[int, str] = {}
+        # The tag of the consumer of each delivery that is not from `basic.get`.
+        self._consumer_tags: dict[int, str] = {}
         self.call(spec.Tx.Select() if name == "tx" else spec.Confirm.Select())
 
     def call(self, method: Any) -> Any:
@@ -70,6 +72,7 @@ class Channel:
                 self._events[f"delivered from {queue} to {self._name}"].append(self._message(method))
                 if queue in self.consumers and not self.consumers[queue].no_ack:
                     self.held[method.delivery_tag] = queue
+                    self._consumer_tags[method.delivery_tag] = method.consumer_tag
             case Basic.Return():
                 self._events[f"returned to {self._name}"].append(self._message(method))
             case Basic.Cancel():
@@ -151,6 +154,12 @@ class Channel:
     def owed_queues(self) -> Counter[str]:
         """The queues to which messages return if the channel closes, with the number of these messages."""
         return Counter((self.held | self._settled_in_transaction).values())
+
+    def queues_of_several_streams(self) -> set[str]:
+        """The owed queues whose messages went to several consumers, or to a consumer and `basic.get`."""
+        owed = self.held | self._settled_in_transaction
+        streams = {(queue, self._consumer_tags.get(tag)) for tag, queue in owed.items()}
+        return {queue for queue, count in Counter(queue for queue, _ in streams).items() if count > 1}
 
     def requeue_all(self) -> None:
         if self._name == "tx":

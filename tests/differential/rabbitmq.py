@@ -189,6 +189,11 @@ class Run(Driver):
         if any("x-queue-type" in self._arguments.get(queue, {}) for each in closed for queue in each.owed_queues()):
             return False
 
+        # Weir returns the messages of each stream separately, so a waiting consumer can get a newer one first.
+        awaited = {queue for channel in self._open_channels() for queue in channel.consumers}
+        if any(channel.queues_of_several_streams() & awaited for channel in closed):
+            return False
+
         is_ranked = self._has_priorities and any("x-max-priority" in each for each in self._arguments.values())
         return not is_ranked or self._gets + sum(map(len, self._events.values())) < OLDEST_DELIVERY
 

@@ -21,7 +21,7 @@ compaction:
   machine: 2 cores, 24 GiB, a disk with 321 µs and 327 MB/s
   command: make bench WHAT=compaction
   table:
-  - measurement | peak memory, MiB | processor time, s | read | written | folder, MiB
+  - measurement | peak memory, MiB | CPU time, s | read | written | folder, MiB
   - no compaction | 106 | 4.2 | 0.00 | 0.00 | 526
   - 1000 keys | 115 | 4.3 | 2.59 | 0.05 | 282
   - 100000 keys | 130 | 6.9 | 6.17 | 2.42 | 466
@@ -44,9 +44,9 @@ disk:
   - a plain file that is synced every MiB, MB/s | 308 (220 to 414)
   - one broker takes records of 1 KiB, MB/s | 239 (205 to 255)
   - the broker's rate, divided by that of the file | 0.83 (0.61 to 0.93)
-  - bytes written for a published byte | 1.01 (1.01 to 1.01)
-  - processor time of the servers for a record, µs | 3.17 (3.12 to 3.73)
-  - peak memory of a server, MiB | 147 (143 to 160)
+  - bytes written per published byte | 1.01 (1.01 to 1.01)
+  - broker CPU time per record, µs | 3.17 (3.12 to 3.73)
+  - peak memory of a broker, MiB | 147 (143 to 160)
   - one sync of the idle disk, p99 µs | 576 (383 to 1,137)
   - three plain files take 10,000 records of 1 KiB a second, p99 µs | 242,278 (188,796 to 294,958)
   - three brokers take the same, p99 µs | 115,839 (14,423 to 220,671)
@@ -70,7 +70,7 @@ idle:
   table:
   - measurement | result
   - memory of a broker, MiB | 114
-  - processor time of a broker, % of a core | 2
+  - CPU use of a broker, % of a core | 2
 jms-client:
   commit: 9ac6b7b6
   machine: 2 cores, 24 GiB, a disk with 179 µs and 622 MB/s
@@ -81,7 +81,7 @@ jms-client:
   - one broker serves 100 B, records/s | 10,689 | 2,661 | 4.07 (3.62 to 4.42)
   - one broker takes 1 KiB, records/s | 4,304 | 2,085 | 1.84 (1.36 to 2.45)
   - one broker serves 1 KiB, records/s | 12,488 | 3,232 | 3.30 (2.45 to 5.53)
-  - peak memory of a server, MiB | 139 | 493 | 0.28 (0.28 to 0.29)
+  - peak memory of a broker, MiB | 139 | 493 | 0.28 (0.28 to 0.29)
   - 'beside OpenWire: one broker takes 100 B, records/s | 4,349 | 2,461 | 1.87 (1.46 to 2.16)'
   - 'beside OpenWire: one broker serves 100 B, records/s | 10,689 | 9,071 | 1.13 (0.99 to 1.24)'
   - 'beside OpenWire: one broker takes 1 KiB, records/s | 4,304 | 2,480 | 1.72 (1.13 to 2.03)'
@@ -100,14 +100,14 @@ kafka-tools:
   - raw produce 1 KiB, records/s | 103,596 | 71,171 | 1.27 (0.99 to 1.97)
   - raw consume 100 B, records/s | 10,955,761 | 6,825,690 | 1.64 (1.24 to 2.27)
   - raw consume 1 KiB, records/s | 1,201,675 | 1,007,561 | 1.19 (0.64 to 1.71)
-  - produce 100 B, brokers' µs for a record | 1.64 | 5.51 | 0.28 (0.17 to 0.35)
-  - produce 1 KiB, brokers' µs for a record | 10.6 | 20.0 | 0.52 (0.38 to 0.57)
-  - consume 100 B, brokers' µs for a record | 0.24 | 0.77 | 0.32 (0.17 to 0.70)
-  - consume 1 KiB, brokers' µs for a record | 1.43 | 1.73 | 0.82 (0.73 to 0.93)
-  - raw produce 100 B, brokers' µs for a record | 1.05 | 6.76 | 0.19 (0.14 to 0.26)
-  - raw produce 1 KiB, brokers' µs for a record | 9.82 | 25.7 | 0.44 (0.34 to 0.56)
-  - raw consume 100 B, brokers' µs for a record | 0.10 | 0.20 | 0.45 (0.30 to 0.72)
-  - raw consume 1 KiB, brokers' µs for a record | 0.93 | 0.76 | 1.13 (0.73 to 2.26)
+  - produce 100 B, broker CPU µs per record | 1.64 | 5.51 | 0.28 (0.17 to 0.35)
+  - produce 1 KiB, broker CPU µs per record | 10.6 | 20.0 | 0.52 (0.38 to 0.57)
+  - consume 100 B, broker CPU µs per record | 0.24 | 0.77 | 0.32 (0.17 to 0.70)
+  - consume 1 KiB, broker CPU µs per record | 1.43 | 1.73 | 0.82 (0.73 to 0.93)
+  - raw produce 100 B, broker CPU µs per record | 1.05 | 6.76 | 0.19 (0.14 to 0.26)
+  - raw produce 1 KiB, broker CPU µs per record | 9.82 | 25.7 | 0.44 (0.34 to 0.56)
+  - raw consume 100 B, broker CPU µs per record | 0.10 | 0.20 | 0.45 (0.30 to 0.72)
+  - raw consume 1 KiB, broker CPU µs per record | 0.93 | 0.76 | 1.13 (0.73 to 2.26)
   - pause after a leader's kill, median ms | 189 | 8,689 |
   - pause after a leader's kill, worst ms | 257 | 8,689 |
 kills:
@@ -126,8 +126,8 @@ nats:
   - 'measurement | Weir | NATS | NATS with `sync_interval: always`'
   - three brokers acknowledge one record, p50 µs | 774 (750 to 842) | 542 (453 to 568) | 1,224 (1,059 to 1,596)
   - publish 1 KiB to three brokers, records/s | 99,941 (82,856 to 110,445) | 37,666 (31,491 to 54,102) | 19,919 (19,014 to 23,318)
-  - processor time of the servers for a record, µs | 12.2 (10.8 to 14.7) | 39.3 (27.5 to 47.7) | 60.5 (49.5 to 63.5)
-  - peak memory of a server, MiB | 116 (115 to 118) | 103 (101 to 109) | 99.2 (96.4 to 102)
+  - broker CPU time per record, µs | 12.2 (10.8 to 14.7) | 39.3 (27.5 to 47.7) | 60.5 (49.5 to 63.5)
+  - peak memory of a broker, MiB | 116 (115 to 118) | 103 (101 to 109) | 99.2 (96.4 to 102)
   - Weir's time for one record, times that of NATS |  | 1.39 (1.35 to 1.86) | 0.62 (0.47 to 0.79)
 queues:
   commit: d27d10d1
@@ -136,7 +136,7 @@ queues:
   table:
   - measurement | result
   - memory of a broker, MiB | 429
-  - processor time of a broker, % of a core | 4.90
+  - CPU use of a broker, % of a core | 4.90
   - queues that are declared and get a consumer, 1/s | 518
   - after the kill of a broker, others lead all queues, s | 9.15
   - after its restart, all replicas are in sync, s | 9.00
@@ -147,13 +147,13 @@ rabbitmq-client:
   table:
   - measurement | Weir | RabbitMQ | median of ratios
   - 'quorum queue with three replicas, 1 KiB: messages/s | 13,631 | 4,855 | 3.55 (2.81 to 4.21)'
-  - 'quorum queue with three replicas, 1 KiB: processor time of a message, µs | 49.8 | 265 | 0.17 (0.13 to 0.19)'
+  - 'quorum queue with three replicas, 1 KiB: CPU time per message, µs | 49.8 | 265 | 0.17 (0.13 to 0.19)'
   - 'quorum queue, 1 KiB: messages/s | 20,543 | 6,656 | 3.09 (2.80 to 3.39)'
-  - 'quorum queue, 1 KiB: processor time of a message, µs | 23.9 | 149 | 0.16 (0.15 to 0.17)'
+  - 'quorum queue, 1 KiB: CPU time per message, µs | 23.9 | 149 | 0.16 (0.15 to 0.17)'
   - 'exclusive queue, 100 B: messages/s | 34,909 | 11,023 | 3.50 (2.68 to 3.93)'
-  - 'exclusive queue, 100 B: processor time of a message, µs | 12.4 | 87.0 | 0.13 (0.12 to 0.16)'
+  - 'exclusive queue, 100 B: CPU time per message, µs | 12.4 | 87.0 | 0.13 (0.12 to 0.16)'
   - '100 exclusive queues, 100 B: messages/s | 26,652 | 15,592 | 1.53 (1.47 to 2.11)'
-  - '100 exclusive queues, 100 B: processor time of a message, µs | 32.0 | 79.1 | 0.45 (0.32 to 0.46)'
+  - '100 exclusive queues, 100 B: CPU time per message, µs | 32.0 | 79.1 | 0.45 (0.32 to 0.46)'
   - 'transient queue, 1,000 messages/s: p50, µs | 402 | 463 | 0.88 (0.75 to 1.01)'
   - 'transient queue, 1,000 messages/s: p99, µs | 12,637 | 13,926 | 1.03 (0.20 to 1.94)'
   - exclusive queues that are declared, bound and deleted, 1/s | 364 | 108 | 3.95 (2.18 to 4.15)
@@ -165,14 +165,14 @@ rocketmq-client:
   table:
   - measurement | Weir, three brokers | Weir, one broker | RocketMQ
   - messages/s | 4,521 (4,048 to 5,003) | 9,572 (7,376 to 10,306) | 12,951 (10,597 to 15,173)
-  - processor time of the servers for a message, µs | 213 (201 to 240) | 69.9 (65.2 to 90.1) | 76.2 (67.2 to 93.2)
-  - processor time of the client for a message, µs | 107 (102 to 141) | 72.6 (70.8 to 105) | 54.4 (45.9 to 66.5)
+  - broker CPU time per message, µs | 213 (201 to 240) | 69.9 (65.2 to 90.1) | 76.2 (67.2 to 93.2)
+  - client CPU time per message, µs | 107 (102 to 141) | 72.6 (70.8 to 105) | 54.4 (45.9 to 66.5)
 scale:
   commit: f1847096
   machine: 2 cores, 24 GiB, a disk with 264 µs and 342 MB/s
   command: make bench WHAT=scale ROUNDS=3
   table:
-  - load | publish, records/s | read, records/s | µs for a published record | µs for a read record | disk bytes for a record | peak memory, MiB
+  - load | publish, records/s | read, records/s | CPU µs per published record | CPU µs per read record | disk bytes per record | peak memory, MiB
   - one broker, 1 KiB, 6 partitions | 295,114 | 1,063,724 | 2.37 | 0.93 | 1,037 | 171
   - ten times the data | 263,259 | 869,288 | 2.76 | 1.26 | 1,037 | 167
   - ten times the partitions | 234,631 | 659,241 | 3.20 | 1.43 | 1,036 | 224
@@ -185,7 +185,7 @@ temporary-queues:
   table:
   - measurement | in each period of 18 s
   - temporary queues, 1/s | 100.0; 100.0; 100.0; 100.0; 100.0
-  - processor time of the busiest broker, % of a core | 26.7; 29.7; 26.6; 27.7; 27.2
+  - CPU use of the busiest broker, % of a core | 26.7; 29.7; 26.6; 27.7; 27.2
   - memory of the largest broker, MiB | 46.0; 50.8; 53.5; 54.0; 55.8
 topics:
   commit: c14e91da
@@ -221,7 +221,7 @@ weir:
   - the same without a sync, p50 µs | 410 (404 to 414)
   - 10,000 records of 1 KiB a second, p99 µs | 12,055 (11,087 to 12,511)
   - the same while a lost disk is rebuilt, p99 µs | 70,399 (50,495 to 93,439)
-  - peak memory of a server, MiB | 151 (147 to 152)
+  - peak memory of a broker, MiB | 151 (147 to 152)
   - memory of an idle broker, MiB | 41.2 (41.1 to 41.8)
   - publish 100 B to one broker, records/s | 2,177,618 (2,118,326 to 2,326,510)
   - publish 1 KiB to one broker, records/s | 234,839 (224,869 to 235,322)

@@ -13,7 +13,7 @@ const KEPT_BYTES: u64 = 10 << 30;
 pub(crate) const SETTLING: Duration = Duration::from_secs(2);
 /// A load has this many times the records of its warm-up.
 pub(crate) const WARM_UP_DIVISOR: u64 = 10;
-pub(crate) const SERVERS_US: &str = "processor time of the servers for a record, µs";
+pub(crate) const SERVERS_US: &str = "broker CPU time per record, µs";
 
 /// The rate of a load, and what all servers together spend on one of its records.
 pub(crate) struct Cost {
@@ -187,7 +187,7 @@ pub(crate) fn at_rest(weir: &Weir) -> anyhow::Result<Table> {
     }
     Ok(once([
         ("memory of a broker, MiB", largest(weir.processes(), Process::resident_mib)),
-        ("processor time of a broker, % of a core", percent),
+        ("CPU use of a broker, % of a core", percent),
     ]))
 }
 

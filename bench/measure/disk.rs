@@ -56,7 +56,7 @@ fn throughput(
     out.put("a plain file that is synced every MiB, MB/s", of_file);
     out.put("one broker takes records of 1 KiB, MB/s", of_broker);
     out.put("the broker's rate, divided by that of the file", of_broker / of_file);
-    out.put("bytes written for a published byte", cost.disk_bytes / bytes as f64);
+    out.put("bytes written per published byte", cost.disk_bytes / bytes as f64);
     out.put(costs::SERVERS_US, cost.cpu_us);
     out.put(native::PEAK_MEMORY, peak_mib);
     Ok(())

@@ -70,7 +70,7 @@ fn turn(
         let us = |seconds: f64| seconds * 1e6 / records as f64;
         out.put(format!("{name} {size}, records/s"), rate);
         let of_brokers = us(cpu_seconds(brokers.to_vec()) - before[0]);
-        out.put(format!("{name} {size}, brokers' µs for a record"), of_brokers);
+        out.put(format!("{name} {size}, broker CPU µs per record"), of_brokers);
         out.put(format!("{name} {size}, client's µs for a record"), us(client() - before[1]));
         anyhow::Ok(())
     };

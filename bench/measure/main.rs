@@ -2,6 +2,8 @@
 //! docs/performance.md shows are also recorded in `bench/figures.yaml`.
 
 mod backup;
+#[cfg(test)]
+mod chart;
 mod console;
 mod costs;
 mod disk;
@@ -148,7 +150,7 @@ fn measure(what: Measurement, load: &Load) -> anyhow::Result<()> {
         Measurement::Restart => costs::of_restart(),
         Measurement::Compaction => of_test(
             "only_the_last_value_of_each_key_remains",
-            "peak memory, MiB | processor time, s | read | written | folder, MiB",
+            "peak memory, MiB | CPU time, s | read | written | folder, MiB",
         ),
         Measurement::Transactions => transactions::measure(load),
         Measurement::Security => security::compare(load),

@@ -16,7 +16,7 @@ pub(crate) const PACED_RATE: u64 = 10_000;
 // Figures that other systems have, too.
 pub(crate) const ACKNOWLEDGED: &str = "three brokers acknowledge one record, p50 µs";
 pub(crate) const DELIVERED: &str = "one broker delivers one record without a sync, p50 µs";
-pub(crate) const PEAK_MEMORY: &str = "peak memory of a server, MiB";
+pub(crate) const PEAK_MEMORY: &str = "peak memory of a broker, MiB";
 pub(crate) const FAILOVER: &str = "longest pause after the leader's kill, ms";
 
 pub(crate) fn figures(load: &Load) -> anyhow::Result<Figures> {

@@ -87,7 +87,7 @@ impl System {
         let rate = number_after(&self.perf_test(arguments, seconds), "receiving rate avg:")?;
         let micros = (cpu_seconds(self.processes()) - before) * 1e6 / (rate * seconds as f64);
         out.put(format!("{name}: messages/s"), rate);
-        out.put(format!("{name}: processor time of a message, µs"), micros);
+        out.put(format!("{name}: CPU time per message, µs"), micros);
         Ok(())
     }
 }
@@ -175,7 +175,7 @@ pub(crate) fn churn(load: &Load) -> anyhow::Result<Table> {
     };
     let names = [
         "temporary queues, 1/s",
-        "processor time of the busiest broker, % of a core",
+        "CPU use of the busiest broker, % of a core",
         "memory of the largest broker, MiB",
     ];
     let mut values = names.map(|_| Vec::new());

@@ -85,6 +85,7 @@ fn machine() -> anyhow::Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::chart::{self, Comparison};
     use crate::scale::{DISK_BYTES, PUBLISH_US, REPLICATED};
     use crate::table::{markdown, written};
 
@@ -97,6 +98,75 @@ mod tests {
         ("kills", "longest pause after a kill, median"),
         ("kills", "longest pause after a kill, worst"),
     ];
+
+    /// The chart's rows: measurement, row, other system, load and condition.
+    const COMPARED: [[&str; 5]; 8] = [
+        [
+            "kafka-tools",
+            "produce 1 KiB, records/s",
+            "Kafka",
+            "Kafka's Java producer, 1 KiB",
+            "three replicas; only Weir syncs",
+        ],
+        [
+            "kafka-tools",
+            "consume 1 KiB, records/s",
+            "Kafka",
+            "Kafka's Java consumer, 1 KiB",
+            "from the page cache",
+        ],
+        [
+            "rabbitmq-client",
+            "quorum queue with three replicas, 1 KiB: messages/s",
+            "RabbitMQ",
+            "RabbitMQ's PerfTest, 1 KiB",
+            "quorum queue with three replicas; both sync",
+        ],
+        [
+            "jms-client",
+            "beside OpenWire: one broker takes 1 KiB, records/s",
+            "ActiveMQ",
+            "JMS producers, 1 KiB",
+            "Qpid JMS against OpenWire; both sync",
+        ],
+        [
+            "jms-client",
+            "beside OpenWire: one broker serves 1 KiB, records/s",
+            "ActiveMQ",
+            "JMS consumer, 1 KiB",
+            "Qpid JMS against OpenWire",
+        ],
+        [
+            "rocketmq-client",
+            "messages/s",
+            "RocketMQ",
+            "RocketMQ's gRPC client, 100 B",
+            "three synced copies against one unsynced",
+        ],
+        [
+            "nats",
+            "publish 1 KiB to three brokers, records/s",
+            "NATS",
+            "weir bench and nats bench, 1 KiB",
+            "three replicas; only Weir syncs",
+        ],
+        [
+            "zmq-proxy",
+            "pipelined, messages/s",
+            "zmq_proxy",
+            "libzmq, PUSH to PULL, 100 B",
+            "in memory",
+        ],
+    ];
+
+    /// Takes Weir's median from the first column, and the other system's from the first with its name.
+    fn comparison<'a>(table: &'a [String], compared: [&'a str; 5]) -> Comparison<'a> {
+        let [_, row, other, load, condition] = compared;
+        let cells = Vec::from_iter(same_row(table, row).unwrap().split(" | "));
+        let column = table[0].split(" | ").position(|head| head.starts_with(other)).unwrap();
+        let rates = [1, column].map(|at| cells[at].split(' ').next().unwrap());
+        Comparison { load, condition, other, rates }
+    }
 
     /// Multiplies the cost of a replicated record in the table `scale` by some rates.
     fn estimate(scale: &[String]) -> Table {
@@ -146,6 +216,8 @@ mod tests {
             let text = format!("{}\n`{command}` at commit {commit}; {machine}.", markdown(table));
             weir_reference::check("../performance.md", name, &text);
         }
+        let comparisons = COMPARED.map(|compared| comparison(&all[compared[0]].table, compared));
+        weir_reference::check_file("../images/throughput.svg", &chart::draw(&comparisons));
         if let Some(scale) = all.get("scale") {
             let text = markdown(&estimate(&scale.table));
             weir_reference::check("../operations/sizing.md", "estimate", &text);

@@ -9,15 +9,15 @@ use weir_harness::Process;
 
 // The row and the columns from which the estimate is calculated.
 pub(crate) const REPLICATED: &str = "three brokers, three replicas";
-pub(crate) const PUBLISH_US: &str = "µs for a published record";
-pub(crate) const DISK_BYTES: &str = "disk bytes for a record";
+pub(crate) const PUBLISH_US: &str = "CPU µs per published record";
+pub(crate) const DISK_BYTES: &str = "disk bytes per record";
 
 /// Processor time, disk bytes and memory are sums over the brokers.
 const COLUMNS: [&str; 6] = [
     "publish, records/s",
     "read, records/s",
     PUBLISH_US,
-    "µs for a read record",
+    "CPU µs per read record",
     DISK_BYTES,
     "peak memory, MiB",
 ];

@@ -32,8 +32,8 @@ pub(crate) fn compare_singles(load: &Load) -> anyhow::Result<Table> {
     let turn = |line: &str| {
         let mut out = Figures::default();
         out.put("messages/s", number_after(line, "rate")?);
-        out.put("processor time of the servers for a message, µs", number_after(line, "servers")?);
-        out.put("processor time of the client for a message, µs", number_after(line, "client")?);
+        out.put("broker CPU time per message, µs", number_after(line, "servers")?);
+        out.put("client CPU time per message, µs", number_after(line, "client")?);
         anyhow::Ok(out)
     };
     let turns = |name| -> anyhow::Result<Vec<Figures>> {

@@ -34,6 +34,11 @@ pub fn check_constants(page: &str) {
     update(page, "constants", constants::fill_in);
 }
 
+/// As [`check`], for a whole file.
+pub fn check_file(file: &str, text: &str) {
+    update(file, "whole file", |_, _| text.to_owned());
+}
+
 /// `current` gets the text of the page and the root of the repository.
 fn update(page: &str, section: &str, current: impl Fn(&str, &Path) -> String) {
     let package = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").expect("run by cargo"));

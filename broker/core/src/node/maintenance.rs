@@ -156,7 +156,7 @@ impl Node {
             return;
         }
         let starts = self.guard.unrecorded_starts(&self.meta);
-        let mut commands = self.controller.commands(&self.meta, &self.outages.current, starts);
+        let mut commands = self.controller.commands(&self.meta, &self.outages, starts);
         if self.ticks.is_multiple_of(PACE_TICKS) {
             let silence =
                 |b| if b == self.broker { 0 } else { self.liveness.silence(b, self.ticks) };

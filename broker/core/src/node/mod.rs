@@ -7,7 +7,6 @@
 //! |---|---|
 //! | `rounds.rs`, `progress.rs` | group commit, and groups that commit nothing |
 //! | `liveness.rs`, `clocks.rs`, `sync_times.rs` | the other brokers: contact, clocks, disks |
-//! | `outages.rs` | the brokers that get no new replicas |
 //! | `quiescence.rs` | which replicas take part in ticks |
 //! | `disk_pressure.rs` | free space |
 //! | `catch_up.rs`, `pace.rs` | followers that are behind |
@@ -21,7 +20,7 @@
 //!
 //! The other files route inputs: `messages.rs` those of other brokers, `requests.rs` those of
 //! clients. `replicas.rs` opens and removes replicas, `maintenance.rs` runs what is due as time
-//! passes, and `status.rs` reports.
+//! passes, `outages.rs` observes which brokers get no new replicas, and `status.rs` reports.
 
 mod aborted;
 mod catch_up;
@@ -56,6 +55,7 @@ use crate::hash::mix;
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
 use crate::limits::Limits;
 use crate::machine::metadata::index::Metadata;
+use crate::machine::metadata::outages::Outages;
 use crate::node::catch_up::CatchUp;
 use crate::node::cleaner::Cleaner;
 use crate::node::clocks::Clocks;
@@ -125,7 +125,9 @@ pub struct Node {
     cleaner: Cleaner,
     clocks: Clocks,
     controller: Controller,
-    outages: outages::OutageWatch,
+    outages: Outages,
+    /// The tick at which each broker was first in the metadata. A new one needs time to answer.
+    known_since: BTreeMap<BrokerId, u64>,
     disk: DiskPressure,
     guard: Guard,
     liveness: Liveness,
@@ -214,7 +216,8 @@ impl Node {
             cleaner: Cleaner::default(),
             clocks: Clocks::new(limits.clock_offset_ms_max),
             controller: Controller::default(),
-            outages: Default::default(),
+            outages: Outages::default(),
+            known_since: BTreeMap::new(),
             disk: DiskPressure::new(broker),
             guard,
             liveness: Liveness::new(&limits),

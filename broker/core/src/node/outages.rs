@@ -3,23 +3,14 @@
 use crate::ids::BrokerId;
 use crate::machine::metadata::outages::{Outage, Outages};
 use crate::node::Node;
-use std::collections::BTreeMap;
-
-/// The last observation.
-#[derive(Default)]
-pub(super) struct OutageWatch {
-    pub(super) current: Outages,
-    /// The tick at which each broker was first in the metadata. A new one needs time to answer.
-    known_since: BTreeMap<BrokerId, u64>,
-}
 
 impl Node {
     pub(super) fn observe_outages(&mut self) {
-        self.outages.known_since.retain(|id, _| self.meta.broker(*id).is_some());
+        self.known_since.retain(|id, _| self.meta.broker(*id).is_some());
 
         let mut outages = Outages::default();
         for id in self.meta.brokers.keys().map(|id| BrokerId(*id)) {
-            let since = *self.outages.known_since.entry(id).or_insert(self.ticks);
+            let since = *self.known_since.entry(id).or_insert(self.ticks);
             let silence = self.liveness.silence(id, self.ticks).min(self.ticks - since);
             let outage = if id == self.broker || silence < self.limits.gone_ticks {
                 self.disk.is_low_at(id).then_some(Outage::DiskFull)
@@ -31,10 +22,10 @@ impl Node {
             outages.0.extend(outage.map(|outage| (id, outage)));
         }
 
-        if outages != self.outages.current {
+        if outages != self.outages {
             self.controller.plan_again();
             self.out.outages = Some(outages.clone());
-            self.outages.current = outages;
+            self.outages = outages;
         }
     }
 }

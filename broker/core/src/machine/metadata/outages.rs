@@ -1,7 +1,6 @@
 //! Brokers that should get no new replicas. This is what one broker has observed, and is not
 //! replicated.
 
-use super::placement::Candidate;
 use crate::ids::BrokerId;
 use std::collections::BTreeMap;
 
@@ -38,13 +37,5 @@ impl Outages {
     /// Returns the running brokers whose disks are full.
     pub fn full_disks(&self) -> impl Iterator<Item = BrokerId> {
         self.0.iter().filter(|(_, outage)| **outage == Outage::DiskFull).map(|(id, _)| *id)
-    }
-
-    /// Marks the candidates that have an outage as [avoided](Candidate::is_avoided).
-    pub fn mark(&self, mut brokers: Vec<Candidate>) -> Vec<Candidate> {
-        for broker in &mut brokers {
-            broker.is_avoided = self.affects(broker.id.0);
-        }
-        brokers
     }
 }

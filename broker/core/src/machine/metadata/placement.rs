@@ -53,6 +53,16 @@ pub struct Candidate {
     pub is_avoided: bool,
 }
 
+impl Outages {
+    /// Marks the candidates that have an outage as [avoided](Candidate::is_avoided).
+    pub fn mark(&self, mut brokers: Vec<Candidate>) -> Vec<Candidate> {
+        for broker in &mut brokers {
+            broker.is_avoided = self.affects(broker.id.0);
+        }
+        brokers
+    }
+}
+
 /// All active brokers with their loads of stored replicas.
 pub fn candidates(meta: &MetadataState) -> Vec<Candidate> {
     loads(meta, false)

@@ -15,7 +15,9 @@ public class Broker {
     var transformer = System.getenv().getOrDefault("ACTIVEMQ_TRANSFORMER", "native");
     var amqp = broker.addConnector("amqp://127.0.0.1:0?transport.tcpNoDelay=true&transport.transformer=" + transformer);
     var stomp = broker.addConnector("stomp://127.0.0.1:0?transport.tcpNoDelay=true");
-    // A long run uses thousands of destinations once.
+    // A long run uses thousands of destinations once, and leaves messages in some. ActiveMQ stops answering when those
+    // fill its memory, so it gets the share of the heap that its distribution sets.
+    broker.getSystemUsage().getMemoryUsage().setPercentOfJvmHeap(70);
     policy.setGcInactiveDestinations(true);
     policy.setInactiveTimeoutBeforeGC(600_000);
     broker.setSchedulePeriodForDestinationPurge(60_000);

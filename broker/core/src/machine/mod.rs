@@ -33,7 +33,7 @@ pub enum Machine {
 
 impl Machine {
     /// Restores the machine that a checkpoint names. Without a checkpoint, the machine is empty.
-    pub(crate) fn decode(
+    pub fn decode(
         group: RaftGroupId,
         checkpoint: Option<&Checkpoint>,
         supported: FeatureLevel,
@@ -73,7 +73,7 @@ impl Machine {
     }
 
     /// See [`StateMachine::apply`]. Returns the answer to a metadata command.
-    pub(crate) fn apply(
+    pub fn apply(
         &mut self,
         entry: &Entry,
         supported: FeatureLevel,

@@ -79,6 +79,11 @@ impl CoordinatorState {
         self.groups.get(name)
     }
 
+    /// Returns all groups, in the order of their names.
+    pub fn groups(&self) -> impl Iterator<Item = &Arc<Group>> {
+        self.groups.values()
+    }
+
     fn change(&mut self, name: &str, change: &Change) {
         match change {
             Change::Members(membership) => {

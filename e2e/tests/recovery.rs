@@ -2,12 +2,13 @@
 //! restored, and a reinstallation. The tests share one installation, and run in the order of their names.
 
 use anyhow::{Context as _, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 use weir_crds::access::StreamUser;
 use weir_crds::{StreamCluster, Topic};
 use weir_e2e::invalid::topic;
+use weir_e2e::load::Load;
 use weir_e2e::plugin::plugin;
-use weir_e2e::{Kubernetes, LONG, NAMESPACE, repository};
+use weir_e2e::{Kubernetes, LONG, NAMESPACE, faults, repository};
 
 const VALUES: [&str; 4] = [
     "operator.replicas=1",
@@ -149,5 +150,46 @@ async fn reinstalling_a_scaled_cluster_keeps_its_records() -> anyhow::Result<()>
     let consume = ["consume", "--topic=weir/spread", "--from=earliest", "--max=1000", "-o", "json"];
     let records = k.run("consume", &consume).await?;
     assert_eq!(records.lines().filter(|line| line.starts_with('{')).count(), 1000);
+    Ok(())
+}
+
+/// This test is the last, because its node does not return.
+#[tokio::test]
+#[ignore = "needs Kubernetes: make e2e-recovery"]
+async fn two_of_five_brokers_that_are_lost_with_their_zone_are_rebuilt() -> anyhow::Result<()> {
+    let k = installed().await?;
+    k.scale(5).await?;
+    k.settled(5, LONG).await?;
+    for (name, replicas) in [("three", 3), ("five", 5)] {
+        k.apply(&topic(name, &format!("partitions: 5, replicas: {replicas}"))).await?;
+        k.topic_ready(name).await?;
+    }
+    let mut loads = Vec::new();
+    for name in ["--topic=weir/three", "--topic=weir/five"] {
+        loads.push(Load::start(&k, &[name, "--rate=20", "--keys=10"]).await?);
+    }
+    k.run("first", &["consume", "--topic=weir/five", "--from=latest", "--max=1"]).await?;
+    // the loads run on node 0
+    let placed = kubectl(&k, "get pod -l weir.dev/cluster=default -o wide").await?;
+    let node = ["node-1", "node-2"].into_iter().find(|node| placed.matches(node).count() == 2);
+    let node = node.context("a node with two brokers")?;
+
+    faults::command(k.home.as_ref().context("a local cluster")?, &format!("stop-{node}")).await?;
+    kubectl(&k, &format!("delete node {node}")).await?;
+    k.until_ok("the status names a lost volume", LONG, async || {
+        let row = kubectl(&k, "get streamcluster default").await?;
+        ensure!(row.contains("which no longer exists"), "{row}");
+        Ok(())
+    })
+    .await?;
+    for name in ["three", "five"] {
+        k.topic_ready(name).await?;
+    }
+
+    k.change_cluster(json!({"storage": {"replaceLostVolumes": {"after": "5s"}}})).await?;
+    k.settled(5, LONG).await?;
+    for load in loads {
+        load.verify(&k, "a lost zone").await?;
+    }
     Ok(())
 }

@@ -86,12 +86,16 @@ impl State {
             bail!("the cluster has no broker {given}; its brokers are: {}", all.join(", "));
         };
         let name = &member.name;
+        ensure!(!self.pod(name).is_null(), "{name} has no pod; `kubectl weir status` says why");
+        Ok(member.clone())
+    }
+
+    fn check_others(&self, name: &str) -> anyhow::Result<()> {
         let joined = self.status.members.iter().filter(|m| m.phase != "expected");
         for other in joined.map(|m| &m.name).filter(|other| *other != name) {
             ensure!(self.serves(other), "{other} is away; bring it back before you stop {name}");
         }
-        ensure!(!self.pod(name).is_null(), "{name} has no pod; `kubectl weir status` says why");
-        Ok(member.clone())
+        Ok(())
     }
 }
 
@@ -135,6 +139,7 @@ pub(super) async fn restart(flags: &Flags, target: Target) -> anyhow::Result<()>
     let before = State::read(flags).await?;
     let member = before.check(flags, &target.broker)?;
     let Member { name, id, leads, .. } = &member;
+    before.check_others(name)?;
     let what = format!(
         "This restarts {name} (id {id}), which leads {leads} partitions. It keeps its volume. \
          Partitions without another replica are unavailable meanwhile."
@@ -157,6 +162,10 @@ pub(super) async fn replace(flags: &Flags, target: Target) -> anyhow::Result<()>
     let before = State::read(flags).await?;
     let member = before.check(flags, &target.broker)?;
     let Member { name, id, replicas, phase, .. } = &member;
+    // For one that is down, the operator checks each partition instead.
+    if before.serves(name) {
+        before.check_others(name)?;
+    }
     let is_requested = before.asks(name, REPLACE_ANNOTATION);
     ensure!(is_requested || phase == "active", "{name} is {phase}; replace only an active broker");
     let ordinal: Option<i32> = name.rsplit('-').next().and_then(|digits| digits.parse().ok());

@@ -5,7 +5,7 @@
 
 use super::claims::Step;
 use super::names::{LOST_ANNOTATION, Names};
-use super::redundancy::{check_others, check_replicas};
+use super::redundancy::check_give_up;
 use super::seen::{Loss, Seen};
 use k8s_openapi::api::core::v1::PersistentVolume;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -36,7 +36,8 @@ pub(super) fn node_of(volume: &PersistentVolume) -> Option<(String, String)> {
     })
 }
 
-/// Decides about the lost volumes. At most one is deleted, because all other brokers must serve.
+/// Decides about the lost volumes. Several may be deleted together, because no majority counts
+/// on a broker that does not serve.
 pub(super) fn plan(storage: &Storage, names: &Names, seen: &Seen, now: Timestamp) -> Lost {
     let mut lost = Lost::default();
     let Some(snapshot) = seen.snapshot.as_deref() else { return lost };
@@ -45,8 +46,7 @@ pub(super) fn plan(storage: &Storage, names: &Names, seen: &Seen, now: Timestamp
         let name = names.broker(claim.ordinal);
         let id = snapshot.broker(&name).filter(|b| b.phase != "expected").map(|b| b.id);
         let loss = claim.loss.as_ref().filter(|loss| Some(loss.broker_id) == id);
-        let check =
-            || check_others(names, seen, &name).and_then(|()| check_replicas(snapshot, &name));
+        let check = || check_give_up(names, seen, &name);
         if claim.terminating {
             let pod = seen.pod(&name).filter(|pod| !pod.terminating && loss.is_some());
             lost.steps.extend(pod.filter(|_| check().is_ok()).cloned().map(Step::Release));

@@ -32,34 +32,66 @@ pub(super) fn check_others(names: &Names, seen: &Seen, name: &str) -> Result<(),
     }
 }
 
-/// Fails unless every partition has a leader, and in-sync replicas outside of a broker.
-pub(super) fn check_replicas(snapshot: &ClusterSnapshot, name: &str) -> Result<(), String> {
+/// Returns every partition with the name of its topic, and the metadata group.
+fn groups(snapshot: &ClusterSnapshot) -> impl Iterator<Item = (&str, &v1::Partition)> {
     let metadata = snapshot.metadata.metadata_group.iter().map(|group| ("the metadata", group));
     let topics = snapshot.metadata.topics.iter();
-    let partitions = topics.flat_map(|t| t.partitions.iter().map(|p| (t.name.as_str(), p)));
-    let all: Vec<_> = partitions.chain(metadata).collect();
-    let is_only = |p: &v1::Partition| p.replicas.iter().all(|id| snapshot.name(*id) == Some(name));
-    if let Some((topic, _)) = all.iter().find(|(_, p)| is_only(p)) {
-        return Err(format!("it has the only replica of a partition of {topic}"));
-    }
-    let lacks = |p: &v1::Partition| p.leader == 0 || !fully_replicated_without(snapshot, p, name);
-    match all.iter().find(|(_, p)| lacks(p)) {
-        Some((topic, _)) => Err(format!("the other replicas of {topic} are not all in sync")),
-        None => Ok(()),
-    }
+    topics.flat_map(|t| t.partitions.iter().map(|p| (t.name.as_str(), p))).chain(metadata)
 }
 
-/// Fails unless a broker may be taken out of service: all others serve, and either all replicas are
-/// in sync or the others suffice.
-pub(super) fn check_stop(names: &Names, seen: &Seen, name: &str) -> Result<(), String> {
-    check_others(names, seen, name)?;
-    let snapshot = seen.snapshot.as_deref().ok_or("no broker responds")?;
-    let all = || snapshot.partitions().chain(&snapshot.metadata.metadata_group);
-    if !seen.serves(name) {
-        return check_replicas(snapshot, name);
+/// Returns true if a majority of a group is in sync on brokers that serve, other than `name`.
+fn has_majority_without(
+    seen: &Seen,
+    snapshot: &ClusterSnapshot,
+    group: &v1::Partition,
+    name: &str,
+) -> bool {
+    let Some(status) = snapshot.statuses.get(&group.group).filter(|_| group.leader != 0) else {
+        return false;
+    };
+    // While its members change, a group needs two majorities, which its status does not tell apart.
+    if !group.settled && !fully_replicated_without(snapshot, group, name) {
+        return false;
     }
+
+    let voters = || status.replicas.iter().filter(|replica| replica.voter);
+    let serves = |id| snapshot.name(id).is_some_and(|other| other != name && seen.serves(other));
+    voters().filter(|voter| voter.in_sync && serves(voter.broker)).count() > voters().count() / 2
+}
+
+/// Fails unless the volume of a broker that is down may be given up: each of its groups must have
+/// a majority elsewhere. Other brokers may be away, too, because they may never return.
+pub(super) fn check_give_up(names: &Names, seen: &Seen, name: &str) -> Result<(), String> {
+    let snapshot = seen.snapshot.as_deref().ok_or("no broker responds")?;
+    let is_own = |id: &u64| snapshot.name(*id) == Some(name);
+    let own = || groups(snapshot).filter(|(_, group)| group.replicas.iter().any(is_own));
+
+    if let Some((topic, _)) = own().find(|(_, group)| group.replicas.iter().all(is_own)) {
+        return Err(format!("it has the only replica of a partition of {topic}"));
+    }
+    let Some((topic, _)) =
+        own().find(|(_, group)| !has_majority_without(seen, snapshot, group, name))
+    else {
+        return Ok(());
+    };
+
+    let why = format!("the other replicas of {topic} are not all in sync");
+    Err(check_others(names, seen, name)
+        .map_or_else(|away| format!("{why}; {away}"), |()| why.clone()))
+}
+
+/// Fails unless a broker may be taken out of service. One that is down must be dispensable. One that
+/// serves needs all others to serve, and either all replicas to be in sync or the others to suffice.
+pub(super) fn check_stop(names: &Names, seen: &Seen, name: &str) -> Result<(), String> {
+    if !seen.serves(name) {
+        return check_give_up(names, seen, name);
+    }
+    check_others(names, seen, name)?;
+
+    let snapshot = seen.snapshot.as_deref().ok_or("no broker responds")?;
+    let all = || groups(snapshot).map(|(_, group)| group);
     let is_complete = snapshot.leaderless(all()) == 0 && snapshot.under_replicated(all()) == 0;
-    if is_complete || check_replicas(snapshot, name).is_ok() {
+    if is_complete || all().all(|p| p.leader != 0 && fully_replicated_without(snapshot, p, name)) {
         return Ok(());
     }
     Err("not all replicas are in sync".to_owned())

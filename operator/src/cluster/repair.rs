@@ -6,7 +6,7 @@
 
 use super::claims::Step;
 use super::names::{Names, REPLACEMENT_ANNOTATION};
-use super::redundancy::{check_others, check_stop};
+use super::redundancy::{check_give_up, check_others, check_stop};
 use super::seen::{ClaimSeen, PodSeen, Replacement, Seen};
 use super::status::human_bytes;
 use super::storage::{self, SetStep};
@@ -74,8 +74,8 @@ fn restart(names: &Names, seen: &Seen, repair: &mut Repair) {
     let name = &pod.name;
     let responds = |s: &ClusterSnapshot| s.answered.iter().any(|id| s.name(*id) == Some(name));
     let is_down = !pod.ready && !seen.snapshot.as_deref().is_some_and(responds);
-    let checked =
-        if is_down { check_others(names, seen, name) } else { check_stop(names, seen, name) };
+    let checked = check_others(names, seen, name)
+        .and_then(|()| if is_down { Ok(()) } else { check_stop(names, seen, name) });
     match checked {
         Ok(()) => {
             repair.restart = Some(pod.clone());
@@ -192,13 +192,22 @@ impl Cluster<'_> {
             format!("{} replicas are still to be moved", held.count())
         } else if repair.has_spare && self.active(self.spec.brokers).is_none() {
             format!("waiting for the spare broker {spare}")
-        } else if let Err(why) = check_others(self.names, self.seen, &name) {
+        } else if let Err(why) = self.check_drain(&name) {
             why
         } else {
             repair.drains = true;
             "its drain begins".to_owned()
         };
         repair.report(Reason::Replacing, format!("replacing {name}: {state}"));
+    }
+
+    /// A broker that serves keeps its replicas until they are moved, so they need not be in sync.
+    fn check_drain(&self, name: &str) -> Result<(), String> {
+        let others = check_others(self.names, self.seen, name);
+        if others.is_ok() || self.seen.serves(name) {
+            return others;
+        }
+        check_give_up(self.names, self.seen, name)
     }
 
     fn needs_spare(&self) -> bool {

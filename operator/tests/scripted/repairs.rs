@@ -247,14 +247,18 @@ async fn a_claim_that_differs_from_an_unchanged_or_reverted_spec_is_kept() {
 /// Returns a cluster whose broker 1 is down, and whose volume needs a node with this label.
 async fn with_volume_on(label: &str) -> World {
     let world = settled().await;
+    lose_volume(&world, label);
+    world
+}
+
+fn lose_volume(world: &World, label: &str) {
     let term = json!({"matchExpressions": [{"key": label, "operator": "In", "values": ["gone"]}]});
     let volume = json!({"metadata": {"name": "volume-1"},
         "spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}});
     world.server.change(|objects| objects.insert(VOLUME.to_owned(), volume));
-    edit(&world, &format!("{CLAIM}1"), |claim| claim["spec"]["volumeName"] = json!("volume-1"));
+    edit(world, &format!("{CLAIM}1"), |claim| claim["spec"]["volumeName"] = json!("volume-1"));
     world.server.change_spec(CLUSTER, "storage", json!({"replaceLostVolumes": {"after": "30m"}}));
-    take_down(&world, 1);
-    world
+    take_down(world, 1);
 }
 
 /// Records that the volume of broker 1 was lost long ago, under this id.
@@ -310,6 +314,43 @@ async fn a_volume_is_kept_unless_it_is_certainly_lost_and_the_others_have_its_da
         w.brokers.state().topics.get_mut("shop/orders").unwrap().partitions[1].replicas = vec![id];
     };
     is_kept(node, &alone, "the only replica of a partition of shop/orders").await;
+}
+
+/// Returns five brokers. Brokers 1 and 2 are down, and share a partition only if that is wanted.
+async fn with_two_of_five_down(share_a_partition: bool) -> World {
+    let world = settled().await;
+    world.server.change_spec(CLUSTER, "brokers", json!(5));
+    finish(&world, 5).await;
+
+    let id = ids(&world);
+    let mut state = world.brokers.state();
+    for (at, partition) in state.topics.values_mut().flat_map(|t| &mut t.partitions).enumerate() {
+        let last = if share_a_partition && at == 0 { id[2] } else { id[3] };
+        partition.replicas = vec![id[0], id[1 + at % 2], last];
+        partition.leader = id[0];
+    }
+    drop(state);
+    lose_volume(&world, "kubernetes.io/hostname");
+    take_down(&world, 2);
+    world
+}
+
+#[tokio::test]
+async fn a_broker_that_is_down_is_given_up_beside_a_second_one_if_its_partitions_have_majorities() {
+    for share_a_partition in [false, true] {
+        let world = with_two_of_five_down(share_a_partition).await;
+        lost_long_ago(&world, ids(&world)[1]);
+        reconcile(&world, 4).await;
+        assert_eq!(is_given_up(&world), !share_a_partition, "{}", says(&world, "Progressing"));
+
+        let world = with_two_of_five_down(share_a_partition).await;
+        let replaced = ids(&world)[2];
+        annotate(&world, 2, "weir.dev/replace", replaced);
+        reconcile(&world, 4).await;
+        let drains = |b: &weir_proto::v1::Broker| b.id == replaced && b.phase == "draining";
+        let is_drained = world.brokers.state().brokers.iter().any(drains);
+        assert_eq!(is_drained, !share_a_partition, "{}", says(&world, "Progressing"));
+    }
 }
 
 #[tokio::test]

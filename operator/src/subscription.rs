@@ -4,7 +4,7 @@ mod limits;
 
 use crate::brokers::{BrokerError, ClusterSnapshot};
 use crate::cluster::status::human_bytes;
-use crate::conditions::ConditionUpdate;
+use crate::conditions::{ConditionUpdate, last_known};
 use crate::context::Context;
 use crate::declared::{Applied, Declared, Existing, Lookup, Named, Owner};
 use crate::locate::Blocked;
@@ -148,7 +148,15 @@ impl Declared for Subscription {
         if leaderless > 0 {
             // without figures, since those of the other partitions would look like a small backlog
             let ready = ConditionUpdate::leaderless(leaderless);
-            let known = [Some(ready), dead_letters(applied, snapshot), paused(&applied.spec)];
+            let before = self.status.as_ref().map_or(&[][..], |status| &status.conditions);
+            let known = [
+                Some(ready),
+                dead_letters(applied, snapshot),
+                filter_mistyped(&mine).or_else(|| last_known(before, FILTER_MISTYPED)),
+                paused(&applied.spec),
+                limits::full(&applied.spec, &mine).or_else(|| last_known(before, "BacklogFull")),
+                existing.and_then(|found| limits::expiring(found, now_ms)),
+            ];
             return (SubscriptionStatus::default(), known.into_iter().flatten().collect());
         }
         let ready = if groups.is_empty() && by_pattern && existing.is_some() {

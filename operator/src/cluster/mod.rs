@@ -67,6 +67,9 @@ const BUSY: Duration = Duration::from_secs(1);
 /// Conditions that follow the brokers also during a pause.
 const OBSERVED: [&str; 2] = ["Ready", "Degraded"];
 
+/// Why the brokers of a paused cluster are not observed while a Secret is missing.
+const NEEDS_SECRETS: &str = "it needs the cluster's three Secrets";
+
 /// Reconciles a cluster once, within [`RECONCILE_TIMEOUT`].
 pub async fn reconcile(
     cluster: Arc<StreamCluster>,
@@ -96,12 +99,13 @@ async fn reconcile_once(
     }
     if cluster.spec.paused {
         // an administrator deletes all Secrets during a pause to replace them together
-        let renewed = match security.ok().filter(Security::has_all_secrets) {
-            Some(security) => renew(&context, &names, &security).await.map(Some),
-            None => Ok(None),
+        let renewed = match security {
+            Ok(security) if security.has_all_secrets() => renew(&context, &names, &security).await,
+            Ok(_) => return paused(&cluster, &context, Err(NEEDS_SECRETS.to_owned())).await,
+            Err(error) => return paused(&cluster, &context, Err(error.to_string())).await,
         };
-        let action = paused(&cluster, &context, renewed.as_ref().ok().and_then(Option::as_ref));
-        let action = action.await;
+        let action =
+            paused(&cluster, &context, renewed.as_ref().map_err(ToString::to_string)).await;
         return renewed.and(action);
     }
     let security = match security {
@@ -339,22 +343,28 @@ async fn renew(
 async fn paused(
     cluster: &StreamCluster,
     context: &Context,
-    renewed: Option<&Plan>,
+    renewed: Result<&Plan, String>,
 ) -> Result<Action, ClusterError> {
     let mut before = own_status(cluster);
     let mut updates: Vec<ConditionUpdate> = Vec::new();
-    if let Some(Plan { status, conditions, .. }) = renewed {
-        before.security.clone_from(&status.security);
-        (before.brokers, before.ready_brokers) = (status.brokers, status.ready_brokers);
-        (before.leaderless, before.under_replicated) = (status.leaderless, status.under_replicated);
+    match renewed {
+        Ok(Plan { status, conditions, .. }) => {
+            before.security.clone_from(&status.security);
+            (before.brokers, before.ready_brokers) = (status.brokers, status.ready_brokers);
+            (before.leaderless, before.under_replicated) =
+                (status.leaderless, status.under_replicated);
 
-        let observed = conditions.iter().filter(|c| OBSERVED.contains(&c.kind));
-        updates.extend(observed.map(|c| ConditionUpdate { reason: Reason::Paused, ..c.clone() }));
-    } else {
-        let known =
-            OBSERVED.into_iter().filter(|kind| before.conditions.iter().any(|c| c.type_ == *kind));
-        let text = "the operator cannot observe the brokers; it needs the cluster's three Secrets";
-        updates.extend(known.map(|kind| ConditionUpdate::unknown(kind, Reason::Paused, text)));
+            let observed = conditions.iter().filter(|c| OBSERVED.contains(&c.kind));
+            updates
+                .extend(observed.map(|c| ConditionUpdate { reason: Reason::Paused, ..c.clone() }));
+        }
+        Err(why) => {
+            let known = OBSERVED
+                .into_iter()
+                .filter(|kind| before.conditions.iter().any(|c| c.type_ == *kind));
+            let text = format!("the operator cannot observe the brokers; {why}");
+            updates.extend(known.map(|kind| ConditionUpdate::unknown(kind, Reason::Paused, &text)));
+        }
     }
     updates.push(ConditionUpdate::new(
         "Progressing",

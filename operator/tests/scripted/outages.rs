@@ -46,6 +46,13 @@ async fn a_partition_without_a_leader_concerns_only_its_topic_which_can_be_delet
     writer.apply_watcher_event(&Event::InitDone);
     writer.apply_watcher_event(&Event::Apply(cluster));
     settle(TOPIC).await;
+    settle(SUBSCRIPTION).await;
+    let full = json!({"type": "BacklogFull", "status": "True", "reason": "BacklogFull",
+        "message": "", "lastTransitionTime": "2020-01-01T00:00:00Z"});
+    server.change(|objects| {
+        let conditions = &mut objects.get_mut(SUBSCRIPTION).unwrap()["status"]["conditions"];
+        conditions.as_array_mut().unwrap().push(full);
+    });
     scripted.state().topics.get_mut("shop/orders").unwrap().partitions[0].leader = 0;
 
     for path in [TOPIC, SUBSCRIPTION, &other_path] {
@@ -55,6 +62,7 @@ async fn a_partition_without_a_leader_concerns_only_its_topic_which_can_be_delet
     assert_eq!(state(&server, TOPIC, "Ready"), "False Leaderless");
     assert_eq!(state(&server, SUBSCRIPTION, "Ready"), "False Leaderless");
     assert_eq!(server.get(SUBSCRIPTION).unwrap()["status"]["backlog"], Value::Null);
+    assert_eq!(state(&server, SUBSCRIPTION, "BacklogFull"), "True BacklogFull");
 
     delete(&server, TOPIC);
     settle(TOPIC).await;
@@ -101,4 +109,15 @@ async fn a_paused_cluster_whose_brokers_have_stopped_is_not_ready() {
     world.reconcile(0).await.unwrap();
     assert_eq!(state(&world.server, CLUSTER, "Ready"), "False Paused");
     assert_eq!(world.server.get(CLUSTER).unwrap()["status"]["readyBrokers"], 0);
+}
+
+#[tokio::test]
+async fn a_paused_cluster_that_cannot_be_observed_names_the_request_that_failed() {
+    let world = crate::repairs::settled().await;
+    world.server.change_spec(CLUSTER, "paused", json!(true));
+    world.server.forbid("/api/v1/namespaces/shop/pods");
+    world.reconcile(0).await.unwrap_err();
+
+    let said = crate::repairs::says(&world, "Ready");
+    assert!(said.contains("pods") && !said.contains("Secrets"), "{said}");
 }

@@ -38,7 +38,7 @@ down() {
 # pods outlive their runtime: end the processes in the node's cgroups and the shims, and remove the pods' network namespaces
 end_pods() {
   local nets; nets=$(grep -rhoE '/var/run/netns/cni-[0-9a-f-]+' "$home/node-$1/containerd/state" 2>/dev/null | sort -u || true)
-  find "/sys/fs/cgroup/pids/$group-$1" -name cgroup.procs -exec cat {} + 2>/dev/null | xargs -r kill -9 2>/dev/null || true
+  find /sys/fs/cgroup{,/pids}"/$group-$1" -name cgroup.procs -exec cat {} + 2>/dev/null | xargs -r kill -9 2>/dev/null || true
   pgrep -f "containerd-shim-runc-v2 .*-address $home/node-$1/" | xargs -r kill -9 2>/dev/null || true
   xargs -r -n1 basename <<< "$nets" | xargs -r -n1 ip netns del 2>/dev/null || true
 }
@@ -67,6 +67,22 @@ current-context: e2e
 Y
 printf '#!/bin/sh\nexec nsenter --net=/var/run/netns/%s "$@"\n' "$net" > ns; chmod +x ns
 
+# It has a quarter of the default weight. Otherwise busy pods starve the control plane, the kubelets and the firewalls, which share one.
+make_cgroup() { # NAME
+  local root=/sys/fs/cgroup controller file
+  if [ -e "$root/cgroup.controllers" ]; then # version 2
+    for controller in $(< "$root/cgroup.controllers"); do echo "+$controller" 2>/dev/null > "$root/cgroup.subtree_control" || true; done
+    mkdir -p "$root/$1"
+    echo 25 2>/dev/null > "$root/$1/cpu.weight" || true
+    return
+  fi
+
+  for controller in "$root"/*/; do mkdir -p "$controller/$1" 2>/dev/null || true; done
+  echo 256 2>/dev/null > "$root/cpu/$1/cpu.shares" || true
+  for file in cpus mems; do
+    cat "$root/cpuset/cpuset.$file" > "$root/cpuset/$1/cpuset.$file" 2>/dev/null || true
+  done
+}
 make_node() {
   local n=$1 dir=$home/node-$1 own; own=$(net_of "$1")
   mkdir -p "$dir"/{cni,kubelet,logs,volumes}
@@ -99,12 +115,7 @@ state = "$dir/containerd/state"
     bin_dir = "/usr/lib/cni"
     conf_dir = "$dir/cni"
 T
-  for controller in /sys/fs/cgroup/*/; do mkdir -p "$controller/$group-$n" 2>/dev/null || true; done
-  # With the default weight, busy pods starve the control plane, the kubelets and the firewalls, which share one weight.
-  echo 256 2>/dev/null > "/sys/fs/cgroup/cpu/$group-$n/cpu.shares" || true
-  for file in cpus mems; do
-    cat "/sys/fs/cgroup/cpuset/cpuset.$file" > "/sys/fs/cgroup/cpuset/$group-$n/cpuset.$file" 2>/dev/null || true
-  done
+  make_cgroup "$group-$n"
   cat > "$dir/kubelet.yaml" <<Y
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration

@@ -380,6 +380,9 @@ mutate "store: a damaged store deletes payload files" store/are_kept_while $stor
 mutate "store: the number of a missing payload file is used again" store/can_be_put_back $store/rocks.rs 'self.payloads.skip_to(next.unwrap_or(0))' 'self.payloads.skip_to(next.map_or(0, |_| 0))'
 mutate "store: the checksum of a payload is ignored" store/damage_affects $store/payloads/read.rs 'checksum(&data) != place.checksum' 'checksum(&data) != place.checksum && false'
 mutate "store: payload files are written before their feature level" store/only_the_large $store/rocks/rows.rs '&& uses_files &&' '&& (uses_files || true) &&'
+mutate "store: blobs are moved whatever space is free" store/blobs_are_moved_in_steps $store/rocks/rewrite.rs 'if part > self.live_bytes_max { u64::MAX } else { part }' 'part.max(u64::MAX - self.live_bytes_max)'
+mutate "store: a compaction meets a damaged blob" store/a_damaged_blob $store/rocks/rewrite.rs 'if file.has_flaws()' 'if files.is_empty() && file.has_flaws()'
+mutate "store: the rows of a deleted replica wait for more garbage" store/a_deleted_replica_frees $store/rocks/garbage.rs 'now.deleted_replicas > last.deleted_replicas' 'now.deleted_replicas < last.deleted_replicas'
 
 # A test that also fails without a mutation has proved nothing.
 for suite in "${!killers[@]}"; do

@@ -26,6 +26,21 @@ impl Small {
         assert!(mounted.unwrap().success());
         Self(at)
     }
+
+    /// Takes a part of its space with a file.
+    fn take(&self, mib: u64) {
+        let ballast = std::fs::File::create(self.0.join("ballast")).unwrap();
+        rustix::fs::fallocate(&ballast, rustix::fs::FallocateFlags::empty(), 0, mib << 20).unwrap();
+    }
+
+    /// Returns the bytes in use, without the reserve of a broker.
+    fn used_bytes(&self) -> u64 {
+        let disk = rustix::fs::statvfs(&self.0).unwrap();
+        let folders = std::fs::read_dir(&self.0).unwrap().map(|entry| entry.unwrap().path());
+        let reserves = folders.chain([self.0.clone()]).map(|folder| folder.join("reserve"));
+        let reserved: u64 = reserves.filter_map(|file| Some(file.metadata().ok()?.len())).sum();
+        ((disk.f_blocks - disk.f_bavail) * disk.f_frsize).saturating_sub(reserved)
+    }
 }
 
 impl Drop for Small {
@@ -151,7 +166,7 @@ const DISK_MIB_MIN: u32 = 512;
 
 /// Publishes batches of one record as fast as they are accepted, until `stop` is set or the
 /// connection is lost. Returns the number of acknowledged batches.
-async fn flood(servers: String, bytes: usize, stop: Arc<AtomicBool>) -> u64 {
+async fn flood(servers: String, topic: &'static str, bytes: usize, stop: Arc<AtomicBool>) -> u64 {
     let channel = Client::new(&servers).unwrap().channel(&servers).unwrap();
     let value: Vec<u8> = (0..bytes).map(|_| fastrand::u8(..)).collect();
     let record = records::Record { value: Some(value.into()), ..Default::default() };
@@ -159,7 +174,7 @@ async fn flood(servers: String, bytes: usize, stop: Arc<AtomicBool>) -> u64 {
     let (to, batches) = tokio::sync::mpsc::channel(64);
     let sender = tokio::spawn(async move {
         for id in 1.. {
-            let batch = requests::batch(id, "t", batch.clone());
+            let batch = requests::batch(id, topic, batch.clone());
             if stop.load(Ordering::Relaxed) || to.send(batch).await.is_err() {
                 return;
             }
@@ -181,6 +196,16 @@ async fn flood(servers: String, bytes: usize, stop: Arc<AtomicBool>) -> u64 {
     count
 }
 
+async fn await_refusal(client: &Client) {
+    eventually("publishers are refused because the disk is full", async || {
+        match publish(client, "t", Duration::from_secs(3)).await {
+            Err(Error::Refused { reason, .. }) if reason == "DISK_FULL" => Ok(()),
+            other => Err(other),
+        }
+    })
+    .await;
+}
+
 /// Publishers that never pause.
 struct Flood {
     stop: Arc<AtomicBool>,
@@ -193,15 +218,9 @@ impl Flood {
     async fn fill(cluster: &Cluster, client: &Client, bytes: usize) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let publishers = (0..4)
-            .map(|_| tokio::spawn(flood(cluster.servers.clone(), bytes, stop.clone())))
+            .map(|_| tokio::spawn(flood(cluster.servers.clone(), "t", bytes, stop.clone())))
             .collect();
-        eventually("publishers are refused because the disk is full", async || {
-            match publish(client, "t", Duration::from_secs(3)).await {
-                Err(Error::Refused { reason, .. }) if reason == "DISK_FULL" => Ok(()),
-                other => Err(other),
-            }
-        })
-        .await;
+        await_refusal(client).await;
         tokio::time::sleep(Duration::from_secs(3)).await;
         assert!(cluster.serve().runs(), "the broker ended because its disk was full");
         Self { stop, publishers }
@@ -222,9 +241,7 @@ impl Flood {
 async fn fill_with_messages(bytes: usize, taken_mib: u64) {
     let down = Cluster::builder();
     let small = Small::mount(down.data.path().to_owned(), DISK_MIB_MIN);
-    let ballast = std::fs::File::create(down.data.path().join("ballast")).unwrap();
-    rustix::fs::fallocate(&ballast, rustix::fs::FallocateFlags::empty(), 0, taken_mib << 20)
-        .unwrap();
+    small.take(taken_mib);
     let (cluster, client) = launch(down);
     make_topic(&client, "t", 1, 1).await;
     let flood = Flood::fill(&cluster, &client, bytes).await;
@@ -258,6 +275,58 @@ async fn a_broker_survives_the_smallest_disk_full_of_large_messages_and_starts_a
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_survives_the_smallest_disk_full_of_small_messages_and_starts_again() {
     fill_with_messages(800, 256).await;
+}
+
+/// Fills the smallest disk with two topics in turn, and deletes one. `options` are those of
+/// `weir topic create`.
+async fn delete_half_of_a_full_disk(options: &[&str], bytes: usize, taken_mib: u64) {
+    let down = Cluster::builder();
+    let small = Small::mount(down.data.path().to_owned(), DISK_MIB_MIN);
+    small.take(taken_mib);
+    let (cluster, client) = launch(down);
+    for topic in ["t", "deleted"] {
+        weir(&cluster, &[&["topic", "create", topic, "--partitions", "1"], options].concat());
+    }
+
+    let stop = Arc::new(AtomicBool::new(false));
+    let start = |topic| tokio::spawn(flood(cluster.servers.clone(), topic, bytes, stop.clone()));
+    let publishers = vec![start("t"), start("deleted")];
+    await_refusal(&client).await;
+    stop.store(true, Ordering::Relaxed);
+    let acknowledged = futures::future::try_join_all(publishers).await.unwrap();
+    let [kept, deleted] = acknowledged[..] else { unreachable!() };
+
+    let full = small.used_bytes();
+    weir(&cluster, &["topic", "delete", "deleted"]);
+    eventually("most of the deleted bytes are free", async || {
+        let freed = full.saturating_sub(small.used_bytes());
+        if freed > deleted * bytes as u64 / 4 * 3 { Ok(()) } else { Err((freed, deleted)) }
+    })
+    .await;
+    eventually("records are accepted again", async || {
+        publish(&client, "t", Duration::from_secs(3)).await
+    })
+    .await;
+
+    assert!(cluster.serve().runs() && read_all(&client, "t", 1).await.len() as u64 > kept);
+    let down = cluster.kill_all();
+    drop(small);
+    drop(down);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleting_one_of_two_topics_frees_a_disk_that_is_full_of_payload_files() {
+    delete_half_of_a_full_disk(&[], 200_000, 128).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleting_one_of_two_topics_frees_a_disk_that_is_full_of_blob_files() {
+    delete_half_of_a_full_disk(&["--durability", "quorumMemory"], 7_000, 128).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleting_one_of_two_topics_frees_a_disk_that_is_full_of_tables() {
+    delete_half_of_a_full_disk(&[], 800, 192).await;
 }
 
 #[test]

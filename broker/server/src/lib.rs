@@ -3,9 +3,9 @@
 
 #![deny(clippy::print_stdout, clippy::print_stderr)] // see `output`
 
-pub mod blob_gc;
 pub mod config;
 pub mod data_dir;
+mod database_garbage;
 pub mod disk_space;
 pub mod files;
 mod identity;
@@ -318,8 +318,8 @@ fn spawn_monitors(
     let driver = || driver.clone();
     let metrics = || metrics.clone();
     let store = || store.clone();
-    let garbage = blob_gc::collect(driver(), store(), data.to_owned());
-    exit::spawn("blob garbage collection", garbage);
+    let garbage = database_garbage::collect(driver(), store(), data.to_owned());
+    exit::spawn("the collector of tables and blob files", garbage);
     let format = payload_files::enable(engine.clone(), store(), data.to_owned());
     exit::spawn("the upgrade of the data format", format);
     let collector = payload_files::collect(engine.clone(), store(), data.to_owned());

@@ -1,4 +1,4 @@
-//! Checks blob files. RocksDB reads them one payload at a time, and its errors do not name the
+//! Lists and checks blob files. RocksDB reads them one payload at a time, and its errors do not name the
 //! file.
 //!
 //! A file has a header of 30 bytes, records, and, once it is complete, a footer of 32 bytes. A
@@ -7,7 +7,7 @@
 
 use crate::torn::masked;
 use std::fs::File;
-use std::io::{BufReader, Read as _, Result};
+use std::io::{BufReader, ErrorKind, Read as _, Result};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
@@ -38,15 +38,41 @@ pub struct Flaws {
 /// Returns the damaged records of all blob files in a folder. If the lengths of one are damaged,
 /// the rest of its file is not checked.
 pub fn flaws(folder: &Path) -> Result<Flaws> {
-    let mut files: Vec<PathBuf> =
-        std::fs::read_dir(folder)?.filter_map(|f| f.ok().map(|f| f.path())).collect();
-    files.retain(|f| f.extension().is_some_and(|e| e == "blob"));
-    files.sort();
     let mut found = Flaws::default();
-    for file in files {
-        check(&file, &mut found)?;
+    for file in files(folder)? {
+        check(&file.path, &mut found)?;
     }
     Ok(found)
+}
+
+/// A blob file.
+pub(crate) struct BlobFile {
+    pub(crate) path: PathBuf,
+    /// RocksDB numbers its files in the order of their creation.
+    pub(crate) number: u64,
+    pub(crate) bytes: u64,
+}
+
+impl BlobFile {
+    /// Returns true if a record is damaged. A file that RocksDB has deleted meanwhile has none.
+    pub(crate) fn has_flaws(&self) -> Result<bool> {
+        let mut found = Flaws::default();
+        match check(&self.path, &mut found) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+            _ => Ok(!found.in_complete.is_empty() || !found.in_unfinished.is_empty()),
+        }
+    }
+}
+
+/// Lists the blob files in a folder, the oldest first.
+pub(crate) fn files(folder: &Path) -> Result<Vec<BlobFile>> {
+    let of_entry = |entry: std::fs::DirEntry| {
+        let number = entry.file_name().to_str()?.strip_suffix(".blob")?.parse().ok()?;
+        Some(BlobFile { number, bytes: entry.metadata().ok()?.len(), path: entry.path() })
+    };
+    let mut files = Vec::from_iter(std::fs::read_dir(folder)?.flatten().filter_map(of_entry));
+    files.sort_by_key(|file| file.number);
+    Ok(files)
 }
 
 fn check(path: &Path, found: &mut Flaws) -> Result<()> {

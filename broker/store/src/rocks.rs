@@ -8,7 +8,7 @@
 //! operations, which are therefore kept small: memtables are small, their files are written past
 //! the page cache, and deleted files are freed in steps ([`crate::removal`]). A blob file is
 //! deleted once retention has removed all its values. Garbage between retained values is collected
-//! on request of the broker, when it exceeds them. At start, only a torn tail of the write-ahead
+//! when there is too much of it (`garbage.rs`). At start, only a torn tail of the write-ahead
 //! log is accepted, because point-in-time recovery would silently open an older state. A log that
 //! lacks synced writes is refused ([`crate::synced`]).
 //!
@@ -19,10 +19,12 @@
 mod collect;
 mod ends;
 mod entries;
+mod garbage;
 mod load;
 mod options;
 mod patience;
 mod references;
+mod rewrite;
 mod rows;
 mod statistics;
 mod sweeps;
@@ -30,6 +32,7 @@ mod times;
 
 pub use crate::payloads::usage::PayloadBytes;
 pub use collect::Collector;
+pub use garbage::{DatabaseCollector, Logs};
 pub use statistics::Statistics;
 
 use crate::direct;
@@ -44,13 +47,13 @@ use options::{LOG, META, OFFSETS, STATE, database_options, families};
 use parking_lot::Mutex;
 use patience::Patience;
 use rocksdb::{
-    BottommostLevelCompaction, Cache, ColumnFamily, CompactOptions, DB, DBRecoveryMode, Direction,
-    ErrorKind, IteratorMode, LogLevel, ReadOptions, WriteOptions,
+    Cache, ColumnFamily, DB, DBRecoveryMode, Direction, ErrorKind, IteratorMode, LogLevel,
+    ReadOptions, WriteOptions,
 };
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use sweeps::Sweeps;
 use weir_core::eraftpb::Entry;
 use weir_core::ids::{BrokerId, RaftGroupId};
@@ -79,6 +82,8 @@ pub struct RocksStore {
     sweeps: Mutex<Sweeps>,
     /// Number of the first payload file that is created after opening.
     first_new_file: u64,
+    /// Number of the replicas that were deleted since opening.
+    deleted_replicas: AtomicU64,
 }
 
 /// A key and its value.
@@ -209,6 +214,7 @@ impl RocksStore {
             appender: Mutex::default(),
             sweeps: Mutex::default(),
             first_new_file: 0,
+            deleted_replicas: AtomicU64::new(0),
         })
     }
 
@@ -380,24 +386,8 @@ impl RocksStore {
         logs.filter_map(|file| Some(file.metadata().ok()?.len())).sum()
     }
 
-    /// Rewrites blob files without their garbage. This takes as much time and temporary disk space
-    /// as writing the retained values. RocksDB's C API does not report a failed compaction, so
-    /// only [`Self::blob_bytes`] shows whether it has succeeded.
-    pub fn collect_garbage(&self) -> Result<(), StoreError> {
-        let collect = |on: &str| {
-            let options = [("enable_blob_garbage_collection", on)];
-            self.db.set_options_cf(self.family(LOG), &options).map_err(|e| self.failed(e))
-        };
-        collect("true")?;
-        let mut options = CompactOptions::default();
-        options.set_exclusive_manual_compaction(false);
-        options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
-        self.db.compact_range_cf_opt(self.family(LOG), None::<&[u8]>, None::<&[u8]>, &options);
-        collect("false")
-    }
-
-    /// Stops background work such as [`Self::collect_garbage`]. Otherwise a process that exits
-    /// would wait for it.
+    /// Stops background work such as that of a [`DatabaseCollector`]. Otherwise a process that
+    /// exits would wait for it.
     pub fn stop_background_work(&self) {
         self.db.cancel_all_background_work(false);
     }

@@ -23,11 +23,13 @@ pub fn reserve_of(disk_bytes: u64) -> u64 {
     (disk_bytes / 16).clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX)
 }
 
-/// The free space and the reserve of a disk, in bytes.
+/// The space of a disk, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct Disk {
     /// Space that is free now.
     pub free: u64,
+    /// Size of the disk.
+    pub whole: u64,
     /// See [`reserve_of`].
     pub reserve: u64,
 }
@@ -36,7 +38,32 @@ impl Disk {
     /// Measures the disk that contains a folder. One that cannot be measured counts as large.
     pub fn at(folder: &Path) -> Self {
         let (free, whole) = of(folder).unwrap_or((u64::MAX, u64::MAX));
-        Self { free, reserve: reserve_of(whole) }
+        Self { free, whole, reserve: reserve_of(whole) }
+    }
+
+    /// Returns true if publishes are refused, or soon will be. A broker that has refused them
+    /// accepts them again at two and a half reserves.
+    pub(crate) fn is_scarce(self) -> bool {
+        self.free < 3 * self.reserve
+    }
+
+    /// Returns the garbage that may stay beside `live` bytes. The less it is, the more often the
+    /// live bytes are written again.
+    pub(crate) fn tolerated_garbage(self, live: u64) -> u64 {
+        if self.is_scarce() {
+            return live / 100;
+        }
+
+        // The alert about a disk begins at 85%, and should not be due to garbage.
+        let percent = if self.free < self.whole / 5 { 10 } else { 35 };
+        // With the addition, the oldest files of a small log expire before they are moved.
+        live / 100 * percent + self.reserve / 2
+    }
+
+    /// Returns true if it pays to write `live` bytes again in order to free `garbage`.
+    pub(crate) fn is_worth_moving(self, live: u64, garbage: u64) -> bool {
+        let share = if self.is_scarce() { live / 100 } else { live / 10 };
+        garbage > share.max(self.reserve / 256)
     }
 }
 
@@ -66,35 +93,28 @@ pub(crate) struct Sizes {
     pub(crate) log: u64,
     /// Size at which a payload file is complete. Its live records must fit into the reserve.
     pub(crate) payload_file: u64,
-    /// Limits on a small disk; `None` for the defaults of RocksDB.
-    pub(crate) small: Option<Small>,
-}
-
-/// Limits on a small disk, in bytes. They keep the files small that compaction writes before it
-/// deletes others.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Small {
-    /// Limit for the first level of tables.
-    pub(crate) level: u64,
     /// Limit for one table.
     pub(crate) table: u64,
-    /// Limit for one compaction.
+    /// Limit for the first level of tables, and for one compaction. A compaction writes its files
+    /// before it deletes others, so they must fit into the reserve.
     pub(crate) compaction: u64,
+    /// True if the disk has less than the largest reserve.
+    pub(crate) is_small: bool,
 }
 
 impl Sizes {
     /// Returns the sizes for a disk of `disk_bytes`.
     pub(crate) fn of(disk_bytes: u64) -> Self {
         let reserve = reserve_of(disk_bytes);
-        let small = Small { level: reserve / 4, table: reserve / 16, compaction: reserve / 4 };
-        let small = (reserve < RESERVE_BYTES_MAX).then_some(small);
-        let log = if small.is_some() { reserve / 2 } else { reserve };
+        let is_small = reserve < RESERVE_BYTES_MAX;
         Self {
             memtable: reserve / 16,
             memtables: reserve / 4 * 3,
-            log,
+            log: if is_small { reserve / 2 } else { reserve },
             payload_file: reserve / 4,
-            small,
+            table: reserve / 16,
+            compaction: reserve / 4,
+            is_small,
         }
     }
 
@@ -128,7 +148,9 @@ mod tests {
                 memtables: 192 * mib,
                 log: 256 * mib,
                 payload_file: 64 * mib,
-                small: None
+                table: 16 * mib,
+                compaction: 64 * mib,
+                is_small: false,
             }
         );
         let Sizes { memtable, memtables, .. } = Sizes::of(1 << 40).within(48 * mib);
@@ -137,7 +159,7 @@ mod tests {
             let (sizes, reserve) = (Sizes::of(disk), reserve_of(disk));
             assert!(sizes.memtables + sizes.memtable <= reserve, "{disk}");
             assert!(sizes.log <= reserve, "{disk}");
-            assert!(sizes.small.is_none_or(|s| s.level.max(s.compaction) <= reserve / 4), "{disk}");
+            assert!(4 * sizes.memtable + sizes.compaction <= reserve / 2, "{disk}");
         }
         let (sizes, reserve) = (Sizes::of(DISK_BYTES_MIN), reserve_of(DISK_BYTES_MIN));
         assert!(

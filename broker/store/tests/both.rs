@@ -278,7 +278,7 @@ fn picture_of(
 }
 
 /// A disk on which the least garbage is collected.
-const WITHOUT_RESERVE: Disk = Disk { free: u64::MAX, reserve: 0 };
+const WITHOUT_RESERVE: Disk = Disk { free: u64::MAX, whole: u64::MAX, reserve: 0 };
 
 fn compare(acts: Vec<Act>) {
     let folder = tempfile::tempdir().unwrap();

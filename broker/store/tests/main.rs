@@ -2,4 +2,5 @@
 
 mod both;
 mod damage;
+mod garbage;
 mod payloads;

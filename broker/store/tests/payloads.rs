@@ -19,7 +19,7 @@ const BRIEF: RaftGroupId = RaftGroupId(2);
 const BYTES: usize = 40_000;
 const RECORD_BYTES: u64 = (HEADER_BYTES + BYTES) as u64;
 /// A disk on which the least garbage is collected.
-const WITHOUT_RESERVE: Disk = Disk { free: u64::MAX, reserve: 0 };
+const WITHOUT_RESERVE: Disk = Disk { free: u64::MAX, whole: u64::MAX, reserve: 0 };
 
 fn entry(group: RaftGroupId, index: u64, bytes: usize) -> Entry {
     let kind = EntryKind::Batch;
@@ -242,6 +242,23 @@ fn a_power_loss_after_any_step_of_the_collector_loses_nothing_and_leaks_nothing(
         }
     }
     assert_eq!(collector.take_moved_bytes(), 40 * RECORD_BYTES, "the emptier file suffices");
+}
+
+#[test]
+fn a_deleted_replica_frees_its_payloads_on_a_disk_that_tolerates_those_of_retention() {
+    let roomy = Disk { reserve: 1 << 20, ..WITHOUT_RESERVE };
+    let deletion = WriteOp::Destroy { group: BRIEF, replica: ReplicaId(1) };
+    for (removal, records_left) in [(truncate(BRIEF, 5), 10), (deletion, 5)] {
+        let folder = tempfile::tempdir().unwrap();
+        let store = begin(folder.path());
+        fill(&store, 1..=5);
+        synced(&store, &[removal]);
+
+        let mut collector = Collector::default();
+        while collector.step(&store, roomy).unwrap() {}
+        assert_eq!(store.payload_bytes().held, records_left * RECORD_BYTES);
+        keeps(&store, 5);
+    }
 }
 
 #[test]

@@ -155,6 +155,11 @@ impl Sweep {
         Some(Self { group: u64_at(body, 0)?, first: u64_at(body, 8)?, last: u64_at(body, 16)? })
     }
 
+    /// Returns true if it is due to a replica that was deleted or replaced.
+    pub fn is_of_whole_log(&self) -> bool {
+        self.first == 0 && self.last == u64::MAX
+    }
+
     /// Returns a key that follows its references.
     pub fn end_key(&self) -> Vec<u8> {
         [REFERENCES, &key16(self.group, self.last), &[0xff; PLACE_BYTES + 1]].concat()

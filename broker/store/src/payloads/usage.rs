@@ -3,15 +3,9 @@
 use crate::space::Disk;
 use std::collections::BTreeMap;
 
-/// Garbage that a large disk tolerates, in percent of the live bytes. Half of the reserve is
-/// tolerated besides, so that the oldest files of a small log expire before they are moved.
-const GARBAGE_PERCENT: u64 = 35;
-/// With more garbage than this, moves take a larger share of the disk.
+/// With more garbage than this, in percent of the live bytes and beside half of the reserve, moves
+/// take a larger share of the disk.
 const URGENT_PERCENT: u64 = 45;
-/// Garbage that is tolerated while little space is free.
-const SCARCE_PERCENT: u64 = 10;
-/// No file is moved for less garbage than this part of the reserve.
-const GARBAGE_PART_MIN: u64 = 256;
 /// Payloads that are moved with one sync, in bytes. Syncs of publishers wait behind it.
 const STEP_BYTES: u64 = 1 << 20;
 /// The same if it is urgent. A round of a saturated broker has about this size.
@@ -35,6 +29,8 @@ impl PayloadBytes {
 #[derive(Default)]
 struct FileUsage {
     bytes: PayloadBytes,
+    /// The garbage that replicas have left which were deleted since opening, in bytes.
+    deleted_bytes: u64,
     /// All its records that can be moved were moved.
     is_passed: bool,
 }
@@ -72,6 +68,11 @@ impl Usage {
         self.0.get_mut(&file).expect("a file with live bytes is known").bytes.live -= bytes;
     }
 
+    /// Notes that a released record was one of a deleted replica.
+    pub(crate) fn add_deleted(&mut self, file: u64, bytes: u64) {
+        self.0.entry(file).and_modify(|usage| usage.deleted_bytes += bytes);
+    }
+
     /// Excludes a file from further moves.
     pub(crate) fn pass(&mut self, file: u64) {
         self.0.entry(file).and_modify(|usage| usage.is_passed = true);
@@ -90,29 +91,23 @@ impl Usage {
         self.0.iter().filter(|(_, usage)| usage.bytes.live == 0).map(|(file, _)| *file)
     }
 
-    /// Returns the file with the smallest share of live bytes, if there is too much garbage and the
-    /// disk has space for a copy of them.
+    /// Returns the file with the smallest share of live bytes among those that are due, if the disk
+    /// has space for a copy of them. All files are due if there is too much garbage. Otherwise only
+    /// the space of deleted replicas is, because whoever deletes a topic expects it back.
     pub(crate) fn next_move(&self, disk: Disk) -> Option<Move> {
         let movable = || self.0.iter().filter(|(_, usage)| !usage.is_passed);
         let total = sum(movable().map(|(_, usage)| usage));
-        // A broker that has refused publishes accepts them again at two and a half reserves.
-        let is_scarce = disk.free < 3 * disk.reserve;
-        let exceeds = |percent, slack| total.garbage() > total.live / 100 * percent + slack;
-        let slack = disk.reserve / 2;
-        let is_due = exceeds(GARBAGE_PERCENT, slack) || is_scarce && exceeds(SCARCE_PERCENT, 0);
-        if !is_due {
-            return None;
-        }
-        let is_worthwhile = |bytes: PayloadBytes| {
-            bytes.garbage()
-                > (disk.reserve / GARBAGE_PART_MIN).max(bytes.live / 100 * SCARCE_PERCENT)
-                && bytes.live + disk.reserve / 4 <= disk.free
-        };
-        let candidates = movable().filter(|(_, usage)| is_worthwhile(usage.bytes));
+        let are_all_due = total.garbage() > disk.tolerated_garbage(total.live);
+
+        let candidates = movable().filter(|(_, FileUsage { bytes, deleted_bytes, .. })| {
+            let due =
+                if are_all_due { bytes.garbage() } else { bytes.garbage().min(*deleted_bytes) };
+            disk.is_worth_moving(bytes.live, due) && bytes.live + disk.reserve / 4 <= disk.free
+        });
         let (&file, _) = candidates.min_by_key(|(_, f)| f.bytes.live * 1_000 / f.bytes.held)?;
-        let step_bytes =
-            if exceeds(URGENT_PERCENT, slack) { URGENT_STEP_BYTES } else { STEP_BYTES };
-        Some(Move { file, step_bytes })
+
+        let is_urgent = total.garbage() > total.live / 100 * URGENT_PERCENT + disk.reserve / 2;
+        Some(Move { file, step_bytes: if is_urgent { URGENT_STEP_BYTES } else { STEP_BYTES } })
     }
 }
 
@@ -122,7 +117,7 @@ mod tests {
     use proptest::prelude::*;
 
     const MIB: u64 = 1 << 20;
-    const LARGE: Disk = Disk { free: 1 << 40, reserve: 256 * MIB };
+    const LARGE: Disk = Disk { free: 1 << 40, whole: 1 << 40, reserve: 256 * MIB };
 
     /// Files of 64 MiB with these MiB of live records.
     fn files(live: impl IntoIterator<Item = u64>) -> Usage {
@@ -148,10 +143,25 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_is_nearly_full_tolerates_less_garbage_but_keeps_space_for_small_writes() {
-        let usage = files([50; 20]);
-        let with_free = |mib| usage.next_move(Disk { free: mib * MIB, ..LARGE }).is_some();
-        assert_eq!([800, 700, 114, 113].map(with_free), [false, true, true, false]);
+    fn a_fuller_disk_tolerates_less_garbage_but_keeps_space_for_small_writes() {
+        let moves = |live, free| {
+            let disk = Disk { free: free * MIB, whole: 10_000 * MIB, ..LARGE };
+            files([live; 20]).next_move(disk).is_some()
+        };
+        assert_eq!(
+            [2_000, 1_999, 114, 113].map(|free| moves(50, free)),
+            [false, true, true, false]
+        );
+        assert_eq!([768, 767].map(|free| moves(60, free)), [false, true]);
+    }
+
+    #[test]
+    fn the_space_of_a_deleted_replica_is_freed_on_any_disk_if_it_is_a_tenth_of_a_file() {
+        let mut usage = files([50, 54, 64, 64, 64]);
+        usage.add_deleted(1, 4 * MIB);
+        assert_eq!(usage.next_move(LARGE), None);
+        usage.add_deleted(2, 10 * MIB);
+        assert_eq!(usage.next_move(LARGE), Some(Move { file: 2, step_bytes: STEP_BYTES }));
     }
 
     proptest! {

@@ -140,6 +140,12 @@ impl Collector {
         } else {
             store.release(batch, &stale)?;
         }
+        if sweep.is_of_whole_log() {
+            let mut usage = store.payloads.usage.lock();
+            stale
+                .iter()
+                .for_each(|old| usage.add_deleted(old.place.file, old.place.record_bytes()));
+        }
         if resumes.is_none() {
             self.sweeps_from = after(&key);
         }

@@ -1,7 +1,7 @@
 //! Options of the database and of its column families, each with its reason.
 
 use crate::open_files::{files_limit, tables_open_max};
-use crate::space::{Sizes, Small};
+use crate::space::Sizes;
 use rocksdb::{BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBRecoveryMode, Options};
 
 pub(super) const LOG: &str = "log";
@@ -10,7 +10,7 @@ pub(super) const STATE: &str = "state";
 pub(super) const META: &str = "meta";
 
 /// Values of at least this many bytes are moved to blob files when they are flushed.
-const BLOB_BYTES_MIN: u64 = 1 << 10;
+pub(super) const BLOB_BYTES_MIN: u64 = 1 << 10;
 /// Write rate while the last memtable is in use, before writers have to wait for a flush. The
 /// default of RocksDB, 16 MiB/s, would amount to a pause.
 const DELAYED_BYTES_PER_SECOND: u64 = 128 << 20;
@@ -38,7 +38,7 @@ pub(super) fn database_options(direct: bool, sizes: Sizes) -> Options {
     options.set_max_total_wal_size(sizes.log); // limits what a start after a kill replays
     options.set_db_write_buffer_size(sizes.memtables as usize);
     // on a small disk only one compaction runs at a time, because each needs disk space
-    options.set_max_background_jobs(if sizes.small.is_some() { 2 } else { 3 });
+    options.set_max_background_jobs(if sizes.is_small { 2 } else { 3 });
     // otherwise RocksDB's own log files and its list of files would grow for years
     options.set_keep_log_file_num(3);
     options.set_max_log_file_size((sizes.memtable / 4) as usize);
@@ -53,10 +53,10 @@ fn log_options(sizes: Sizes, cache: &Cache) -> Options {
     options.set_max_write_buffer_number((sizes.memtables / sizes.memtable) as i32);
     options.set_enable_blob_files(true);
     options.set_min_blob_size(BLOB_BYTES_MIN);
-    options.set_blob_file_size(256 << 20);
-    // compaction moves only keys; payloads are moved on request, see `collect_garbage`
+    // a file is freed only after all its values are moved, also on a full disk
+    options.set_blob_file_size(sizes.table);
+    // compaction moves only keys; payloads are moved on request, see `rewrite.rs`
     options.set_enable_blob_gc(false);
-    options.set_blob_gc_age_cutoff(1.0);
     // the tables hold keys and are small, so writers need not wait because there are many
     options.set_level_zero_slowdown_writes_trigger(200);
     options.set_level_zero_stop_writes_trigger(400);
@@ -68,11 +68,9 @@ fn family_options(sizes: Sizes, cache: &Cache) -> Options {
     let mut options =
         Options::default().get_options_from_string(known).expect("RocksDB knows this option");
     options.set_write_buffer_size(sizes.memtable as usize);
-    if let Some(Small { level, table, compaction }) = sizes.small {
-        options.set_max_bytes_for_level_base(level);
-        options.set_target_file_size_base(table);
-        options.set_max_compaction_bytes(compaction);
-    }
+    options.set_target_file_size_base(sizes.table);
+    options.set_max_bytes_for_level_base(sizes.compaction);
+    options.set_max_compaction_bytes(sizes.compaction);
     let mut tables = BlockBasedOptions::default();
     tables.set_block_cache(cache);
     tables.set_bloom_filter(10.0, false);

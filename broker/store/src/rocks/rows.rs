@@ -143,6 +143,9 @@ impl RocksStore {
             if let WriteOp::Create { group, .. } = op {
                 removed.remove(group); // the new replica writes under the same keys
             }
+            if let WriteOp::Destroy { .. } = op {
+                self.deleted_replicas.fetch_add(1, Ordering::Relaxed);
+            }
         }
         if !removed.is_empty() {
             self.sync()?;

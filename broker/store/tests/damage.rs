@@ -287,6 +287,21 @@ fn damage_of_a_payload_is_damage_of_its_entry_alone() {
 }
 
 #[test]
+fn damage_of_the_last_payload_does_not_hide_the_end_of_its_log() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = begin(folder.path());
+    append(&store, 2, 10, 5_000);
+    let last = last_index(&store);
+    store.flush().unwrap();
+    drop(store);
+    let blob = &files(folder.path(), "blob")[0];
+    flip(blob, blob.metadata().unwrap().len() - 100);
+
+    let store = RocksStore::open(folder.path()).unwrap();
+    assert_eq!((last_index(&store), store.damage()), (last, None));
+}
+
+#[test]
 fn reading_a_folder_changes_nothing_in_it() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path();

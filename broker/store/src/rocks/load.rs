@@ -30,22 +30,40 @@ impl RocksStore {
         Ok(groups)
     }
 
-    /// Returns the index of the last entry of a group.
-    fn last_index(&self, group: RaftGroupId) -> Result<u64, StoreError> {
+    /// Returns the index of the last entry of a group, which is known to have reached `reached`.
+    fn last_index(&self, group: RaftGroupId, reached: u64) -> Result<u64, StoreError> {
         let end = log::key(group.0, u64::MAX);
         let mut iterator =
             self.db.iterator_cf(self.family(LOG), IteratorMode::From(&end, Direction::Reverse));
-        match iterator.next().transpose().map_err(|e| self.failed(e))? {
-            Some((key, _)) if key.starts_with(&keys::group_prefix(group.0)) => {
+        match iterator.next().transpose().map_err(|e| self.failed_at(group, reached, e)) {
+            Ok(Some((key, _))) if key.starts_with(&keys::group_prefix(group.0)) => {
                 Ok(keys::u64_at(&key, 8).unwrap_or(0))
             }
-            _ => Ok(0),
+            Ok(_) => Ok(0),
+            // An iterator yields no key without its value, which may be that of an earlier group.
+            Err(StoreError::Damaged { .. }) => self.last_consecutive_index(group, reached),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the last of the entries that follow `index`, whether their values are damaged or not.
+    fn last_consecutive_index(
+        &self,
+        group: RaftGroupId,
+        mut index: u64,
+    ) -> Result<u64, StoreError> {
+        loop {
+            let next = self.db.get_pinned_cf(self.family(LOG), log::key(group.0, index + 1));
+            match next.map_err(|e| self.failed_at(group, index + 1, e)) {
+                Ok(None) => return Ok(index),
+                Ok(Some(_)) | Err(StoreError::Damaged { .. }) => index += 1,
+                Err(error) => return Err(error),
+            }
         }
     }
 
     fn load_group(&self, group: u64, rows: &[Row]) -> Result<StoredGroup, StoreError> {
         let group = RaftGroupId(group);
-        let last_index = self.last_index(group)?;
         let mut stored = StoredGroup {
             group,
             replica: ReplicaId(0),
@@ -53,7 +71,7 @@ impl RocksStore {
             destroyed: false,
             hard: HardState::default(),
             checkpoints: Vec::new(),
-            last_index,
+            last_index: 0,
         };
         let mut whole = true;
         for (key, value) in rows {
@@ -78,7 +96,8 @@ impl RocksStore {
             }
         }
         stored.quarantined |= !whole || stored.replica == ReplicaId(0);
-        stored.last_index = stored.last_index.max(stored.checkpoints.last().map_or(0, |c| c.index));
+        let checkpointed = stored.checkpoints.last().map_or(0, |c| c.index);
+        stored.last_index = self.last_index(group, checkpointed)?.max(checkpointed);
         Ok(stored)
     }
 }

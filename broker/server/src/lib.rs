@@ -16,6 +16,7 @@ pub mod memory;
 mod payload_files;
 mod reload;
 mod settings;
+mod stopped;
 pub mod verify;
 
 pub use weir_stderr::{outln, output};

@@ -8,16 +8,15 @@ mod offsets;
 pub use findings::{Remedy, ReplicaReport, Report};
 
 use crate::data_dir;
+use crate::stopped::StoppedFolder;
 use crate::{outln, output};
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 use clap::{Parser, ValueEnum};
 use findings::remedy_of;
 use offsets::Offsets;
 use prost::Message as _;
-use rustix::fs::FlockOperation;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use weir_core::entry::{EntryContext, EntryKind};
 use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
@@ -70,27 +69,8 @@ impl Output {
 
 /// Checks the folder of a stopped broker. Fails if a broker uses it or if it has no store.
 pub fn verify(data: &Path) -> anyhow::Result<Report> {
-    weir_store::processor::check().map_err(anyhow::Error::msg)?;
-    let path = data_dir::database(data);
-    if let Err(error) = path.read_dir()
-        && error.kind() == ErrorKind::PermissionDenied
-    {
-        bail!("{}: {error}; run this command as the owner of the folder", path.display());
-    }
-    if !path.is_dir() {
-        let brokers = brokers_in(data);
-        if !brokers.is_empty() {
-            bail!(
-                "{} has the folders of several brokers; check each of them: {}",
-                data.display(),
-                brokers.join(", ")
-            );
-        }
-        bail!("{} is not the folder of a broker: it has no {}", data.display(), path.display());
-    }
-    data_dir::format(data)?;
-    data_dir::check_database(&path).map_err(anyhow::Error::msg)?;
-    let _lock = lock(&path)?;
+    let folder = StoppedFolder::open(data)?;
+    let path = folder.database.clone();
     let mut report = Report {
         data: data.to_owned(),
         store: Vec::new(),
@@ -136,25 +116,6 @@ pub fn verify(data: &Path) -> anyhow::Result<Report> {
         report.add_flaws(&in_unfinished);
     }
     Ok(report)
-}
-
-/// Folders in which `weir serve --brokers N` keeps the data of its brokers.
-fn brokers_in(data: &Path) -> Vec<String> {
-    let folders = std::fs::read_dir(data).into_iter().flatten().flatten().map(|e| e.path());
-    let brokers = folders.filter(|folder| data_dir::database(folder).is_dir());
-    let mut names: Vec<String> = brokers.map(|folder| folder.display().to_string()).collect();
-    names.sort();
-    names
-}
-
-/// The lock that a running broker holds; taken for as long as the folder is read, without writing
-/// to its file.
-fn lock(path: &Path) -> anyhow::Result<Option<std::fs::File>> {
-    let Ok(file) = std::fs::File::open(path.join("LOCK")) else { return Ok(None) };
-    if rustix::fs::fcntl_lock(&file, FlockOperation::NonBlockingLockShared).is_err() {
-        bail!("a broker runs on {}: stop it first", path.display());
-    }
-    Ok(Some(file))
 }
 
 /// Reads all there is.

@@ -8,7 +8,7 @@ use weir_crds::{StreamCluster, Topic};
 use weir_e2e::invalid::topic;
 use weir_e2e::load::Load;
 use weir_e2e::plugin::plugin;
-use weir_e2e::{Kubernetes, LONG, NAMESPACE, faults, repository};
+use weir_e2e::{Kubernetes, LONG, NAMESPACE, faults, repository, tool};
 
 const VALUES: [&str; 4] = [
     "operator.replicas=1",
@@ -96,6 +96,33 @@ async fn finalizing_works_as_the_manual_prints_it() -> anyhow::Result<()> {
     let printed = plugin(command).await?;
     ensure!(printed.contains("level"), "{printed}");
     Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs Kubernetes: make e2e-recovery"]
+async fn exporting_a_volume_works_as_the_manual_prints_it() -> anyhow::Result<()> {
+    let k = installed().await?;
+    k.apply(&topic("rescued", "partitions: 2, replicas: 3")).await?;
+    k.topic_ready("rescued").await?;
+    k.run("fill", &["bench", "produce", "--topic=weir/rescued", "--records=1234"]).await?;
+    k.change_cluster(json!({"hibernated": true})).await?;
+    k.reason_is::<StreamCluster>(NAMESPACE, "default", "Hibernated").await?;
+
+    let page = std::fs::read_to_string(repository().join("docs/operations/rescue.md"))?;
+    let block = page.split("```").find(|block| block.contains("kubectl")).context("commands")?;
+    let script = block.trim_start_matches("sh").replace("IMAGE", &std::env::var("WEIR_IMAGE")?);
+    let folder = tempfile::tempdir()?;
+    let programs = [tool(""), weir_harness::programs()].map(|path| path.display().to_string());
+    let path = format!("{}:{}", programs.join(":"), std::env::var("PATH")?);
+    let mut bash = tokio::process::Command::new("bash");
+    let output =
+        bash.args(["-ec", &script]).env("PATH", path).current_dir(&folder).output().await?;
+
+    let printed = String::from_utf8_lossy(&output.stdout);
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let has_records = |line: &str| line.contains("weir/rescued") && line.contains("1234");
+    ensure!(printed.lines().any(has_records), "{printed}");
+    k.change_cluster(json!({"hibernated": false})).await
 }
 
 #[tokio::test]

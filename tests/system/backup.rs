@@ -1,5 +1,6 @@
 //! `weir backup` and `weir restore`. `make backup` runs the long tests.
 
+mod export;
 mod long;
 mod queues;
 mod s3;

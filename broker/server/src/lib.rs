@@ -7,6 +7,7 @@ pub mod config;
 pub mod data_dir;
 mod database_garbage;
 pub mod disk_space;
+pub mod export;
 pub mod files;
 mod identity;
 mod issuer_keys;

@@ -1,4 +1,4 @@
-//! `weir-broker`: runs one broker of a cluster, or verifies the data folder of a stopped one.
+//! `weir-broker`: runs one broker of a cluster, or reads the data folder of a stopped one.
 
 #![deny(clippy::print_stdout, clippy::print_stderr)] // see `weir_broker::output`
 
@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use tokio::signal::unix::{SignalKind, signal};
 use weir_broker::config::Config;
+use weir_broker::export::{self, Export};
 use weir_broker::output::Unwritten;
 use weir_broker::verify::{self, Verify};
 use weir_broker::{memory, output};
@@ -50,22 +51,34 @@ struct Program {
 #[derive(Subcommand)]
 enum Tool {
     Verify(Verify),
+    Export(Export),
 }
 
-fn main() -> ExitCode {
-    let program = Program::parse();
-    if let Some(Tool::Verify(what)) = program.command {
-        return match verify::run(&what) {
+impl Tool {
+    fn run(self) -> ExitCode {
+        let (succeeded, format) = match self {
+            Self::Verify(what) => (verify::run(&what), what.output),
+            Self::Export(what) => (export::run(&what).map(|()| true), verify::Output::Text),
+        };
+
+        match succeeded {
             Ok(true) => ExitCode::SUCCESS,
             Ok(false) => ExitCode::FAILURE,
             Err(error) if error.downcast_ref().is_some_and(Unwritten::is_unread) => {
                 ExitCode::from(output::UNREAD)
             }
             Err(error) => {
-                output::note(what.output.error(&error));
+                output::note(format.error(&error));
                 ExitCode::FAILURE
             }
-        };
+        }
+    }
+}
+
+fn main() -> ExitCode {
+    let program = Program::parse();
+    if let Some(tool) = program.command {
+        return tool.run();
     }
     // parsing again reports which arguments are missing
     let mut config = program.config.unwrap_or_else(Config::parse);

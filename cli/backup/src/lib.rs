@@ -10,9 +10,9 @@ mod overwrite;
 mod restore;
 mod s3;
 
-pub use backup::{BackupOptions, backup};
+pub use backup::{BackupOptions, backup, write_full};
 pub use inspect::{Contents, Extent, inspect};
-pub use location::Location;
+pub use location::{Location, Output};
 pub use restore::{RestoreOptions, abort, restore};
 
 use std::sync::Arc;

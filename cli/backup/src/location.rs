@@ -107,23 +107,23 @@ impl Location {
     }
 
     pub(crate) async fn create(&self) -> anyhow::Result<Output> {
-        Ok(match self {
+        Ok(Output(match self {
             Self::Standard => {
                 let file = File::from(io::stdout().as_fd().try_clone_to_owned()?);
-                Output::Stream(Arc::new(file))
+                Target::Stream(Arc::new(file))
             }
             // a pipe or a device cannot be replaced
             Self::File(path) if path.exists() && !path.is_file() => {
-                Output::Stream(Arc::new(File::options().write(true).open(path)?))
+                Target::Stream(Arc::new(File::options().write(true).open(path)?))
             }
             Self::File(path) => {
                 let named =
                     tempfile::Builder::new().prefix(".weir-").tempfile_in(folder_of(path))?;
                 let (file, temporary) = named.into_parts();
-                Output::File { file: Arc::new(file), temporary, path: path.clone() }
+                Target::File { file: Arc::new(file), temporary, path: path.clone() }
             }
-            Self::S3 { bucket, key } => Output::S3(Upload::begin(bucket, key).await?),
-        })
+            Self::S3 { bucket, key } => Target::S3(Upload::begin(bucket, key).await?),
+        }))
     }
 }
 
@@ -143,7 +143,9 @@ pub(crate) fn on_thread<T: Send + 'static>(
 }
 
 /// A backup that is being written. A file or an object replaces an earlier one once it is complete.
-pub(crate) enum Output {
+pub struct Output(Target);
+
+enum Target {
     Stream(Arc<File>),
     File { file: Arc<File>, temporary: tempfile::TempPath, path: PathBuf },
     S3(Upload),
@@ -151,12 +153,12 @@ pub(crate) enum Output {
 
 impl Sink for Output {
     async fn append(&mut self, bytes: Vec<u8>) -> io::Result<()> {
-        match self {
-            Self::Stream(file) | Self::File { file, .. } => {
+        match &mut self.0 {
+            Target::Stream(file) | Target::File { file, .. } => {
                 let file = file.clone();
                 spawn_blocking(move || (&*file).write_all(&bytes)).await?
             }
-            Self::S3(upload) => upload.append(bytes.into()).await,
+            Target::S3(upload) => upload.append(bytes.into()).await,
         }
     }
 }
@@ -164,12 +166,12 @@ impl Sink for Output {
 impl Output {
     /// Makes the backup durable. `stop` ends an upload, whose requests may be retried for minutes.
     pub(crate) async fn finish(self, stop: impl Future<Output = ()>) -> io::Result<()> {
-        match self {
-            Self::Stream(file) if file.metadata()?.is_file() => {
+        match self.0 {
+            Target::Stream(file) if file.metadata()?.is_file() => {
                 spawn_blocking(move || file.sync_all()).await?
             }
-            Self::Stream(_) => Ok(()),
-            Self::File { file, temporary, path } => {
+            Target::Stream(_) => Ok(()),
+            Target::File { file, temporary, path } => {
                 let persist = move || {
                     file.sync_all()?;
                     temporary.persist(&path)?;
@@ -177,7 +179,7 @@ impl Output {
                 };
                 spawn_blocking(persist).await?
             }
-            Self::S3(mut upload) => {
+            Target::S3(mut upload) => {
                 let interrupted = "interrupted; the backup is complete or absent";
                 let finished = tokio::select! {
                     finished = upload.finish() => finished,
@@ -192,7 +194,7 @@ impl Output {
     }
 
     pub(crate) async fn discard(self) {
-        if let Self::S3(mut upload) = self {
+        if let Target::S3(mut upload) = self.0 {
             upload.abort().await;
         }
     }

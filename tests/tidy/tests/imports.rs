@@ -46,7 +46,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("rocketmq", "engine gateway proto records rpc security"),
     (
         "broker",
-        "amqp amqp10 core engine gateway grpc http kafka net peer proto pubsub rocketmq rpc \
+        "amqp amqp10 backup core engine gateway grpc http kafka net peer proto pubsub rocketmq rpc \
          security stderr stomp store tls webhook zmtp",
     ),
     ("embed", "client engine gateway grpc net proto security"),

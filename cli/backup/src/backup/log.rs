@@ -216,12 +216,9 @@ async fn write(
     };
     let mut copied = 0;
     for v1::Batch { base_offset, count, append_time_ms, batch, .. } in batches {
-        // the number of records in the header of a batch
-        let records = batch.get(57..61).map_or(0, |mut field| bytes::Buf::get_u32(&mut field));
-        let bytes = batch.len() as u32;
-        let item = Batch { log, base_offset, count, records, append_time_ms, bytes };
+        let item = Batch::of(log, base_offset, count, append_time_ms, &batch);
         writer.item(Item::Batch(item), &batch).await?;
-        copied += u64::from(bytes);
+        copied += u64::from(item.bytes);
     }
     observer.copied(copied);
     Ok(())

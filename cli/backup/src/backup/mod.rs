@@ -5,7 +5,7 @@ mod exchanges;
 mod log;
 mod positions;
 
-use crate::format::{Catalog, Header, Item, LogId, Mark, Subscription, Topic, Writer};
+use crate::format::{Catalog, Counts, Header, Item, LogId, Mark, Subscription, Topic, Writer};
 use crate::inspect::{Contents, inspect};
 use crate::location::{Location, Output};
 use crate::{SharedObserver, Summary, calls, overwrite};
@@ -35,6 +35,32 @@ pub async fn backup(
     observer: SharedObserver,
     stop: impl Future<Output = ()>,
 ) -> anyhow::Result<Summary> {
+    complete_or_absent(to, stop, async |output| write(client, to, output, options, observer).await)
+        .await
+}
+
+/// Writes a full backup whose items come from elsewhere than a cluster, as [`backup`] does.
+pub async fn write_full(
+    to: &Location,
+    catalog: &Catalog,
+    observer: &SharedObserver,
+    stop: impl Future<Output = ()>,
+    add_items: impl AsyncFnOnce(&mut Writer<'_, Output>) -> std::io::Result<()>,
+) -> anyhow::Result<Counts> {
+    let write = async |output: &mut Output| {
+        overwrite::check(to, None, observer).await?;
+        let mut writer = Writer::open(output, catalog).await.context(UNWRITTEN)?;
+        add_items(&mut writer).await.context(UNWRITTEN)?;
+        writer.finish().await.context(UNWRITTEN)
+    };
+    complete_or_absent(to, stop, write).await
+}
+
+async fn complete_or_absent<T>(
+    to: &Location,
+    stop: impl Future<Output = ()>,
+    write: impl AsyncFnOnce(&mut Output) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
     let unwritten = || format!("cannot write the backup to {to}");
     let interrupted = || anyhow!("interrupted; the backup is incomplete");
     let mut stop = std::pin::pin!(stop);
@@ -44,7 +70,7 @@ pub async fn backup(
     };
 
     let written = tokio::select! {
-        written = write(client, to, &mut output, options, observer) => written,
+        written = write(&mut output) => written,
         () = &mut stop => Err(interrupted()),
     };
     match written {
@@ -142,13 +168,9 @@ fn catalog(
         "the backup of --since is of another cluster; take a full backup"
     );
     let header = Header {
-        id: fastrand::u64(1..),
         previous: previous.map_or(0, |header| header.id),
-        cluster_id: metadata.cluster_id.clone(),
-        started_ms: weir_proto::now_ms(),
-        program: env!("CARGO_PKG_VERSION").to_owned(),
-        objects: 0,
         ancestors: previous.map(overwrite::ancestors_after).unwrap_or_default(),
+        ..Header::of_full_backup(&metadata.cluster_id)
     };
     let id = header.id;
     let schedules = schedules(metadata);
@@ -163,10 +185,8 @@ fn catalog(
         }
     };
     let subscription = |subscription: &v1::Subscription| {
-        let mut spec = subscription.spec.clone().unwrap_or_default();
-        let headers = spec.push.iter_mut().flat_map(|push| &mut push.headers);
-        headers.for_each(|header| header.value.clear());
-        Subscription { name: subscription.name.clone(), spec, queue: subscription.queue.clone() }
+        let v1::Subscription { name, spec, queue, .. } = subscription.clone();
+        Subscription::without_secrets(name, spec.unwrap_or_default(), queue)
     };
     Ok(Catalog {
         header,

@@ -69,6 +69,19 @@ pub struct Header {
     pub ancestors: Vec<u64>,
 }
 
+impl Header {
+    /// The header of a full backup that begins now.
+    pub fn of_full_backup(cluster_id: &str) -> Self {
+        Self {
+            id: fastrand::u64(1..),
+            cluster_id: cluster_id.to_owned(),
+            started_ms: weir_proto::now_ms(),
+            program: env!("CARGO_PKG_VERSION").to_owned(),
+            ..Default::default()
+        }
+    }
+}
+
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Topic {
     /// Id in the cluster of the backup.
@@ -112,6 +125,19 @@ pub struct Subscription {
     /// Set if a client has declared it as a queue.
     #[prost(message, optional, tag = "3")]
     pub queue: Option<v1::Queue>,
+}
+
+impl Subscription {
+    /// Leaves out the values of push headers.
+    pub fn without_secrets(
+        name: String,
+        mut spec: v1::SubscriptionSpec,
+        queue: Option<v1::Queue>,
+    ) -> Self {
+        let headers = spec.push.iter_mut().flat_map(|push| &mut push.headers);
+        headers.for_each(|header| header.value.clear());
+        Self { name, spec, queue }
+    }
 }
 
 /// An exchange that is not predefined.
@@ -178,6 +204,13 @@ pub struct Batch {
 }
 
 impl Batch {
+    /// Describes the record batch `data`.
+    pub fn of(log: LogId, base_offset: u64, count: u32, append_time_ms: u64, data: &[u8]) -> Self {
+        // the number of records in the header of a batch
+        let records = data.get(57..61).map_or(0, |mut field| bytes::Buf::get_u32(&mut field));
+        Self { log, base_offset, count, records, append_time_ms, bytes: data.len() as u32 }
+    }
+
     /// One past its last offset.
     pub fn end_offset(&self) -> u64 {
         self.base_offset.saturating_add(self.count.into())

@@ -1,0 +1,82 @@
+//! `weir-broker export`: writes an ordinary backup from the folders of stopped brokers, for a
+//! cluster that has lost its majority. It needs no other broker, and changes no folder.
+
+mod catalog;
+mod copies;
+mod log;
+
+use crate::output;
+use anyhow::{Context as _, ensure};
+use clap::Parser;
+use copies::Copies;
+use std::io::IsTerminal as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+use tokio::signal::unix::{SignalKind, signal};
+use weir_backup::{Location, Observer, SharedObserver};
+use weir_core::ids::METADATA_GROUP;
+
+/// What every export may get wrong, because no majority confirms its logs.
+const UNCONFIRMED: &str = "records that only other brokers had stored are missing, and the last \
+    records of a partition may be ones that were never confirmed to their publishers";
+
+/// Writes a backup from the folders of stopped brokers, without changing them. `weir restore` reads
+/// it. Use it after a cluster has lost its majority.
+#[derive(Parser, Clone, Debug)]
+#[command(after_help = "Example: weir-broker export /var/lib/weir rescued.backup")]
+pub struct Export {
+    /// The folder of a broker, as given to --data. Of several, the newest copy of each partition is taken.
+    #[arg(required = true)]
+    pub data: Vec<PathBuf>,
+    /// File or s3://BUCKET/KEY to write, or - for standard output.
+    pub file: Location,
+}
+
+/// Prints notes on standard error, because the backup may go to standard output.
+struct Notes;
+
+impl Observer for Notes {
+    fn copied(&self, _bytes: u64) {}
+
+    fn note(&self, text: String) {
+        output::note(text);
+    }
+}
+
+/// Runs the command.
+pub fn run(Export { data, file }: &Export) -> anyhow::Result<()> {
+    let is_terminal = *file == Location::Standard && std::io::stdout().is_terminal();
+    ensure!(!is_terminal, "a backup is not for a terminal; name a file, or redirect the output");
+    let notes: SharedObserver = Arc::new(Notes);
+
+    let copies = Copies::open(data, notes.clone())?;
+    let machine = copies.replay(METADATA_GROUP, "the metadata")?;
+    let meta = machine.as_ref().and_then(|machine| machine.metadata());
+    let meta = meta.context("no folder has the metadata of a cluster, so no topic is known")?;
+    let catalog = catalog::of(meta, &copies, &*notes)?;
+
+    let counts = crate::runtime()?.block_on(async {
+        let mut terminate = signal(SignalKind::terminate())?;
+        let stop = async {
+            tokio::select! {
+                _ = terminate.recv() => {}
+                _ = tokio::signal::ctrl_c() => {}
+            }
+        };
+        let logs = log::Logs { meta, copies: &copies, notes: &*notes };
+        weir_backup::write_full(file, &catalog, &notes, stop, async |writer| {
+            logs.write(&catalog, writer).await
+        })
+        .await
+    })?;
+
+    output::note(UNCONFIRMED);
+    output::note(format_args!(
+        "exported topics: {}, records: {}, subscriptions: {}, groups: {}",
+        catalog.topics.len(),
+        counts.records,
+        catalog.subscriptions.len(),
+        catalog.groups.len()
+    ));
+    Ok(())
+}

@@ -1,0 +1,184 @@
+//! The replicas in the folders of stopped brokers: the newest copy of each group, its entries, and
+//! the state to which they lead.
+
+use crate::data_dir;
+use crate::stopped::StoppedFolder;
+use anyhow::{Context as _, bail, ensure};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
+use std::path::PathBuf;
+use weir_backup::SharedObserver;
+use weir_core::entry::{EntryContext, EntryKind};
+use weir_core::eraftpb::Entry;
+use weir_core::features::{LEVEL_MAX, UnknownRecord};
+use weir_core::ids::RaftGroupId;
+use weir_core::machine::Machine;
+use weir_core::storage::{Store as _, StoreError, StoredGroup};
+use weir_store::rocks::RocksStore;
+use weir_store::synced;
+
+/// Entries are read in pieces of this size.
+const PIECE_BYTES: u64 = 4 << 20;
+
+/// One replica of a group.
+struct Copy {
+    /// Position of its folder among all.
+    folder: usize,
+    stored: StoredGroup,
+    /// Term of its last entry that can be read.
+    last_term: u64,
+}
+
+/// See the module.
+pub(super) struct Copies {
+    folders: Vec<(RocksStore, StoppedFolder)>,
+    /// The copies of each group, the newest first.
+    groups: BTreeMap<RaftGroupId, Vec<Copy>>,
+    notes: SharedObserver,
+}
+
+impl Copies {
+    /// Opens folders, which must be those of one cluster.
+    pub(super) fn open(folders: &[PathBuf], notes: SharedObserver) -> anyhow::Result<Self> {
+        let mut copies = Self { folders: Vec::new(), groups: BTreeMap::new(), notes };
+        for data in folders {
+            let folder = StoppedFolder::open(data)?;
+            let [first, this] = [&folders[0], data].map(|data| data.display());
+            ensure!(
+                data_dir::cluster_id(data) == data_dir::cluster_id(&folders[0]),
+                "{first} and {this} belong to different clusters; export each by itself"
+            );
+
+            let unreadable = || format!("cannot read {this}; see `weir-broker verify {this}`");
+            let store = RocksStore::open_for_reading(&folder.database).with_context(unreadable)?;
+            if let Some(loss) = synced::read(&folder.database).and_then(|at| store.lost_since(at)) {
+                copies.notes.note(format!("{this}: {loss}"));
+            }
+            copies.add(store.load().with_context(unreadable)?, &store);
+            copies.folders.push((store, folder));
+        }
+
+        // as in an election
+        for of_group in copies.groups.values_mut() {
+            of_group.sort_by_key(|copy| Reverse((copy.last_term, copy.stored.last_index)));
+        }
+        Ok(copies)
+    }
+
+    fn add(&mut self, groups: Vec<StoredGroup>, store: &RocksStore) {
+        for stored in groups.into_iter().filter(|stored| !stored.destroyed) {
+            let Some(checkpoint) = stored.checkpoints.last() else { continue };
+            let mut from_end = (checkpoint.index + 1..=stored.last_index).rev();
+            let last = from_end.find_map(|index| one_entry(store, stored.group, index).ok());
+            let last_term = last.map_or(checkpoint.term, |entry| entry.term);
+
+            let copy = Copy { folder: self.folders.len(), stored, last_term };
+            self.groups.entry(copy.stored.group).or_default().push(copy);
+        }
+    }
+
+    fn store_of(&self, copy: &Copy) -> &RocksStore {
+        &self.folders[copy.folder].0
+    }
+
+    /// Returns the state at the end of a group's newest copy, or `None` if no folder has one. The
+    /// last entries count although they may not be committed, because a follower learns that late.
+    pub(super) fn replay(&self, group: RaftGroupId, name: &str) -> anyhow::Result<Option<Machine>> {
+        let Some([newest, ..]) = self.groups.get(&group).map(Vec::as_slice) else {
+            return Ok(None);
+        };
+        let checkpoint = newest.stored.checkpoints.last();
+        let unreadable = || format!("cannot read {name}");
+        let mut machine = Machine::decode(group, checkpoint, LEVEL_MAX).with_context(unreadable)?;
+
+        for entry in self.entries(group, checkpoint.map_or(1, |c| c.index + 1)) {
+            let entry = match entry {
+                Ok(entry) => entry,
+                // The copy of a partition names its gaps.
+                Err(_) if machine.partition().is_some() => continue,
+                // A later entry may depend on this one.
+                Err(error) => {
+                    self.notes
+                        .note(format!("{name}: the changes from here on are missing: {error}"));
+                    break;
+                }
+            };
+
+            let batch = EntryContext::of(&entry).filter(|context| context.kind == EntryKind::Batch);
+            if let (Machine::Partition(state), Some(batch)) = (&mut machine, batch) {
+                state.next_offset = batch.base_offset;
+            }
+            match machine.apply(&entry, LEVEL_MAX) {
+                Ok(_) => {}
+                Err(reason @ UnknownRecord::Malformed(_)) => bail!("{}: {reason}", unreadable()),
+                Err(reason) => bail!("{}: {reason}; use a later weir-broker", unreadable()),
+            }
+        }
+        Ok(Some(machine))
+    }
+
+    /// Returns the entries of a partition from the one that has `offset`, or from an earlier one.
+    pub(super) fn entries_from_offset(&self, group: RaftGroupId, offset: u64) -> Entries<'_> {
+        let newest = self.groups.get(&group).and_then(|copies| copies.first());
+        let first = newest.and_then(|copy| {
+            // A damaged checkpoint is not loaded, but the entries after it may be whole.
+            let located = self.store_of(copy).locate_offset(group, offset).ok().flatten();
+            let oldest = copy.stored.checkpoints.first().map(|checkpoint| checkpoint.index + 1);
+            located.into_iter().chain(oldest).min()
+        });
+        self.entries(group, first.unwrap_or(1))
+    }
+
+    fn entries(&self, group: RaftGroupId, first: u64) -> Entries<'_> {
+        let copies = self.groups.get(&group).map_or(&[][..], Vec::as_slice);
+        Entries { all: self, copies, next: first, read: VecDeque::new(), singly_up_to: 0 }
+    }
+}
+
+fn one_entry(store: &RocksStore, group: RaftGroupId, index: u64) -> Result<Entry, StoreError> {
+    Ok(store.entries(group, index, index + 1, 0)?.remove(0))
+}
+
+/// The entries of a group's newest copy. One that cannot be read is taken from another copy that
+/// has committed it, and is an error otherwise.
+pub(super) struct Entries<'a> {
+    all: &'a Copies,
+    copies: &'a [Copy],
+    /// Index of the entry after those in `read`.
+    next: u64,
+    read: VecDeque<Entry>,
+    /// A piece with this entry has failed, so those up to it are read one at a time.
+    singly_up_to: u64,
+}
+
+impl Iterator for Entries<'_> {
+    type Item = Result<Entry, StoreError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let (newest, others) = self.copies.split_first()?;
+        let StoredGroup { group, last_index, .. } = newest.stored;
+        let store = self.all.store_of(newest);
+
+        if self.read.is_empty() && (self.singly_up_to + 1..=last_index).contains(&self.next) {
+            match store.entries(group, self.next, last_index + 1, PIECE_BYTES) {
+                Ok(piece) => {
+                    self.next += piece.len() as u64;
+                    self.read = piece.into();
+                }
+                Err(StoreError::Damaged { index, .. }) => self.singly_up_to = index,
+                Err(_) => self.singly_up_to = self.next,
+            }
+        }
+        if !self.read.is_empty() || self.next > last_index {
+            return self.read.pop_front().map(Ok);
+        }
+
+        let index = self.next;
+        self.next += 1;
+        Some(one_entry(store, group, index).or_else(|error| {
+            let mut committed = others.iter().filter(|copy| index <= copy.stored.hard.commit);
+            let read = |copy| one_entry(self.all.store_of(copy), group, index).ok();
+            committed.find_map(read).ok_or(error)
+        }))
+    }
+}

@@ -214,6 +214,21 @@ fn a_drain_avoids_silent_and_full_brokers() {
 }
 
 #[test]
+fn a_drain_waits_while_the_only_free_broker_is_silent() {
+    let mut cluster = Cluster::new("    ");
+    cluster.set_outage(4, Outage::Silent);
+    cluster.apply_topic("t", 2, 3);
+    apply(&mut cluster.state, phase(1, Phase::Draining)).unwrap();
+
+    cluster.run();
+    assert_eq!([1, 4].map(|broker| cluster.replicas_on(broker)), [2, 0]);
+
+    cluster.outages = Outages::default();
+    cluster.run();
+    assert_eq!([1, 4].map(|broker| cluster.replicas_on(broker)), [0, 2]);
+}
+
+#[test]
 fn moves_to_a_silent_broker_block_no_others_and_later_get_another_target() {
     let mut cluster = Cluster::new("    ");
     cluster.apply_topic("t", 20, 3);

@@ -2,7 +2,9 @@
 
 use super::copies::Copies;
 use std::io;
-use weir_backup::format::{Batch, Catalog, Item, LogId, Mark, Position, Writer};
+use weir_backup::format::{
+    Batch, Catalog, Item, LogId, Mark, POSITION_RANGES_MAX, Position, Writer,
+};
 use weir_backup::{Observer, Output};
 use weir_core::batch::{self, BatchHeader};
 use weir_core::entry::{EntryContext, EntryKind};
@@ -11,9 +13,6 @@ use weir_core::machine::metadata::state::{MetadataState, Subscription, Topic};
 use weir_core::machine::partition::PartitionState;
 use weir_core::machine::partition::cursor::Cursor;
 use weir_proto::v1;
-
-/// Limit of the acknowledged ranges of a position, so that a restore can send it in one request.
-const RANGES_MAX: usize = 50_000;
 
 /// The sources of the logs.
 pub(super) struct Logs<'a> {
@@ -161,7 +160,7 @@ impl Logs<'_> {
             let subscription = if log.id.is_schedule { String::new() } else { reader.name.clone() };
             let cursor = state.and_then(|state| state.cursors.get(reader.id));
             let mut ranges = cursor.into_iter().flat_map(Cursor::acked_ranges);
-            let kept = ranges.by_ref().take(RANGES_MAX);
+            let kept = ranges.by_ref().take(POSITION_RANGES_MAX);
             let acked = kept.map(|r| v1::OffsetRange { start: r.start, end: r.end }).collect();
             if ranges.next().is_some() {
                 let (log, reader) = (&log.name, &reader.name);

@@ -1,7 +1,7 @@
 //! Reads the positions of subscriptions and the offsets of consumer groups.
 
 use super::log::Source;
-use crate::format::{Catalog, LogId, Position};
+use crate::format::{Catalog, LogId, POSITION_RANGES_MAX, Position};
 use crate::{SharedObserver, calls};
 use anyhow::ensure;
 use std::collections::HashMap;
@@ -13,8 +13,6 @@ use weir_proto::v1;
 
 /// Limit of the acknowledged ranges of all positions, which are held in memory.
 const RANGES_MAX: usize = 500_000;
-/// Limit of the ranges that brokers return for one position.
-const RANGES_OF_ONE_MAX: usize = 50_000;
 /// The consequence of ranges that a backup lacks.
 const REPEATED: &str = "after a restore, acknowledged messages may be delivered again, and scheduled \
     ones that were published or cancelled may be published";
@@ -117,10 +115,10 @@ async fn with_ranges(
             calls::for_each(sources, |source| of_log(client.clone(), source, ranges.clone()));
         found.extend(read.await?);
     }
-    let is_full = |position: &v1::SavedPosition| position.acked.len() >= RANGES_OF_ONE_MAX;
+    let is_full = |position: &v1::SavedPosition| position.acked.len() >= POSITION_RANGES_MAX;
     if ranges.load(Ordering::Relaxed) > RANGES_MAX || found.values().flatten().any(is_full) {
         observer.note(format!(
-            "a backup keeps {RANGES_OF_ONE_MAX} acknowledged ranges of a position, and {RANGES_MAX} \
+            "a backup keeps {POSITION_RANGES_MAX} acknowledged ranges of a position, and {RANGES_MAX} \
              in all, which were reached; {REPEATED}"
         ));
     }

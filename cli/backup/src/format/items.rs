@@ -3,6 +3,9 @@
 use std::collections::{HashMap, HashSet};
 use weir_proto::v1;
 
+/// Limit of the acknowledged ranges of one [`Position`]. Brokers return no more.
+pub const POSITION_RANGES_MAX: usize = 50_000;
+
 /// One item.
 #[derive(Clone, PartialEq, prost::Oneof)]
 #[allow(clippy::large_enum_variant)] // items are handled one at a time

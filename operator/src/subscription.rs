@@ -145,19 +145,23 @@ impl Declared for Subscription {
             return (SubscriptionStatus::default(), vec![ready]);
         }
         let leaderless = snapshot.leaderless(partitions);
+        // A partition without a leader reports nothing, so the last known warnings stay.
+        let before = self.status.as_ref().map_or(&[][..], |status| &status.conditions);
+        let unreported = |kind| last_known(before, kind).filter(|_| leaderless > 0);
+        let others = [
+            dead_letters(applied, snapshot),
+            filter_mistyped(&mine).or_else(|| unreported(FILTER_MISTYPED)),
+            paused(&applied.spec),
+            limits::full(&applied.spec, &mine).or_else(|| unreported("BacklogFull")),
+            existing.and_then(|found| limits::expiring(found, now_ms)),
+        ];
+        let with_others =
+            |ready| std::iter::once(ready).chain(others.into_iter().flatten()).collect();
+
         if leaderless > 0 {
             // without figures, since those of the other partitions would look like a small backlog
             let ready = ConditionUpdate::leaderless(leaderless);
-            let before = self.status.as_ref().map_or(&[][..], |status| &status.conditions);
-            let known = [
-                Some(ready),
-                dead_letters(applied, snapshot),
-                filter_mistyped(&mine).or_else(|| last_known(before, FILTER_MISTYPED)),
-                paused(&applied.spec),
-                limits::full(&applied.spec, &mine).or_else(|| last_known(before, "BacklogFull")),
-                existing.and_then(|found| limits::expiring(found, now_ms)),
-            ];
-            return (SubscriptionStatus::default(), known.into_iter().flatten().collect());
+            return (SubscriptionStatus::default(), with_others(ready));
         }
         let ready = if groups.is_empty() && by_pattern && existing.is_some() {
             ConditionUpdate::serving(format!(
@@ -174,14 +178,7 @@ impl Declared for Subscription {
             let text = format!("{} of {} partitions store its position", mine.len(), groups.len());
             ConditionUpdate::new("Ready", false, Reason::Creating, text)
         };
-        let others = [
-            dead_letters(applied, snapshot),
-            filter_mistyped(&mine),
-            paused(&applied.spec),
-            limits::full(&applied.spec, &mine),
-            existing.and_then(|found| limits::expiring(found, now_ms)),
-        ];
-        (status, std::iter::once(ready).chain(others.into_iter().flatten()).collect())
+        (status, with_others(ready))
     }
 }
 

@@ -353,6 +353,39 @@ tests:
               summary: "Weir dead-letter topic does not exist"
               description: "The dead-letter topic of shop/mail does not exist. Messages that fail too often remain in their topic."
               runbook_url: docs/runbook.md#weirdeadlettertopicmissing
+  # the first broker starts with damage that it cannot repair, and its scrub is late
+  - interval: 1m
+    input_series:
+      - {series: 'weir_damaged_replicas_total{pod="default-broker-0", consequence="not_opened"}', values: '_x80 1x20'}
+      - {series: 'weir_unrepaired_entries{pod="default-broker-0"}', values: '_x80 2x20'}
+      - {series: 'weir_unrepaired_entries{pod="default-broker-1"}', values: '0x97 2x3'}
+      - {series: 'weir_scrub_age_seconds{pod="default-broker-0"}', values: '604800+60x100'}
+      - {series: 'weir_scrub_age_seconds{pod="default-broker-1"}', values: '518400+60x100'}
+    alert_rule_test:
+      - eval_time: 100m
+        alertname: WeirReplicaDamaged
+        exp_alerts:
+          - exp_labels: {severity: warning, consequence: not_opened, pod: default-broker-0}
+            exp_annotations:
+              summary: "Weir broker found damaged data"
+              description: "default-broker-0 found corrupt or unreadable data. Its disk may be failing."
+              runbook_url: docs/runbook.md#weirreplicadamaged
+      - eval_time: 100m
+        alertname: WeirRecordsUnrepaired
+        exp_alerts:
+          - exp_labels: {severity: critical, pod: default-broker-0}
+            exp_annotations:
+              summary: "Weir cannot repair damaged records"
+              description: "default-broker-0 has 2 damaged entries that no other replica has supplied."
+              runbook_url: docs/runbook.md#weirrecordsunrepaired
+      - eval_time: 100m
+        alertname: WeirScrubOverdue
+        exp_alerts:
+          - exp_labels: {severity: warning, pod: default-broker-0}
+            exp_annotations:
+              summary: "Weir broker has not checked all its data for a week"
+              description: "The scrub of default-broker-0 is late, so damage of old records may go unnoticed."
+              runbook_url: docs/runbook.md#weirscruboverdue
   # the first broker has every other fault; the second one, and other topics and subscriptions, are just below the limits
   - interval: 1m
     input_series:

@@ -1,5 +1,7 @@
-//! Replicas that are rebuilt: after damage, after the removal of a broker, and with the largest
-//! batches. The tests run three real processes.
+//! Replicas that are repaired or rebuilt: after damage, after the removal of a broker, and with the
+//! largest batches. The tests run three real processes.
+
+mod repair;
 
 use crate::cluster;
 use crate::cluster::{
@@ -84,23 +86,12 @@ fn payloads(folder: &Path) -> Vec<PathBuf> {
     [files(folder, "payload"), files(folder, "blob")].concat()
 }
 
-/// Flips one bit of a file. `skip` gets its second half, and returns the place in that.
-fn flip_behind_middle(file: &Path, skip: impl Fn(&[u8]) -> usize) {
-    let mut bytes = std::fs::read(file).unwrap();
-    let middle = bytes.len() / 2;
-    let at = middle + skip(&bytes[middle..]);
-    bytes[at] ^= 4;
-    std::fs::write(file, bytes).unwrap();
-}
-
 /// Flips one bit in the middle of a file.
 fn flip(file: &Path) {
-    flip_behind_middle(file, |_| 0);
-}
-
-/// Flips one bit of a value. The middle itself can be the header of a payload, which no reader needs.
-fn flip_value(file: &Path) {
-    flip_behind_middle(file, |rest| rest.windows(64).position(|w| w == [b'.'; 64]).unwrap_or(0));
+    let mut bytes = std::fs::read(file).unwrap();
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 4;
+    std::fs::write(file, bytes).unwrap();
 }
 
 /// Cuts off the second half of a file.
@@ -177,32 +168,7 @@ async fn a_broker_that_lost_its_disk_is_ready_only_once_all_its_replicas_have_ca
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_with_a_flipped_bit_in_an_old_record_is_rebuilt() {
-    let (cluster, client) = start(3).await;
-    // more than the broker keeps in memory after a start
-    publish(&client, "t", 1_500, 32 << 10).await;
-    let preferred = client.cluster().topic("t").unwrap().partitions[0].replicas[0];
-    let name = format!("weir-{}", preferred - 1);
-    killed(&cluster, &name, |db| {
-        payloads(db).iter().for_each(|file| flip_value(file));
-        !files(db, "payload").is_empty()
-    })
-    .await;
-    // Readers reach the damage only once the preferred replica leads again.
-    eventually("the replica is quarantined", async || {
-        drop(read(&client, "t").await);
-        let metrics = cluster.get(preferred as usize - 1, "/metrics").await.unwrap_or_default();
-        let quarantined = "weir_damaged_replicas_total{consequence=\"quarantined\"}";
-        metrics.lines().any(|line| line.starts_with(quarantined) && !line.ends_with(" 0"))
-    })
-    .await;
-    readable(&client, "t", 1_500).await;
-    publish(&client, "t", 1, 10).await;
-    in_sync(&client, "t", 3).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_replica_whose_newest_payloads_were_cut_off_is_rebuilt() {
+async fn a_replica_whose_newest_payloads_were_cut_off_is_repaired() {
     let (cluster, client) = start(3).await;
     publish(&client, "t", 50, 32 << 10).await;
     synced_by_all(&client).await;

@@ -10,6 +10,8 @@ use crate::machine::metadata::command::{Answer, MetadataError};
 use crate::machine::metadata::outages::Outages;
 use crate::machine::metadata::state::MetadataState;
 use crate::machine::partition::producer::SequenceError;
+use crate::repair::message::RepairMessage;
+use crate::repair::reads::RepairRead;
 use crate::storage::{StoreError, WriteOp};
 use raft::eraftpb::Message;
 use std::collections::BTreeSet;
@@ -162,6 +164,8 @@ pub enum PeerMessage {
     DiskFull(bool),
     /// Steps of transactions for a group that the receiver leads, or an answer; feature level 9.
     Channel(ChannelMessage),
+    /// A request for the copy of an entry, or its answer.
+    Repair(RepairMessage),
 }
 
 /// Why a request was not carried out. It changed nothing, except after [`Refusal::LeadershipLost`],
@@ -302,6 +306,8 @@ pub struct Effects {
     pub messages: Vec<(BrokerId, Envelope)>,
     /// Reads to start. Nothing else waits for them.
     pub fetches: Vec<Fetch>,
+    /// The same for repairs.
+    pub repair_reads: Vec<RepairRead>,
     /// Groups led here, to announce to all other brokers.
     pub announce: Vec<LeaderAnnouncement>,
     /// Damaged replicas, to report to all other brokers.
@@ -346,13 +352,14 @@ pub struct Effects {
 /// Damaged data or a failed read, and its consequence for the replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Damage {
-    /// The replica takes no part any more: the partition's other replicas rebuild it.
+    /// An entry of this size was replaced by a copy.
+    Repaired { error: StoreError, bytes: u64 },
+    /// No repair helps: the partition's other replicas rebuild this one under a new id.
     Quarantined(StoreError),
-    /// The replica cannot be opened and no other replica has its data, or reading it failed for a
-    /// reason that may pass. It takes no part, nothing is written about it, and the next start
-    /// opens it again.
+    /// The replica cannot be opened and no other replica supplies its data, or reading it failed for
+    /// a reason that may pass. It takes no part, and nothing is written about it.
     NotOpened(StoreError),
-    /// The replica cannot be spared: it stays in service and serves what can be read.
+    /// No other replica supplies the data. The replica serves what can be read.
     KeptInService(StoreError),
     /// A read failed for a reason that may pass; it is retried.
     ReadFailed(StoreError),
@@ -362,7 +369,8 @@ impl Damage {
     /// The error behind it.
     pub fn error(&self) -> &StoreError {
         match self {
-            Self::Quarantined(error)
+            Self::Repaired { error, .. }
+            | Self::Quarantined(error)
             | Self::NotOpened(error)
             | Self::KeptInService(error)
             | Self::ReadFailed(error) => error,

@@ -444,7 +444,7 @@ pub fn entry_bytes(entry: &Entry) -> u64 {
 pub(crate) const ENTRY_BYTES_MORE: u64 = 256;
 
 /// Estimated bytes that entries take on the disk.
-pub(crate) fn disk_bytes<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> u64 {
+pub fn disk_bytes<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> u64 {
     entries.into_iter().map(|e| entry_bytes(e) + ENTRY_BYTES_MORE).sum()
 }
 

@@ -15,6 +15,7 @@ pub mod machine;
 pub mod memory_store;
 pub mod node;
 pub mod rate;
+pub mod repair;
 pub mod replica;
 pub mod schedule;
 pub mod storage;

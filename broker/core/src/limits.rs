@@ -44,6 +44,8 @@ pub struct Limits {
     /// Old entries read for followers that are behind, bytes each second over all groups, beside up
     /// to as much as is published: live traffic keeps the rest.
     pub catch_up_bytes_per_second: u64,
+    /// Entries that are checked for damage or repaired, bytes each second over all groups.
+    pub repair_bytes_per_second: u64,
     /// How long a leader leads before it hands over to the preferred one, ms.
     pub balance_after_ms: u64,
     /// Ticks for which nothing is asked of a group before it sleeps.
@@ -128,6 +130,7 @@ impl Default for Limits {
             rounds_max: 32,
             term_jump_max: 1 << 20,
             catch_up_bytes_per_second: 96 << 20,
+            repair_bytes_per_second: 96 << 20,
             balance_after_ms: 5_000,
             idle_ticks: 5,
             ticked_max: 1_000,

@@ -15,6 +15,9 @@ pub enum StoreError {
     /// or encoding.
     #[error("group {group}: damaged at index {index}: {what}")]
     Damaged { group: RaftGroupId, index: u64, what: String },
+    /// A replica's checkpoint or its index of offsets is damaged, so no other replica has a copy.
+    #[error("group {group}: damaged: {what}")]
+    Inconsistent { group: RaftGroupId, what: String },
     /// Retention removed the requested entries.
     #[error("group {group}: index {index} was removed by retention")]
     Compacted { group: RaftGroupId, index: u64 },
@@ -40,7 +43,10 @@ impl StoreError {
     /// Returns true if synced data is missing or damaged. A retry does not help: the data must be
     /// restored from other brokers or from a copy.
     pub fn is_damage(&self) -> bool {
-        matches!(self, Self::Damaged { .. } | Self::Corrupt(_) | Self::Lost { .. })
+        matches!(
+            self,
+            Self::Damaged { .. } | Self::Inconsistent { .. } | Self::Corrupt(_) | Self::Lost { .. }
+        )
     }
 }
 
@@ -228,6 +234,22 @@ impl BatchTime {
     }
 }
 
+/// What identifies the entry at an index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Fingerprint {
+    /// Its term.
+    pub term: u64,
+    /// CRC-32C of its data.
+    pub checksum: u32,
+}
+
+impl Fingerprint {
+    /// The fingerprint of an entry that has its data.
+    pub fn of(entry: &Entry) -> Self {
+        Self { term: entry.term, checksum: crc32c::crc32c(&entry.data) }
+    }
+}
+
 /// Durable storage of many groups.
 pub trait Store: Send + Sync + 'static {
     /// Returns all groups.
@@ -243,6 +265,10 @@ pub trait Store: Send + Sync + 'static {
         high: u64,
         bytes_max: u64,
     ) -> Result<Vec<Entry>, StoreError>;
+    /// Returns the fingerprint of an entry, if possible also when its data is damaged.
+    fn fingerprint(&self, group: RaftGroupId, index: u64) -> Result<Fingerprint, StoreError> {
+        Ok(Fingerprint::of(&self.entries(group, index, index + 1, 0)?[0]))
+    }
     /// Returns the index of the first entry that contains an offset at or above `offset`.
     fn locate_offset(&self, group: RaftGroupId, offset: u64) -> Result<Option<u64>, StoreError>;
     /// Returns the index of the first entry that may contain a record appended at or after

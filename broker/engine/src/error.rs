@@ -524,9 +524,10 @@ impl From<MetadataError> for Error {
 impl From<StoreError> for Error {
     fn from(error: StoreError) -> Self {
         let kind = match error {
-            StoreError::Damaged { .. } | StoreError::Corrupt(_) | StoreError::Lost { .. } => {
-                ErrorKind::DamagedData
-            }
+            StoreError::Damaged { .. }
+            | StoreError::Inconsistent { .. }
+            | StoreError::Corrupt(_)
+            | StoreError::Lost { .. } => ErrorKind::DamagedData,
             StoreError::Compacted { .. } => ErrorKind::RecordsRemoved,
             StoreError::Io(_) | StoreError::Unsupported(_) => ErrorKind::StoreFailed,
         };

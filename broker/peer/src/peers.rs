@@ -129,8 +129,8 @@ fn weight(frame: &v1::PeerFrame) -> usize {
     let messages =
         frame.raft.len() + frame.asleep.len() + frame.leaders.len() + frame.damaged.len() + answer;
     let messages = messages + frame.cleaned.len();
-    let channels: usize = frame.channels.iter().map(|encoded| encoded.len()).sum();
-    frame.raft.iter().map(data).sum::<usize>() + channels + (messages + 1) * MESSAGE_BYTES
+    let encoded: usize = frame.channels.iter().chain(&frame.repairs).map(|bytes| bytes.len()).sum();
+    frame.raft.iter().map(data).sum::<usize>() + encoded + (messages + 1) * MESSAGE_BYTES
 }
 
 /// Sending end of the queue to one peer.
@@ -163,6 +163,7 @@ impl Queue {
             frame.damaged.extend(more.damaged);
             frame.cleaned.extend(more.cleaned);
             frame.channels.extend(more.channels);
+            frame.repairs.extend(more.repairs);
             if more.disk != v1::DiskState::Unspecified as i32 {
                 frame.disk = more.disk;
             }

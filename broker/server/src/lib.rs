@@ -16,6 +16,7 @@ mod logging;
 pub mod memory;
 mod payload_files;
 mod reload;
+mod scrub;
 mod settings;
 mod stopped;
 pub mod verify;
@@ -326,6 +327,7 @@ fn spawn_monitors(
     exit::spawn("the upgrade of the data format", format);
     let collector = payload_files::collect(engine.clone(), store(), data.to_owned());
     exit::spawn("the collector of payload files", collector);
+    exit::spawn("the scrub", scrub::run(engine.clone(), store(), data.to_owned()));
     exit::spawn("the disk-space monitor", reserve.watch(driver(), store(), metrics()));
     exit::spawn("the store monitor", data_dir::watch(store(), metrics(), can_replace));
     let audited = metrics();

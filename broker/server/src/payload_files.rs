@@ -54,6 +54,10 @@ pub(crate) async fn collect(engine: Engine, store: Weak<RocksStore>, data: PathB
             Err(_) => return,
         };
         engine.metrics.store.moved_bytes.inc_by(collector.take_moved_bytes());
+        for (group, index) in collector.take_missing() {
+            let what = "its payload file is missing or too short".to_owned();
+            engine.driver.report_damage(group, StoreError::Damaged { group, index, what });
+        }
         match outcome {
             Ok(true) => {}
             Ok(false) => pause(IDLE).await,

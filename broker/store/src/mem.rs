@@ -2,21 +2,60 @@
 //! [`MemStore::crash`] discards the unsynced ones.
 
 use parking_lot::{Mutex, MutexGuard};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use weir_core::eraftpb::Entry;
 use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::memory_store::MemoryStore;
 use weir_core::node::incarnation::Incarnation;
-use weir_core::storage::{BatchTime, Checkpoint, Store, StoreError, StoredGroup, WriteOp};
+use weir_core::storage::{
+    BatchTime, Checkpoint, Fingerprint, Store, StoreError, StoredGroup, WriteOp,
+};
+
+/// The damaged part of an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Part {
+    /// Its row still has its term and its checksum.
+    Payload,
+    /// Nothing of it can be read.
+    Row,
+}
+
+#[derive(Clone, Default)]
+struct Contents {
+    store: MemoryStore,
+    /// Entries that cannot be read.
+    damaged: BTreeMap<(RaftGroupId, u64), Part>,
+}
+
+impl Contents {
+    fn apply(&mut self, op: &WriteOp) {
+        self.store.apply(op);
+        self.damaged
+            .retain(|(group, index), _| op.group() != Some(*group) || !replaces(op, *index));
+    }
+}
+
+/// Returns true if an operation removes the entry at an index of its group, or writes it again.
+fn replaces(op: &WriteOp, index: u64) -> bool {
+    match op {
+        WriteOp::Create { .. } | WriteOp::Destroy { .. } | WriteOp::Install { .. } => true,
+        WriteOp::Append { replace_from, .. } => replace_from.is_some_and(|(from, _)| from <= index),
+        WriteOp::Rewrite { entries, .. } => entries.iter().any(|entry| entry.index == index),
+        WriteOp::Truncate { index: last, .. } => index <= *last,
+        _ => false,
+    }
+}
+
+fn flipped(group: RaftGroupId, index: u64) -> StoreError {
+    StoreError::Damaged { group, index, what: "a bit has flipped".to_owned() }
+}
 
 #[derive(Default)]
 struct Inner {
-    written: MemoryStore,
-    synced: MemoryStore,
+    written: Contents,
+    synced: Contents,
     /// Unsynced rounds, in order.
     unsynced: Vec<Vec<WriteOp>>,
-    /// Entries that cannot be read.
-    damaged: BTreeSet<(RaftGroupId, u64)>,
     /// Error that every read of entries returns, if set.
     failing: Option<StoreError>,
 }
@@ -38,15 +77,15 @@ impl MemStore {
         inner.written = inner.synced.clone();
     }
 
-    /// Returns a copy of the synced state, like a copy of a volume.
+    /// Returns a copy of the synced state, like a copy of a volume, without its damage.
     pub fn copy(&self) -> Self {
-        let synced = self.inner().synced.clone();
+        let synced = Contents { store: self.inner().synced.store.clone(), ..Default::default() };
         Self(Mutex::new(Inner { written: synced.clone(), synced, ..Default::default() }))
     }
 
-    /// Returns the damaged entries.
+    /// Returns the damaged entries, including those whose repair is not synced.
     pub fn damaged(&self) -> Vec<(RaftGroupId, u64)> {
-        self.inner().damaged.iter().copied().collect()
+        self.inner().synced.damaged.keys().copied().collect()
     }
 
     /// Makes every read of entries fail with this error, or succeed again with `None`.
@@ -56,22 +95,28 @@ impl MemStore {
 
     /// Repairs all damaged entries, as if their file had been restored.
     pub fn repair(&self) {
-        self.inner().damaged.clear();
+        let mut inner = self.inner();
+        inner.written.damaged.clear();
+        inner.synced.damaged.clear();
     }
 
-    /// Damages an entry. It cannot be read until its group's data is removed or replaced.
-    pub fn damage(&self, group: RaftGroupId, index: u64) {
-        self.inner().damaged.insert((group, index));
+    /// Damages a synced entry. It cannot be read until it is removed or written again.
+    pub fn damage(&self, group: RaftGroupId, index: u64, part: Part) {
+        let Inner { written, synced, unsynced, .. } = &mut *self.inner();
+        synced.damaged.insert((group, index), part);
+        if !unsynced.iter().flatten().any(|op| op.group() == Some(group) && replaces(op, index)) {
+            written.damaged.insert((group, index), part);
+        }
     }
 }
 
 impl Store for MemStore {
     fn load(&self) -> Result<Vec<StoredGroup>, StoreError> {
-        self.inner().written.load()
+        self.inner().written.store.load()
     }
 
     fn incarnations(&self) -> Result<Vec<(BrokerId, Incarnation)>, StoreError> {
-        self.inner().written.incarnations()
+        self.inner().written.store.incarnations()
     }
 
     fn entries(
@@ -85,21 +130,28 @@ impl Store for MemStore {
         if let Some(error) = &inner.failing {
             return Err(error.clone());
         }
-        let entries = inner.written.entries(group, low, high, bytes_max)?;
-        match inner.damaged.range((group, low)..(group, low + entries.len() as u64)).next() {
-            Some(&(_, index)) => {
-                Err(StoreError::Damaged { group, index, what: "a bit has flipped".to_owned() })
-            }
+        let Contents { store, damaged } = &inner.written;
+        let entries = store.entries(group, low, high, bytes_max)?;
+        match damaged.range((group, low)..(group, low + entries.len() as u64)).next() {
+            Some((&(_, index), _)) => Err(flipped(group, index)),
             None => Ok(entries),
         }
     }
 
+    fn fingerprint(&self, group: RaftGroupId, index: u64) -> Result<Fingerprint, StoreError> {
+        let Contents { store, damaged } = &self.inner().written;
+        match damaged.get(&(group, index)) {
+            Some(Part::Row) => Err(flipped(group, index)),
+            _ => store.fingerprint(group, index),
+        }
+    }
+
     fn locate_offset(&self, group: RaftGroupId, offset: u64) -> Result<Option<u64>, StoreError> {
-        self.inner().written.locate_offset(group, offset)
+        self.inner().written.store.locate_offset(group, offset)
     }
 
     fn locate_time(&self, group: RaftGroupId, time_ms: u64) -> Result<Option<u64>, StoreError> {
-        self.inner().written.locate_time(group, time_ms)
+        self.inner().written.store.locate_time(group, time_ms)
     }
 
     fn batch_times(
@@ -108,24 +160,16 @@ impl Store for MemStore {
         offset: u64,
         count: usize,
     ) -> Result<Vec<BatchTime>, StoreError> {
-        self.inner().written.batch_times(group, offset, count)
+        self.inner().written.store.batch_times(group, offset, count)
     }
 
     fn checkpoint(&self, group: RaftGroupId, index: u64) -> Result<Option<Checkpoint>, StoreError> {
-        self.inner().written.checkpoint(group, index)
+        self.inner().written.store.checkpoint(group, index)
     }
 
     fn write(&self, ops: &[WriteOp]) -> Result<(), StoreError> {
         let mut inner = self.inner();
-        for op in ops {
-            inner.written.apply(op);
-            if let WriteOp::Create { group, .. }
-            | WriteOp::Destroy { group, .. }
-            | WriteOp::Install { group, .. } = op
-            {
-                inner.damaged.retain(|(g, _)| g != group);
-            }
-        }
+        ops.iter().for_each(|op| inner.written.apply(op));
         inner.unsynced.push(ops.to_vec());
         Ok(())
     }

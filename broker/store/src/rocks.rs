@@ -26,6 +26,7 @@ mod patience;
 mod references;
 mod rewrite;
 mod rows;
+mod sectors;
 mod statistics;
 mod sweeps;
 mod times;
@@ -50,15 +51,19 @@ use rocksdb::{
     Cache, ColumnFamily, DB, DBRecoveryMode, Direction, ErrorKind, IteratorMode, LogLevel,
     ReadOptions, WriteOptions,
 };
+use sectors::{FailedReads, is_unreadable};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Instant;
 use sweeps::Sweeps;
 use weir_core::eraftpb::Entry;
 use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::node::incarnation::Incarnation;
-use weir_core::storage::{BatchTime, Checkpoint, Store, StoreError, StoredGroup, WriteOp};
+use weir_core::storage::{
+    BatchTime, Checkpoint, Fingerprint, Store, StoreError, StoredGroup, WriteOp,
+};
 
 /// Name of the file that notes damage in a database's folder.
 const DAMAGED: &str = "DAMAGED";
@@ -74,6 +79,7 @@ pub struct RocksStore {
     /// The write-ahead logs before the database was opened.
     logs: torn::Found,
     damage: OnceLock<String>,
+    failed_reads: Mutex<FailedReads>,
     payloads: Payloads,
     writes_payload_files: AtomicBool,
     /// Locked from the write of a round's payloads until that of its rows.
@@ -209,6 +215,7 @@ impl RocksStore {
             ends: Mutex::default(),
             logs,
             damage: damage.map_or_else(OnceLock::new, OnceLock::from),
+            failed_reads: Mutex::default(),
             payloads: payloads.map_err(|error| file_error(path, &error))?,
             writes_payload_files: AtomicBool::new(false),
             appender: Mutex::default(),
@@ -274,7 +281,13 @@ impl RocksStore {
 
     /// Converts an error of RocksDB, and notes damage of its own files.
     fn failed(&self, error: rocksdb::Error) -> StoreError {
-        let error = io(error);
+        let is_lasting = |what: &str| self.failed_reads.lock().is_lasting(what, Instant::now());
+        let error = match io(error) {
+            StoreError::Io(what) if is_unreadable(&what) && is_lasting(&what) => {
+                StoreError::Corrupt(what)
+            }
+            error => error,
+        };
         if let StoreError::Corrupt(what) = &error {
             self.note_damage(what);
         }
@@ -284,15 +297,14 @@ impl RocksStore {
     /// Converts an error that occurred at an entry. Payloads have their own files, so damage of a
     /// payload affects only its entry.
     fn failed_at(&self, group: RaftGroupId, index: u64, error: rocksdb::Error) -> StoreError {
-        match io(error) {
+        match io(error.clone()) {
             StoreError::Corrupt(what) if self.is_of_payload(&what) => {
                 StoreError::Damaged { group, index, what }
             }
-            StoreError::Corrupt(what) => {
-                self.note_damage(&what);
-                StoreError::Corrupt(what)
+            StoreError::Io(what) if is_unreadable(&what) && self.is_of_payload(&what) => {
+                StoreError::Damaged { group, index, what }
             }
-            error => error,
+            _ => self.failed(error),
         }
     }
 
@@ -365,6 +377,14 @@ impl RocksStore {
     /// Returns the size of the blob files in bytes, including garbage.
     pub fn blob_bytes(&self) -> u64 {
         self.property("rocksdb.total-blob-file-size").unwrap_or(0)
+    }
+
+    /// Returns true if a blob file is missing or too short. RocksDB notices that only in a read.
+    pub fn lacks_blobs(&self) -> bool {
+        // Flushes and compactions may add or delete files meanwhile.
+        let before = self.blob_bytes();
+        let Ok(files) = crate::blobs::files(&self.path) else { return false };
+        files.iter().map(|file| file.bytes).sum::<u64>() < before.min(self.blob_bytes())
     }
 
     /// Returns the bytes in memory that are written when memtables are flushed, or at the next
@@ -463,6 +483,13 @@ impl Store for RocksStore {
         self.read_entries(group, low..high, bytes_max)
     }
 
+    fn fingerprint(&self, group: RaftGroupId, index: u64) -> Result<Fingerprint, StoreError> {
+        Ok(match &self.read_rows(group, index..index + 1, 0)?[0] {
+            (entry, Some(place)) => Fingerprint { term: entry.term, checksum: place.checksum },
+            (entry, None) => Fingerprint::of(entry),
+        })
+    }
+
     fn locate_offset(&self, group: RaftGroupId, offset: u64) -> Result<Option<u64>, StoreError> {
         Ok(self.offset_row(group, offset)?.map(|(_, index, _)| index))
     }
@@ -510,10 +537,9 @@ impl Store for RocksStore {
         else {
             return Ok(None);
         };
-        let damaged = || StoreError::Damaged {
+        let damaged = || StoreError::Inconsistent {
             group,
-            index,
-            what: "its checkpoint's checksum differs".to_owned(),
+            what: format!("the checksum of the checkpoint at index {index} differs"),
         };
         state::decode_checkpoint(&key, &value).map(Some).ok_or_else(damaged)
     }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use weir_core::entry::{EntryContext, EntryKind};
 use weir_core::eraftpb::Entry;
 use weir_core::ids::{RaftGroupId, ReplicaId};
-use weir_core::storage::{Checkpoint, Store as _, StoreError, WriteOp};
+use weir_core::storage::{Checkpoint, Fingerprint, Store as _, StoreError, WriteOp};
 use weir_store::blobs::Flaw;
 use weir_store::keys::payloads::HEADER_BYTES;
 use weir_store::rocks::{Collector, PayloadBytes, RocksStore};
@@ -465,4 +465,51 @@ fn payload_files_are_kept_while_the_database_is_damaged_or_missing() {
     all.filter(|file| *file != payloads[0]).for_each(|file| fs::remove_file(file).unwrap());
     assert!(RocksStore::open(folder.path()).is_err_and(|error| error.is_damage()));
     assert!(payloads[0].exists());
+}
+
+#[test]
+fn a_start_names_the_entries_of_a_short_file_and_their_rows_identify_their_copies() {
+    let folder = tempfile::tempdir().unwrap();
+    fill(&begin(folder.path()), 1..=3);
+    let file = files(folder.path(), "payload").remove(0);
+    change(&file, |bytes| bytes.truncate(4 * RECORD_BYTES as usize - 1));
+
+    let store = open(folder.path());
+    let mut collector = Collector::default();
+    collect(&store, &mut collector);
+    let missing = collector.take_missing();
+    assert_eq!(missing, [(KEPT, 3), (BRIEF, 2), (BRIEF, 3)]);
+
+    for (group, index) in missing {
+        let copy = entry(group, index, BYTES);
+        assert_eq!(store.fingerprint(group, index), Ok(Fingerprint::of(&copy)));
+        synced(&store, &[WriteOp::Rewrite { group, entries: vec![copy] }]);
+    }
+    keeps(&store, 3);
+}
+
+#[test]
+fn a_repaired_payload_is_not_appended_to_a_file_that_has_disappeared() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = begin(folder.path());
+    fill(&store, [1]);
+    fs::remove_file(files(folder.path(), "payload").remove(0)).unwrap();
+    assert!(read(&store, KEPT, 1).is_err());
+
+    synced(&store, &[WriteOp::Rewrite { group: KEPT, entries: vec![entry(KEPT, 1, BYTES)] }]);
+    assert_eq!(read(&store, KEPT, 1), Ok(()));
+}
+
+#[test]
+fn a_damaged_header_does_not_keep_its_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = begin(folder.path());
+    fill(&store, 1..=5);
+    let file = files(folder.path(), "payload").remove(0);
+    change(&file, |bytes| bytes[2 * RECORD_BYTES as usize + 21] ^= 1);
+
+    synced(&store, &[truncate(BRIEF, 5)]);
+    collect(&store, &mut Collector::default());
+    assert!(!file.exists());
+    keeps(&store, 5);
 }

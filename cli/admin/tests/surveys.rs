@@ -137,6 +137,7 @@ fn each_fault_of_brokers_and_partitions_is_found_and_its_cause_comes_first() {
             "Leaderless",
         ),
         (|s| partition(s).slowed_percent = 10, "PublishersSlowed"),
+        (|s| partition(s).unrepaired_entries = 1, "RecordsDamaged"),
         (|s| s.metadata.topics[0].partitions[0].settled = false, "Moving"),
         (|s| s.metadata.rolled_back_brokers = vec![2], "VolumeRolledBack"),
         (|s| s.metadata.full_brokers = vec![2], "DiskFull"),

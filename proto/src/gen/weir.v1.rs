@@ -1108,6 +1108,9 @@ pub struct PartitionStatus {
     /// back from readers.
     #[prost(uint64, tag = "11")]
     pub held_back: u64,
+    /// Damaged entries of the leader that could not be repaired so far. Readers stop at them.
+    #[prost(uint64, tag = "12")]
+    pub unrepaired_entries: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplicaStatus {
@@ -2300,6 +2303,9 @@ pub struct PeerFrame {
     /// level 9.
     #[prost(bytes = "bytes", repeated, tag = "31")]
     pub channels: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Encoded requests for copies of damaged entries, and their answers.
+    #[prost(bytes = "bytes", repeated, tag = "32")]
+    pub repairs: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// States that a replica has durably removed all records that are superseded by one before `offset`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use weir_core::effects::DiskSpace;
 use weir_core::features::LEVEL_MAX;
 use weir_core::hash::mix;
-use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
+use weir_core::ids::{BrokerId, METADATA_GROUP, ReplicaId};
 use weir_core::machine::metadata::command::{Command, CommandKind, SetPhase};
 use weir_core::machine::metadata::plan::replace_replica;
 use weir_core::machine::metadata::state::{Broker, Phase};
-use weir_core::storage::{Store as _, StoreError, StoredGroup};
+use weir_core::storage::Store as _;
 use weir_store::mem::MemStore;
 
 /// Age from which other brokers know a newer mark than that of a copy, ms.
@@ -154,7 +154,33 @@ impl World {
             8..=27 if self.is_well() => self.lose_volume(victim),
             28..=47 if self.is_well() => self.flip_bit(victim),
             48..=67 if self.is_well() => self.drain(victim),
+            134..=143 if self.is_well() => self.damage_and_disturb(),
+            144..=151 => self.lose_zone(victim, length),
             _ => {}
+        }
+    }
+
+    /// Damages all replicas, and adds what needs their entries or could delete the last good copy.
+    pub fn damage_and_disturb(&mut self) {
+        self.damage_all_replicas();
+        let victim = self.any();
+        match self.dice.roll(5) {
+            0 => self.brokers().into_iter().for_each(|id| self.crash(id)),
+            1 => self.brokers().into_iter().for_each(|id| self.break_offset_index(id)),
+            2 => self.drain(victim),
+            3 => self.lose_zone(victim, 5_000),
+            _ => {}
+        }
+    }
+
+    /// Stops all brokers in the zone of this one for `ms`, if it has a zone.
+    fn lose_zone(&mut self, of: BrokerId, ms: u64) {
+        let Some(meta) = self.metadata() else { return };
+        let zone = |id| meta.broker(id).map(|broker| &broker.rack).filter(|rack| !rack.is_empty());
+        if zone(of).is_some() {
+            self.count("lost zone");
+            let lost = self.brokers().into_iter().filter(|id| zone(*id) == zone(of));
+            lost.for_each(|id| self.stop(id, ms));
         }
     }
 
@@ -219,6 +245,7 @@ impl World {
         host.store.crash(if keep == 3 { usize::MAX } else { keep });
         host.disk.clear();
         host.reads.clear();
+        host.repair_reads.clear();
         host.failing = false;
         host.restart_at = now + down_ms;
         let lost: Vec<Asked> = self
@@ -236,17 +263,6 @@ impl World {
         }
     }
 
-    /// Reports damage in old data of the first partition, as a reader would.
-    pub fn find_damage(&mut self, at: BrokerId) {
-        let group = self.group();
-        self.injured = true;
-        let damage = StoreError::Damaged { group, index: 2, what: "a bit has flipped".to_owned() };
-        if let Some(node) = self.node(at) {
-            node.found_damage(group, damage);
-        }
-        self.pump(at);
-    }
-
     /// Replaces a broker's replica of the metadata group that was reported as damaged, but can be
     /// read again.
     pub fn replace_metadata_replica(&mut self, at: BrokerId) {
@@ -260,27 +276,6 @@ impl World {
         };
         self.injured = true;
         self.propose(controller, Asked::Administer, change);
-    }
-
-    /// Damages an entry that a broker reads at its start.
-    fn flip_bit(&mut self, at: BrokerId) {
-        self.crash(at);
-        let store = self.hosts[&at].store.clone();
-        let newest = |g: &StoredGroup| g.checkpoints.last().map_or(g.last_index, |c| c.index);
-        let groups: Vec<(RaftGroupId, u64, u64)> = store
-            .load()
-            .expect("memory")
-            .iter()
-            .map(|g| (g.group, newest(g), g.last_index))
-            .collect();
-        let Some((group, newest, last)) =
-            self.dice.pick(&groups).filter(|(_, newest, last)| last > newest)
-        else {
-            return;
-        };
-        self.count("flipped bit");
-        self.injured = true;
-        store.damage(group, newest + 1 + self.dice.roll(last - newest));
     }
 
     /// Loses a broker's disk. A broker with an empty disk joins under its name.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use weir_core::effects::{DiskSpace, Fetch, Now};
 use weir_core::features::{FeatureLevel, LEVEL_MAX};
 use weir_core::node::Node;
+use weir_core::repair::reads::RepairOutcome;
 use weir_store::mem::MemStore;
 
 /// Longest time that a healthy disk takes for a round, ms.
@@ -25,6 +26,8 @@ pub(crate) struct Host {
     pub(crate) disk: VecDeque<(u64, u64, bool)>,
     /// Reads that the disk has not finished, with the time at which they are due.
     pub(crate) reads: VecDeque<(u64, Fetch)>,
+    /// The same for repairs. They have read the store already, so their outcomes may be outdated.
+    pub(crate) repair_reads: VecDeque<(u64, RepairOutcome)>,
     pub(crate) restart_at: u64,
     /// The process is suspended until then.
     pub(crate) paused_until: u64,
@@ -57,6 +60,7 @@ impl Host {
             store: Arc::default(),
             disk: VecDeque::new(),
             reads: VecDeque::new(),
+            repair_reads: VecDeque::new(),
             restart_at: 0,
             paused_until: 0,
             slow_until: 0,

@@ -7,7 +7,7 @@
 //! | `clients.rs` | producers, consumers, and allocation of producer ids |
 //! | `groups.rs` | members of a consumer group, and what their coordinator must answer |
 //! | `transactions/` | producers with transactions, and what readers may see of them |
-//! | `faults.rs`, `versions.rs` | faults, an administrator, and upgrades |
+//! | `faults.rs`, `damage.rs`, `versions.rs` | faults, an administrator, damaged entries, and upgrades |
 //! | `compaction/` | a compacted topic, its keys, and the passes of each broker |
 //! | `policies.rs` | changes of a policy and a user, and the generations that brokers enforce |
 //! | `queues.rs` | declarations of queues, exchanges and bindings |
@@ -20,6 +20,7 @@
 mod clients;
 mod compaction;
 mod creations;
+mod damage;
 mod faults;
 mod groups;
 mod host;
@@ -42,7 +43,7 @@ pub use state::Faults;
 use state::{Allocator, Asked, Cleaners, Consumers, Joining, Policies, Producer, Weather};
 use std::collections::{BTreeMap, BTreeSet};
 use weir_checker::History;
-use weir_core::effects::{Alarm, DiskSpace, Fetch, PeerMessage, Reply};
+use weir_core::effects::{Alarm, Damage, DiskSpace, Fetch, PeerMessage, Reply};
 use weir_core::features::{FeatureLevel, LEVEL_MAX};
 use weir_core::hash::mix;
 use weir_core::ids::{BrokerId, RaftGroupId, ReplicaId, Ticket};
@@ -143,6 +144,8 @@ pub struct World {
     pub newer: Vec<Reply>,
     /// Limit of the duration of a read of old entries.
     pub read_ms: u64,
+    /// Whether brokers find damaged entries that nobody reads.
+    pub scrubs: bool,
     /// Number of faults of each kind.
     pub faults: BTreeMap<&'static str, u64>,
     /// Hash of everything that happened.
@@ -295,6 +298,7 @@ impl World {
             raised: false,
             newer: Vec::new(),
             read_ms: 20,
+            scrubs: true,
             faults: BTreeMap::new(),
             trace: 0,
         };
@@ -384,6 +388,7 @@ impl World {
             node.tick(now);
         }
         self.compact(id);
+        self.scrub(id);
         self.pump(id);
     }
 
@@ -424,6 +429,9 @@ impl World {
             let Fetch { group, low, high, bytes_max } = fetch;
             node.fetched(fetch, host.store.entries(group, low, high, bytes_max));
         }
+        while let Some((_, outcome)) = host.repair_reads.pop_front_if(|(due, _)| *due <= now) {
+            node.repair_read(outcome);
+        }
         if dead {
             self.crash(id);
         }
@@ -456,6 +464,18 @@ impl World {
             self.fetched += 1;
             let due = self.now + 1 + self.dice.roll(self.read_ms);
             self.hosts.get_mut(&id).expect("a host").reads.push_back((due, fetch));
+        }
+        for read in effects.repair_reads {
+            let due = self.now + 1 + self.dice.roll(self.read_ms);
+            let host = self.hosts.get_mut(&id).expect("a host");
+            host.repair_reads.push_back((due, read.run(&*host.store)));
+        }
+        for damage in effects.damage {
+            match damage {
+                Damage::Repaired { .. } => self.count("repaired entry"),
+                Damage::Quarantined(_) => self.count("replaced replica"),
+                _ => {}
+            }
         }
         for (to, envelope) in effects.messages {
             self.post(id, to, vec![PeerMessage::Raft(envelope)]);
@@ -509,6 +529,15 @@ impl World {
         let replicas = meta.brokers.len() as u32;
         let spec = TopicSpec { partitions, replicas, ..Default::default() };
         self.propose(controller, Asked::Administer, placed(&meta, name, spec));
+    }
+
+    /// An administrator changes the number of the topic's replicas.
+    pub fn set_replicas(&mut self, replicas: u32) {
+        let controller = self.controller().expect("somebody leads the metadata");
+        let spec =
+            TopicSpec { replicas, ..self.metadata().expect("it leads").topics[TOPIC].spec.clone() };
+        let topic = ApplyTopic { name: TOPIC.into(), spec, ..Default::default() };
+        self.propose(controller, Asked::Administer, CommandKind::ApplyTopic(topic));
     }
 
     fn ticket(&mut self, at: BrokerId, asked: Asked) -> Ticket {

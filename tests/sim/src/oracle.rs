@@ -15,8 +15,11 @@ const SETTLES_WITHIN_MS: u64 = 120_000;
 
 impl World {
     /// Returns true if all groups have the replicas that the metadata assigns, and each of them has
-    /// the whole log and takes part.
+    /// the whole log, undamaged, and takes part.
     pub(crate) fn is_whole(&self) -> bool {
+        if self.hosts.values().any(|host| !host.store.damaged().is_empty()) {
+            return false;
+        }
         let Some(controller) = self.controller() else { return false };
         let meta = self.hosts[&controller].node.as_ref().expect("it leads").metadata().clone();
         let groups = self.groups.iter().copied().chain([METADATA_GROUP]).chain(meta.coordinators());

@@ -101,7 +101,7 @@ impl Single {
         self.peer(BrokerId(broker), PeerMessage::Raft(Envelope { group, message }));
     }
 
-    /// Writes and syncs rounds until the core has no more.
+    /// Writes and syncs rounds, and runs the reads of repairs, until the core has no more.
     pub fn drain(&mut self) -> Outputs {
         let mut out = Outputs::default();
         loop {
@@ -109,7 +109,14 @@ impl Single {
             out.replies.extend(effects.replies);
             out.alarms.extend(effects.alarms);
             out.sent.extend(effects.messages.into_iter().map(|(_, envelope)| envelope.message));
-            let Some(round) = effects.round else { return out };
+            if effects.round.is_none() && effects.repair_reads.is_empty() {
+                return out;
+            }
+
+            for read in effects.repair_reads {
+                self.node.repair_read(read.run(&*self.store));
+            }
+            let Some(round) = effects.round else { continue };
             self.store.write(&round.ops).expect("memory takes every write");
             self.written(round.id);
             self.store.sync().expect("memory takes every sync");

@@ -15,6 +15,8 @@ fn run(seed: u64) -> World {
     let create = if seed.is_multiple_of(3) { World::with_short_logs } else { World::at_level };
     let mut world = if seed % 5 == 4 && level == LEVEL_MAX {
         World::compacted(seed, brokers, seed.is_multiple_of(3))
+    } else if seed % 12 == 1 {
+        World::in_racks(seed, "aabbc")
     } else {
         create(seed, brokers, 3, level)
     };
@@ -91,6 +93,10 @@ fn acknowledged_records_survive_whatever_breaks() {
             "rolled-back volume",
             "start without data",
             "flipped bit",
+            "damage on all replicas",
+            "repaired entry",
+            "replaced replica",
+            "lost zone",
             "drained broker",
             "broker behind the log of the metadata",
             "isolated replica of the metadata",
@@ -157,6 +163,34 @@ fn break_consumer_groups(create: fn(u64, u64) -> World) {
         generations += catch_unwind(run).unwrap_or_else(|_| panic!("again: make sim SEED={seed}"));
     }
     println!("{generations} generations of a consumer group");
+}
+
+/// Has as many schedules as that, or `DAMAGE_RUNS`.
+#[test]
+fn a_record_with_one_good_copy_survives_whatever_breaks() {
+    let runs = number("DAMAGE_RUNS").unwrap_or(number("RUNS").unwrap_or(100).div_ceil(5));
+    let seeds = number("SEED").map_or(0..runs, |seed| seed..seed + 1);
+    let mut sums =
+        BTreeMap::from(["repaired entry", "replaced replica", "lost zone"].map(|kind| (kind, 0)));
+    for seed in seeds.clone() {
+        let run = || {
+            let mut world = match seed % 4 {
+                0 => World::compacted(seed, 5, seed % 8 == 0),
+                1 => World::with_short_logs(seed, 5, 3, LEVEL_MAX),
+                2 => World::in_racks(seed, "abc"),
+                _ => World::in_racks(seed, "aabbc"),
+            };
+            world.settle();
+            world.damage_and_disturb();
+            world.run(6_000, Faults::All);
+            world.finish();
+            world.faults
+        };
+        let faults = catch_unwind(run).unwrap_or_else(|_| panic!("again: make sim SEED={seed}"));
+        sums.iter_mut().for_each(|(kind, sum)| *sum += faults.get(kind).unwrap_or(&0));
+    }
+    println!("{} schedules with damage on all replicas: {sums:?}", seeds.end - seeds.start);
+    assert!(sums.values().all(|sum| *sum > 0) || seeds.count() < 20);
 }
 
 /// Has as many schedules as that, or `TRANSACTION_RUNS`.

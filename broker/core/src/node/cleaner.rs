@@ -3,7 +3,7 @@
 use crate::ids::{RaftGroupId, ReplicaId};
 use crate::replica::Replica;
 use crate::storage::Cleaned;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// See the module.
 #[derive(Default)]
@@ -16,6 +16,10 @@ pub(super) struct Cleaner {
     pub(super) last_group: RaftGroupId,
     /// The last round with writes of a pass.
     pub(super) round: u64,
+    /// The group of these writes.
+    pub(super) rewritten_group: RaftGroupId,
+    /// The groups in which an entry was repaired since the last pass was planned.
+    pub(super) interrupted: BTreeSet<RaftGroupId>,
     /// The result of a pass, until that round is synced.
     pub(super) finished: Option<FinishedPass>,
 }
@@ -65,6 +69,18 @@ impl Compacted {
 }
 
 impl Cleaner {
+    /// Discards the pass of a group in which an entry is repaired. The copy may have records that
+    /// the pass has removed.
+    pub(super) fn interrupt(&mut self, id: RaftGroupId) {
+        self.interrupted.insert(id);
+        self.finished.take_if(|pass| pass.group == id);
+
+        // The next pass need not wait, if the last one has failed at that entry.
+        for compacted in self.groups.get_mut(&id).into_iter().chain(self.emptying.get_mut(&id)) {
+            compacted.paused_until = 0;
+        }
+    }
+
     /// Records whether a group belongs to a compacted topic.
     pub(super) fn configure(&mut self, id: RaftGroupId, is_compacted: bool) {
         if is_compacted {

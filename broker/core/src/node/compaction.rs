@@ -8,6 +8,7 @@ use crate::ids::{BrokerId, RaftGroupId, Ticket, TopicId};
 use crate::node::Node;
 use crate::node::cleaner::FinishedPass;
 use crate::node::maintenance::needed_from;
+use crate::repair::worklist::Worklist;
 use crate::replica::Replica;
 use crate::storage::WriteOp;
 use std::collections::BTreeMap;
@@ -23,6 +24,12 @@ impl Node {
         if self.awaits_rewrites() || self.disk.is_full() || !self.takes_part() {
             return None;
         }
+
+        // A pass must read the repaired entries, and not what they replace.
+        let Self { repairs, rounds, cleaner, .. } = self;
+        let is_unsynced = |list: &Worklist| !rounds.is_synced(list.last_round);
+        cleaner.interrupted.retain(|id| repairs.worklists.get(id).is_some_and(is_unsynced));
+
         if let Some(plan) = self.plan_emptying() {
             return Some(plan);
         }
@@ -45,6 +52,9 @@ impl Node {
     /// Writes the result of a step. Returns the first index of the log if the pass continues.
     pub fn rewrite(&mut self, step: Step) -> Option<u64> {
         let Step { group: id, replica, first_index, entries, cleaned, empties_before, .. } = step;
+        if self.cleaner.interrupted.contains(&id) {
+            return None;
+        }
         let compacted = match empties_before {
             Some(_) => self.cleaner.emptying.get_mut(&id)?,
             None => self.cleaner.groups.get_mut(&id)?,
@@ -68,10 +78,16 @@ impl Node {
         if !is_admitted {
             return None;
         }
+        // A repair of one of these entries would look for its earlier content.
+        let attempt = self.repairs.attempts.get(&id);
+        if attempt.is_some_and(|attempt| entries.iter().any(|entry| entry.index == attempt.index)) {
+            self.repairs.attempts.remove(&id);
+        }
         // The last step syncs in any case: entries that it has read may not be synced yet.
         if !entries.is_empty() || cleaned.is_some() {
             self.ops.push(WriteOp::Rewrite { group: id, entries });
             self.cleaner.round = self.rounds.next_id();
+            self.cleaner.rewritten_group = id;
         }
         let Some(cleaned) = cleaned else { return Some(start) };
         self.cleaner.finished = Some(FinishedPass { group: id, replica, cleaned, empties_before });

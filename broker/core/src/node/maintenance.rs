@@ -15,8 +15,9 @@ use crate::node::catch_up::Lag;
 use crate::node::incarnation::members;
 use crate::replica::Replica;
 use crate::replica::log::CheckpointInfo;
-use crate::replica::membership::{Step, next_step};
+use crate::replica::membership::Step;
 use crate::replica::retention;
+use crate::replica::succession::Succession;
 use std::collections::BTreeSet;
 
 /// Ticks between two checks of membership, leadership and plan.
@@ -49,6 +50,7 @@ impl Node {
             self.guard.write_overdue(tick, &mut self.ops);
         }
         self.run_coordinators();
+        self.run_repairs();
         self.quiescence.trim_memory(&mut self.groups);
         if is_due(MEMBERSHIP_TICKS, tick) {
             self.compare_with_others();
@@ -234,11 +236,9 @@ impl Node {
             self.quiescence.awake(&self.groups).chain(asleep).filter(led).map(Replica::id).collect()
         };
         led.into_iter().for_each(|id| self.maintain_leader(id));
-        for (group, replica) in &self.damaged {
-            if !self.not_opened.contains_key(group) {
-                self.controller.replace(*group, *replica);
-                self.out.damaged_replicas.push(DamagedReplica { group: *group, replica: *replica });
-            }
+        for (group, replica) in &self.repairs.to_replace {
+            self.controller.replace(*group, *replica);
+            self.out.damaged_replicas.push(DamagedReplica { group: *group, replica: *replica });
         }
     }
 
@@ -247,6 +247,7 @@ impl Node {
         let avoided = assignment.replicas.iter().filter(|r| self.is_avoided(BrokerId(r.broker)));
         let avoided: Vec<u64> = avoided.map(|r| r.id).collect();
         let holds_back = self.holds_back();
+        let may_delete = self.may_delete_replicas(id, &assignment);
         let Some(group) = self.groups.get_mut(&id) else { return };
         let is_unfit = self.disk.is_low() && group.profile().needs_space || holds_back;
         let term = group.term();
@@ -263,8 +264,11 @@ impl Node {
         let is_known = |id: &u64| *id <= self.meta.last_id;
         let is_current = !self.is_outdated
             && group.conf().voters.iter().chain(&group.conf().learners).all(is_known);
-        let is_reached =
-            !resigns && !self.resigning && is_current && step_membership(group, &assignment);
+        let is_reached = !resigns
+            && !self.resigning
+            && is_current
+            && step_membership(group, &assignment, may_delete)
+            && may_delete;
         if is_reached {
             let after_ms = self.limits.balance_after_ms;
             balance(group, &assignment, &avoided, self.now.mono_ms, after_ms);
@@ -289,6 +293,20 @@ impl Node {
         } else {
             self.wake(id); // the next checks have to continue the change
         }
+    }
+
+    /// Returns false while a leaving replica may have the last good copy of an entry. A replica
+    /// that moves is deleted after a new one has received every entry. Without such a new one, or
+    /// if it takes the place of the old one, the leader has to read its log first.
+    fn may_delete_replicas(&mut self, id: RaftGroupId, assignment: &Assignment) -> bool {
+        let group = self.groups.get(&id).filter(|_| !assignment.leaving.is_empty());
+        let Some(group) = group else { return true };
+
+        let shrinks = group.profile().has_readers
+            && assignment.replica_on(self.broker).is_some()
+            && !assignment.replicas.iter().any(|replica| assignment.is_joining(replica));
+        let is_uncopied = shrinks || succession(group, assignment).is_pending();
+        !is_uncopied || self.verify_log(id, assignment.epoch)
     }
 
     fn begin_quiescence(&mut self, id: RaftGroupId) {
@@ -441,8 +459,10 @@ impl Node {
             return false;
         };
         let freed = point.log_bytes.saturating_sub(group.log().oldest().map_or(0, |c| c.log_bytes));
+        let removes_damage = !group.log().tail().expects_repair(point.index);
         // Without a minimum, the record of each cut would be a reason for the next one.
-        let is_useful = point.next_offset > state.cut.offset || freed >= CUT_BYTES_MIN;
+        let is_useful =
+            point.next_offset > state.cut.offset || freed >= CUT_BYTES_MIN || removes_damage;
         let cuts = is_useful && point.index > state.cut.index;
         if cuts {
             group.propose_cut(Cut { index: point.index, offset: point.next_offset }, stamp_ms);
@@ -512,15 +532,13 @@ fn is_exempt(s: &Subscription) -> bool {
     s.redrive_of != 0 || s.spec.group.as_ref().is_some_and(|group| !group.holds_retention)
 }
 
+fn succession<'a>(leader: &'a Replica, assignment: &'a Assignment) -> Succession<'a> {
+    Succession { leader: leader.replica().0, conf: leader.conf(), assignment }
+}
+
 /// Takes one step to the assigned membership. Returns true if it is reached.
-fn step_membership(group: &mut Replica, assignment: &Assignment) -> bool {
-    let ids = |learner: bool| -> Vec<u64> {
-        assignment.replicas.iter().filter(|r| r.learner == learner).map(|r| r.id).collect()
-    };
-    let step = next_step(group.replica().0, group.conf(), &ids(false), &ids(true), |id| {
-        group.caught_up(id)
-    });
-    match step {
+fn step_membership(group: &mut Replica, assignment: &Assignment, may_delete: bool) -> bool {
+    match succession(group, assignment).next_step(may_delete, |id| group.caught_up(id)) {
         Step::Settled => return true,
         Step::Wait => {}
         Step::Change(change) => group.change_membership(&change),

@@ -35,6 +35,7 @@ impl Node {
             }
             PeerMessage::Cleaned(list) => list.iter().for_each(|r| self.take_cleaned(from, r)),
             PeerMessage::Channel(message) => self.take_channel(message),
+            PeerMessage::Repair(message) => self.take_repair(from, message),
             PeerMessage::DiskFull(low) => self.recheck_all |= self.disk.peer_reported(from, low),
         }
     }
@@ -181,7 +182,7 @@ impl Node {
             self.destroy(id);
             self.create_metadata_replica(called, None);
         } else if is_successor && held != Some(ReplicaId(0)) {
-            // The leader has settled with a majority that this replica is replaced.
+            // The leader has read its whole log, and has a majority without this replica.
             self.destroy(id);
             self.create_group(id, called, None);
         }

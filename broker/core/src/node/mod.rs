@@ -12,6 +12,7 @@
 //! | `catch_up.rs`, `pace.rs` | followers that are behind |
 //! | `cleaner.rs`, `compaction.rs` | compaction of topics |
 //! | `aborted.rs` | aborted batches that neither retention nor compaction removes |
+//! | `repair_state.rs`, `repair.rs` | damaged entries, and the search for their copies |
 //! | `controller.rs` | what the metadata leader proposes on its own |
 //! | `coordinators.rs` | requests and deadlines of consumer groups |
 //! | `transactions.rs` | requests about transactions, and the messages of their channels |
@@ -39,6 +40,8 @@ mod outages;
 mod pace;
 mod progress;
 mod quiescence;
+mod repair;
+mod repair_state;
 mod replicas;
 mod requests;
 mod restore;
@@ -65,6 +68,7 @@ use crate::node::incarnation::Guard;
 use crate::node::liveness::Liveness;
 use crate::node::progress::Progress;
 use crate::node::quiescence::Quiescence;
+use crate::node::repair_state::Repairs;
 use crate::node::rounds::Rounds;
 use crate::node::sync_times::Syncs;
 use crate::node::volatile::Volatile;
@@ -133,6 +137,7 @@ pub struct Node {
     liveness: Liveness,
     progress: Progress,
     quiescence: Quiescence,
+    repairs: Repairs,
     rounds: Rounds,
     syncs: Syncs,
     volatile: Volatile,
@@ -167,8 +172,8 @@ impl Node {
                 node.open_group(&stored, tail_bytes_max);
             }
         }
-        if let Some(meta) = node.groups.get(&METADATA_GROUP).and_then(|g| g.machine().metadata()) {
-            node.set_metadata(meta.clone());
+        if let Some(meta) = node.stored_metadata() {
+            node.set_metadata(meta);
         }
         if node.takes_part() {
             node.guard.record_start(&mut node.ops);
@@ -223,6 +228,7 @@ impl Node {
             liveness: Liveness::new(&limits),
             progress: Progress::default(),
             quiescence: Quiescence::new(&limits),
+            repairs: Repairs::new(&limits, seed, now.mono_ms),
             rounds: Rounds::default(),
             syncs: Syncs::default(),
             volatile: Volatile::default(),
@@ -353,7 +359,7 @@ impl Node {
     fn confirm(&mut self, parts: Vec<PendingPersist>) {
         for part in parts {
             let id = part.group;
-            if let Some(group) = self.groups.get_mut(&id) {
+            if let Some(group) = self.groups.get_mut(&id).filter(|g| g.replica() == part.replica) {
                 group.persisted(part, &mut self.out);
                 self.dirty.insert(id);
             }

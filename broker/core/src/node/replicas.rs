@@ -1,8 +1,9 @@
 //! The replicas that this broker holds. The metadata and the leaders of the groups decide which are
-//! created and removed; damaged ones are quarantined.
+//! created and removed; those that no repair helps are replaced.
 
 use crate::effects::Damage;
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId, TopicId};
+use crate::machine::Machine;
 use crate::machine::metadata::state::{Assignment, MetadataState};
 use crate::node::Node;
 use crate::node::volatile::Volatile;
@@ -95,9 +96,32 @@ impl Node {
         Ok(group)
     }
 
+    /// Opens a replica whose entries after its newest checkpoint were repaired.
+    pub(super) fn open_repaired(&mut self, stored: &StoredGroup) {
+        let id = stored.group;
+        self.damaged.remove(&id);
+        self.not_opened.remove(&id);
+        self.repairs.closed.remove(&id);
+        self.repairs.to_replace.remove(&id);
+
+        self.open_group(stored, self.limits.tail_bytes_max / (self.groups.len() as u64 + 1));
+        self.configure(id);
+    }
+
+    /// The metadata of the newest checkpoint. A replica that waits for a repair needs it, too, in
+    /// order to find the other brokers.
+    pub(super) fn stored_metadata(&self) -> Option<Arc<MetadataState>> {
+        let Some(stored) = self.repairs.to_open.get(&METADATA_GROUP) else {
+            return self.groups.get(&METADATA_GROUP)?.machine().metadata().cloned();
+        };
+        let newest = stored.checkpoints.last();
+        let machine = Machine::decode(METADATA_GROUP, newest, self.limits.feature_level_max);
+        machine.ok()?.metadata().cloned()
+    }
+
     /// Keeps a replica out of service that could not be opened. Nothing is written about it, so it
-    /// takes part again if the next start can read it. It is replaced only if its data is damaged
-    /// and the group has other replicas.
+    /// takes part again once it can be read. Damaged entries are repaired. After other damage it is
+    /// replaced, if the group has other replicas.
     fn keep_closed(&mut self, stored: &StoredGroup, error: StoreError) {
         let newest = stored.checkpoints.last();
         // Id 0: the id of the replica was unreadable, too, so no successor of it can be requested.
@@ -106,36 +130,33 @@ impl Node {
                 .is_some_and(|c| c.voters == [stored.replica.0] && c.voters_outgoing.is_empty());
         self.damaged.insert(stored.group, stored.replica);
         self.out.opened.push(stored.group);
-        self.out.damage.push(if error.is_damage() && !is_only {
-            Damage::Quarantined(error)
-        } else {
+        self.repairs.closed.insert(stored.group, stored.into());
+
+        let replayed = newest.map_or(0, |c| c.index) + 1..stored.last_index + 1;
+        let is_repairable = stored.hard.commit <= stored.last_index
+            && matches!(&error, StoreError::Damaged { index, .. } if replayed.contains(index));
+        if is_repairable {
+            self.repairs.to_open.insert(stored.group, stored.clone());
+            self.repairs.worklists.entry(stored.group).or_default().add(replayed);
+        }
+
+        if is_only || !error.is_damage() {
             self.not_opened.insert(stored.group, error.clone());
-            Damage::NotOpened(error)
-        });
+            self.report(stored.group, Damage::NotOpened(error));
+        } else if !is_repairable {
+            self.request_successor(stored.group, error);
+        }
     }
 
-    /// Handles a failed read. A damaged replica is quarantined and rebuilt only if it leads and a
-    /// majority has the whole log without it. Otherwise it may hold the last copy of acknowledged
-    /// records, and continues to serve what can be read.
-    pub fn found_damage(&mut self, id: RaftGroupId, error: StoreError) {
-        if !error.is_damage() {
-            return self.report(id, Damage::ReadFailed(error));
-        }
-        // Memory has no damage: its records were removed during the read.
-        let Some(group) = self.groups.get(&id).filter(|group| !group.is_volatile) else { return };
-        let replica = group.replica();
-        let oldest = group.log().oldest().map_or(0, |c| c.index);
-        let damaged_at = match error {
-            StoreError::Damaged { index, .. } => Some(index),
-            _ => None,
-        };
-        if damaged_at.is_some_and(|index| index <= oldest) {
-            return; // retention removed it during the read
-        }
-        if damaged_at.is_some() && group.majority_complete_without_self() {
-            self.quarantine(id, replica, error);
-        } else {
+    /// Asks the controller to replace a replica. It stays as it is until the leader of its group
+    /// calls the successor, see [`crate::replica::succession`].
+    pub(super) fn request_successor(&mut self, id: RaftGroupId, error: StoreError) {
+        let Some(replica) = self.held_replica(id) else { return };
+        // One of two voters is never spared.
+        if self.groups.get(&id).is_some_and(|group| group.conf().voters.len() < 3) {
             self.report(id, Damage::KeptInService(error));
+        } else if self.repairs.to_replace.insert(id, replica).is_none() {
+            self.out.damage.push(Damage::Quarantined(error));
         }
     }
 
@@ -147,16 +168,17 @@ impl Node {
     }
 
     /// Quarantines a replica: it neither votes nor answers until it is replaced. This is recorded
-    /// on disk, because the replica has lost entries that it once acknowledged, or a majority is
-    /// complete without it.
+    /// on disk, because the replica has lost entries that it once acknowledged.
     pub(super) fn quarantine(&mut self, group: RaftGroupId, replica: ReplicaId, error: StoreError) {
         self.quiescence.remove(group);
+        self.repairs.forget(group);
         if let Some(mut gone) = self.groups.remove(&group) {
+            self.repairs.closed.insert(group, (&gone).into());
             gone.fail_waiters(&mut self.out);
         }
         self.damaged.insert(group, replica);
         self.ops.push(WriteOp::Quarantine { group, replica });
-        self.out.damage.push(Damage::Quarantined(error));
+        self.request_successor(group, error);
         self.out.opened.push(group);
     }
 
@@ -318,9 +340,11 @@ impl Node {
         if let Some(mut group) = self.groups.remove(&id) {
             group.fail_waiters(&mut self.out);
             group.log().tail().reset(0, 0);
+            group.log().tail().set_first_unrepaired(Some(1)); // readers need not wait
         }
         self.damaged.remove(&id);
         self.not_opened.remove(&id);
+        self.repairs.forget(id);
         if !self.volatile.remove(id, &mut self.ops) {
             self.tombstones.insert(id, replica);
             self.ops.push(WriteOp::Destroy { group: id, replica });

@@ -33,6 +33,8 @@ pub struct GroupStatus {
     pub replicas: Vec<ReplicaStatus>,
     /// Percent by which publishers are slowed so that a replica can catch up.
     pub slowed_percent: u64,
+    /// Damaged entries of the leader that could not be repaired so far.
+    pub unrepaired_entries: u64,
     /// Cursors of the subscriptions, by id.
     pub cursors: Vec<CursorStatus>,
 }
@@ -102,6 +104,16 @@ impl Node {
         &self.damaged
     }
 
+    /// Number of the damaged entries of all replicas that could not be repaired so far.
+    pub fn unrepaired_entries(&self) -> u64 {
+        self.repairs.worklists.values().map(|list| list.failed().len()).sum()
+    }
+
+    /// The first replica from this group on that has its log in the store.
+    pub fn stored_replica_from(&self, id: RaftGroupId) -> Option<&Replica> {
+        self.groups.range(id..).map(|(_, group)| group).find(|group| !group.is_volatile)
+    }
+
     /// The reason for which a replica could not be opened, if it is not replaced.
     pub fn not_opened(&self, id: RaftGroupId) -> Option<&StoreError> {
         self.not_opened.get(&id)
@@ -154,9 +166,16 @@ impl Node {
     /// Status of the groups that this broker leads, by id, starting with `from`. A new leader that
     /// has not applied all earlier entries yet is left out.
     pub fn observe(&self, from: RaftGroupId) -> Vec<GroupStatus> {
-        let slowed = |g: &Replica| self.catch_up.slowed_percent(g.id());
+        let status = |group: &Replica| {
+            let damaged = self.repairs.worklists.get(&group.id());
+            GroupStatus {
+                slowed_percent: self.catch_up.slowed_percent(group.id()),
+                unrepaired_entries: damaged.map_or(0, |list| list.failed().len()),
+                ..observe(group)
+            }
+        };
         let serving = self.groups.range(from..).map(|(_, group)| group).filter(|g| g.serves());
-        serving.map(|g| GroupStatus { slowed_percent: slowed(g), ..observe(g) }).collect()
+        serving.map(status).collect()
     }
 
     /// Groups that this broker leads and in which the replica of `broker` is the member that the
@@ -279,6 +298,7 @@ fn observe(group: &Replica) -> GroupStatus {
         held_back: tail.ends().1,
         log_bytes: group.kept_bytes(),
         slowed_percent: 0,
+        unrepaired_entries: 0,
         replicas: conf.voters.iter().chain(&conf.learners).map(replica).collect(),
         cursors: cursors.collect(),
     }

@@ -41,15 +41,6 @@ impl Replica {
         progress.is_some_and(|p| is_active(p) && p.matched + 64 > last && p.matched > 0)
     }
 
-    /// Returns true if this replica leads, and a majority of the voters has caught up even if this
-    /// replica is not counted.
-    pub fn majority_complete_without_self(&self) -> bool {
-        let conf = self.conf();
-        let others =
-            conf.voters.iter().filter(|id| **id != self.replica.0 && self.caught_up(**id)).count();
-        self.is_leader() && conf.voters_outgoing.is_empty() && others > conf.voters.len() / 2
-    }
-
     /// Number of entries that a replica lacks, as far as the leader knows.
     pub fn lag(&self, replica: u64) -> Option<u64> {
         let last = self.last_index();

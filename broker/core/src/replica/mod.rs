@@ -12,6 +12,7 @@
 //! | `log.rs`, `tail.rs` | the log, and its recent entries in memory |
 //! | `retention.rs`, `compaction.rs` | removal of old entries, and of superseded records |
 //! | `membership.rs`, `conf_change.rs` | steps to a new membership, and how each is applied |
+//! | `succession.rs` | when a replica may be deleted for a new one on its broker |
 //! | `quiescence.rs` | idle groups without heartbeats |
 //! | `timers.rs` | what elections, quiescence, checkpoints and producers count |
 
@@ -32,6 +33,7 @@ mod partition;
 pub mod quiescence;
 pub mod restore;
 pub mod retention;
+pub(crate) mod succession;
 pub mod tail;
 pub(crate) mod timers;
 
@@ -61,6 +63,8 @@ const COMMITTED_BYTES_MAX: u64 = 16 << 20;
 /// is persisted.
 pub(crate) struct PendingPersist {
     pub(crate) group: RaftGroupId,
+    /// The replica, which a successor may replace before the round is confirmed.
+    pub(crate) replica: ReplicaId,
     /// Number of the `Ready`.
     pub(crate) number: u64,
     /// Whether the messages wait for the sync. Otherwise they wait only for the write.
@@ -269,6 +273,11 @@ impl Replica {
         self.raft.raft.raft_log.last_index()
     }
 
+    /// Indexes of the entries that are in the store.
+    pub fn stored_indexes(&self) -> std::ops::Range<u64> {
+        self.first_index()..self.raft.raft.raft_log.persisted + 1
+    }
+
     /// Number of entries that are not applied yet, committed or not.
     pub fn unapplied(&self) -> u64 {
         self.last_index() - self.applied.index
@@ -465,7 +474,14 @@ impl Replica {
                 self.outstanding += 1;
                 self.outstanding_sync += u32::from(sync);
                 let term = self.vote_written.0;
-                parts.push(PendingPersist { group: self.id, number, sync, term, messages });
+                parts.push(PendingPersist {
+                    group: self.id,
+                    replica: self.replica,
+                    number,
+                    sync,
+                    term,
+                    messages,
+                });
             }
             self.apply(committed, out)?;
             self.after_apply(ops);

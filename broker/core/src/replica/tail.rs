@@ -7,6 +7,7 @@ use crate::ids::RaftGroupId;
 use crate::machine::partition::cursor::OffsetRange;
 use crate::machine::partition::transactions::AbortedRanges;
 use crate::machine::partition::visibility::VisibleTimes;
+use crate::repair::reads::readable_entries;
 use crate::replica::deliveries::QueueDeliveries;
 use crate::storage::{BatchTime, Store, StoreError};
 use bytes::Bytes;
@@ -97,6 +98,8 @@ pub struct Tail {
     aborted: RwLock<AbortedRanges>,
     visible_times: RwLock<VisibleTimes>,
     start_offset: AtomicU64,
+    /// Index of the first damaged entry whose repair has failed; 0 if there is none.
+    first_unrepaired: AtomicU64,
     deliveries: Mutex<QueueDeliveries>,
 }
 
@@ -112,6 +115,15 @@ impl Tail {
     /// Removes all entries. The next one has index `next` and begins at offset `end_offset`.
     pub fn reset(&self, next: u64, end_offset: u64) {
         *self.write() = Inner { first: next, end_offset, ..Default::default() };
+    }
+
+    /// Returns true unless the repair of this entry, or of an earlier one, has failed.
+    pub fn expects_repair(&self, index: u64) -> bool {
+        !(1..=index).contains(&self.first_unrepaired.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn set_first_unrepaired(&self, index: Option<u64>) {
+        self.first_unrepaired.store(index.unwrap_or(0), Ordering::Relaxed);
     }
 
     /// One past the last committed record.
@@ -381,7 +393,7 @@ impl Tail {
     /// does not hold. If retention removed `offset`, returns the first batches that it kept.
     ///
     /// # Errors
-    /// Any error of the store; [`StoreError::Damaged`] if records are missing that retention did
+    /// Any error of the store; [`StoreError::Inconsistent`] if records are missing that retention did
     /// not remove, for example because the index of offsets lacks their row.
     pub fn read_stored(
         &self,
@@ -395,7 +407,7 @@ impl Tail {
             let from = offset.max(self.start_offset());
             match self.read_kept(store, group, isolation, from, bytes_max) {
                 // A full memory topic drops records while they are read.
-                Err(StoreError::Damaged { .. }) if from < self.start_offset() => {}
+                Err(error) if error.is_damage() && from < self.start_offset() => {}
                 read => return read,
             }
         }
@@ -421,14 +433,9 @@ impl Tail {
         let low = store.locate_offset(group, offset)?.filter(|low| *low < high);
         let batches = match low {
             Some(low) => {
-                let read = |high| store.entries(group, low, high, bytes_max as u64);
                 // A reader gets the batches before a damaged one, and the error with its next read.
-                let entries = read(high).or_else(|error| match error {
-                    StoreError::Damaged { index, .. } if (low + 1..high).contains(&index) => {
-                        read(index)
-                    }
-                    error => Err(error),
-                })?;
+                let entries = readable_entries(store, group, low..high, bytes_max as u64);
+                let entries = entries.map_err(|error| with_next_offset(error, store, offset))?;
                 let batches = entries.iter().filter_map(LogBatch::of);
                 batches.filter(|b| b.end_offset() <= limit).map(visible).collect()
             }
@@ -439,10 +446,20 @@ impl Tail {
         let found = batches.first().map_or(limit, |batch| batch.base_offset);
         if wanted < found {
             let what = format!("offset {wanted} is not found, {found} is the next one");
-            return Err(StoreError::Damaged { group, index: low.unwrap_or(high), what });
+            return Err(StoreError::Inconsistent { group, what });
         }
         Ok(batches)
     }
+}
+
+/// Tells the reader of a damaged batch where it can continue.
+fn with_next_offset(mut error: StoreError, store: &dyn Store, offset: u64) -> StoreError {
+    if let StoreError::Damaged { group, what, .. } = &mut error
+        && let Ok([batch]) = store.batch_times(*group, offset, 1).as_deref()
+    {
+        *what = format!("{what}; the next batch begins at offset {}", batch.end_offset);
+    }
+    error
 }
 
 #[cfg(test)]

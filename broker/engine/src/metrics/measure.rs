@@ -116,6 +116,9 @@ impl Engine {
     /// Measures everything that metrics show. What the core knows is missing once it has stopped.
     pub(crate) async fn measure(&self) -> BrokerStatus {
         self.count_deleted().await;
+        if let Ok(count) = self.driver.inspect(Node::unrepaired_entries).await {
+            self.metrics.store.unrepaired_entries.set(count as i64);
+        }
         let mut partitions = Vec::new();
         for partition in self.describe(RaftGroupId::default()).await {
             let mut backlogs = Vec::new();

@@ -101,7 +101,10 @@ table! {
         pub pushed: IntCounterVec = "weir_push_requests_total" ["subscription", "outcome"],
         /// Damaged data and failed reads, by consequence for the replica, or for the whole store
         damage: IntCounterVec = "weir_damaged_replicas_total" ["consequence"]
-            with ["quarantined", "not_opened", "kept_in_service", "read_failed", "store_rebuilt"],
+            with [
+                "repaired", "quarantined", "not_opened", "kept_in_service", "read_failed",
+                "store_rebuilt"
+            ],
         /// Replicas found to have committed records that the leader of their partition lacks
         committed_log_lost: IntCounter = "weir_committed_log_lost_total",
         /// Brokers whose volumes are known to be rolled back
@@ -201,6 +204,13 @@ impl Metrics {
     pub fn damaged(&self, damage: &Damage) {
         let error = damage.error();
         let consequence = match damage {
+            Damage::Repaired { bytes, .. } => {
+                if let Some(left_out) = self.log_limiter.admit("repaired", "") {
+                    tracing::warn!(%error, left_out, "repaired a damaged entry with a copy");
+                }
+                self.store.repaired_bytes.inc_by(*bytes);
+                "repaired"
+            }
             Damage::Quarantined(_) => {
                 tracing::error!(
                     %error,
@@ -211,14 +221,14 @@ impl Metrics {
             Damage::NotOpened(_) => {
                 tracing::error!(
                     %error,
-                    "a replica cannot be read: it takes no part, and is opened again at the \
-                     next start; nothing of it is removed"
+                    "a replica cannot be read: it takes no part until it is repaired, or can be \
+                     read at a start; nothing of it is removed"
                 );
                 "not_opened"
             }
             Damage::KeptInService(_) => {
                 if let Some(left_out) = self.log_limiter.admit("damage", &error.to_string()) {
-                    let text = "damaged data in a replica that cannot be replaced; \
+                    let text = "damaged data in a replica that cannot be repaired now; \
                                 it serves what can be read";
                     tracing::error!(%error, left_out, "{text}");
                 }

@@ -22,6 +22,14 @@ table! {
         read_bytes: IntCounterVec = "weir_log_read_bytes_total" ["source"] with SOURCES,
         /// Bytes of entries read from the store for replicas that are behind
         pub(crate) catch_up_bytes: IntCounter = "weir_catch_up_bytes_total",
+        /// Bytes of damaged entries that were replaced by copies
+        pub(crate) repaired_bytes: IntCounter = "weir_repaired_bytes_total",
+        /// Damaged entries that could not be repaired so far
+        pub(crate) unrepaired_entries: IntGauge = "weir_unrepaired_entries",
+        /// Bytes of entries that the scrub has read
+        pub scrubbed_bytes: IntCounter = "weir_scrubbed_bytes_total",
+        /// Time for which the broker has run since the beginning of its last complete scrub
+        pub scrub_age_seconds: IntGauge = "weir_scrub_age_seconds",
     }
 }
 

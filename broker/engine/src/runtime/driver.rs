@@ -3,8 +3,8 @@
 //! single message therefore crosses no thread, and many messages are handled in one turn.
 //!
 //! The core never waits for the disk: one thread writes and syncs rounds, taking all pending ones
-//! at once; another reads old entries for followers that are behind. Only a small round that needs
-//! no sync is written inline, and only if the store does not block. The process exits after a
+//! at once; another reads old entries for repairs and lagging followers. Only a small round that
+//! needs no sync is written inline, and only if the store does not block. The process exits after a
 //! failed write or sync, so that nothing is acknowledged after it.
 
 use super::exit::{EndOnPanic, fail_stop, too_old};
@@ -34,6 +34,7 @@ use weir_core::machine::coordinator::transactions::requests::{
 use weir_core::machine::metadata::command::{Answer, Command};
 use weir_core::node::Node;
 use weir_core::node::incarnation::Startup;
+use weir_core::repair::reads::{RepairOutcome, RepairRead};
 use weir_core::replica::Replica;
 use weir_core::replica::restore::RestoredPart;
 use weir_core::storage::{Store, StoreError, WriteOp};
@@ -150,6 +151,8 @@ enum Event {
     Synced(u64),
     /// Old entries were read, or could not be.
     Fetched(Fetch, Result<Vec<Entry>, StoreError>),
+    /// The same for a repair.
+    RepairRead(Box<RepairOutcome>),
     /// A reader found damaged data in a Raft group.
     Damage(RaftGroupId, StoreError),
     /// Arguments of [`Node::set_disk`].
@@ -438,7 +441,7 @@ fn install(
     view: Arc<BrokerView>,
     metrics: Arc<Metrics>,
     peers: impl PeerSender,
-) -> (Receiver<Round>, Receiver<Fetch>) {
+) -> (Receiver<Round>, Receiver<Read>) {
     let (rounds, to_write) = channel();
     let (reads, to_read) = channel();
     let disk = Disk { rounds, reads, handed: 0, synced: 0 };
@@ -582,6 +585,7 @@ impl CoreLoop {
                 self.metrics.store.catch_up_bytes.inc_by(bytes);
                 node.fetched(fetch, read);
             }
+            Event::RepairRead(outcome) => node.repair_read(*outcome),
             Event::Damage(group, error) => node.found_damage(group, error),
             Event::DiskSpace(space, bytes_max, stored) => node.set_disk(space, bytes_max, stored),
             Event::Resign => node.resign(),
@@ -607,7 +611,10 @@ impl CoreLoop {
             }
         }
         for fetch in effects.fetches.drain(..) {
-            let _ = self.disk.reads.send(fetch);
+            let _ = self.disk.reads.send(Read::CatchUp(fetch));
+        }
+        for read in effects.repair_reads.drain(..) {
+            let _ = self.disk.reads.send(Read::Repair(read));
         }
         for damage in effects.damage.drain(..) {
             self.metrics.damaged(&damage);
@@ -741,10 +748,16 @@ impl CoreLoop {
     }
 }
 
+/// Work of the thread that reads old entries.
+enum Read {
+    CatchUp(Fetch),
+    Repair(RepairRead),
+}
+
 /// Channels to the threads that access the disk.
 struct Disk {
     rounds: Sender<Round>,
-    reads: Sender<Fetch>,
+    reads: Sender<Read>,
     /// the newest round sent to the disk thread, and the newest that it has synced
     handed: u64,
     synced: u64,
@@ -793,16 +806,20 @@ fn write(
     driver.send([Event::Synced(last)]);
 }
 
-fn run_reader(store: &dyn Store, reads: &Receiver<Fetch>, driver: &Driver) {
+fn run_reader(store: &dyn Store, reads: &Receiver<Read>, driver: &Driver) {
     let _end = EndOnPanic("the reader's thread");
     while let Ok(fetch) = reads.recv() {
         read(fetch, store, driver);
     }
 }
 
-fn read(fetch: Fetch, store: &dyn Store, driver: &Driver) {
-    let read = store.entries(fetch.group, fetch.low, fetch.high, fetch.bytes_max);
-    driver.send([Event::Fetched(fetch, read)]);
+fn read(read: Read, store: &dyn Store, driver: &Driver) {
+    driver.send([match read {
+        Read::CatchUp(fetch @ Fetch { group, low, high, bytes_max }) => {
+            Event::Fetched(fetch, store.entries(group, low, high, bytes_max))
+        }
+        Read::Repair(read) => Event::RepairRead(Box::new(read.run(store))),
+    }]);
 }
 
 /// The core without threads, for simulations.
@@ -812,7 +829,7 @@ pub(crate) struct Unthreaded {
     store: Arc<dyn Store>,
     metrics: Arc<Metrics>,
     to_write: Receiver<Round>,
-    to_read: Receiver<Fetch>,
+    to_read: Receiver<Read>,
 }
 
 #[cfg(test)]

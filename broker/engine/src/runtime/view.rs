@@ -30,6 +30,9 @@ const EMPTIED_READS_MAX: usize = if cfg!(test) { 2 } else { 256 };
 /// Size of such a read after the first one, in bytes.
 const EMPTIED_READ_BYTES: usize = if cfg!(test) { 128 } else { 256 << 10 };
 
+/// Pauses after which a reader tries a damaged entry again while it is being repaired, in ms.
+const REPAIR_PAUSES_MS: [u64; 9] = [10, 20, 40, 80, 160, 320, 640, 1_280, 2_560];
+
 /// Reports damaged data that a reader found in a Raft group.
 pub type ReportDamage = Arc<dyn Fn(RaftGroupId, StoreError) + Send + Sync>;
 
@@ -116,7 +119,26 @@ impl PartitionReader {
         }
     }
 
+    /// Waits for the repair of a damaged entry, so that clients do not notice it.
     async fn read_stored(
+        &self,
+        offset: u64,
+        bytes_max: usize,
+    ) -> Result<Vec<LogBatch>, StoreError> {
+        let mut pauses = REPAIR_PAUSES_MS.iter();
+        loop {
+            match (self.read_stored_once(offset, bytes_max).await, pauses.next()) {
+                (Err(StoreError::Damaged { index, .. }), Some(ms))
+                    if self.tail.expects_repair(index) =>
+                {
+                    Box::pin(tokio::time::sleep(Duration::from_millis(*ms))).await;
+                }
+                (read, _) => return read,
+            }
+        }
+    }
+
+    async fn read_stored_once(
         &self,
         offset: u64,
         bytes_max: usize,

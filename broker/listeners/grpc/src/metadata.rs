@@ -129,6 +129,7 @@ async fn describe_page(
             replicas: status.replicas.iter().map(replica).collect(),
             subscriptions: Vec::new(),
             slowed_percent: status.slowed_percent,
+            unrepaired_entries: status.unrepaired_entries,
         };
         let behind = if status.group == first { from.subscription } else { 0 };
         let mut place = StatusPosition { group: status.group.0, subscription: behind };

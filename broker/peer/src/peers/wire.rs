@@ -4,6 +4,7 @@ use super::*;
 use prost::Message as _;
 use weir_core::effects::CleanedReplica;
 use weir_core::machine::channel::ChannelMessage;
+use weir_core::repair::message::RepairMessage;
 
 pub(super) fn pulse_to_wire(pulse: Pulse) -> v1::BrokerPulse {
     let Pulse { incarnation, log_ms, sync_ms, slow } = pulse;
@@ -43,6 +44,7 @@ pub(super) fn direct_to_wire(message: PeerMessage) -> v1::PeerFrame {
             frame.cleaned = list.into_iter().map(report).collect();
         }
         PeerMessage::Channel(message) => frame.channels.push(message.encode_to_vec().into()),
+        PeerMessage::Repair(message) => frame.repairs.push(message.encode_to_vec().into()),
         // all other kinds are sent to all brokers or by group
         _ => {}
     }
@@ -122,6 +124,8 @@ pub fn from_frame(frame: v1::PeerFrame) -> Vec<PeerMessage> {
     let channels =
         frame.channels.into_iter().filter_map(|bytes| ChannelMessage::decode(bytes).ok());
     out.extend(channels.map(PeerMessage::Channel));
+    let repairs = frame.repairs.into_iter().filter_map(|bytes| RepairMessage::decode(bytes).ok());
+    out.extend(repairs.map(PeerMessage::Repair));
     out.extend(disk);
     out
 }

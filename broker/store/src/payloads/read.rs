@@ -41,10 +41,12 @@ pub(crate) struct Reader {
     open_max: usize,
 }
 
-/// Returns true for an error which means that synced bytes are missing or changed.
+/// Returns true for an error which means that synced bytes are missing, changed or in a bad
+/// sector.
 pub(crate) fn is_damage(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
     matches!(error.kind(), NotFound | UnexpectedEof | InvalidData)
+        || matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG))
 }
 
 impl Reader {

@@ -82,6 +82,10 @@ impl Usage {
         self.0.remove(&file);
     }
 
+    pub(crate) fn of(&self, file: u64) -> PayloadBytes {
+        self.0.get(&file).map(|usage| usage.bytes).unwrap_or_default()
+    }
+
     pub(crate) fn total(&self) -> PayloadBytes {
         sum(self.0.values())
     }

@@ -32,8 +32,10 @@ pub struct Collector {
     sweeps_from: Vec<u8>,
     /// Key of the reference at which the first of them continues.
     sweep_resumes: Option<Vec<u8>>,
-    /// The file that is being emptied, and the position of its next record.
-    moving: Option<(Move, u64)>,
+    /// The file that is being emptied, and the way to its next record.
+    moving: Option<(Move, NextRecord)>,
+    /// Entries whose file was missing or too short at opening, until they are taken.
+    missing: Vec<(RaftGroupId, u64)>,
     appender: Appender,
     moved_bytes: u64,
     /// Number of the next file at the last flush; `None` before the first one.
@@ -47,6 +49,7 @@ impl Default for Collector {
             sweeps_from: SWEEPS.to_vec(),
             sweep_resumes: None,
             moving: None,
+            missing: Vec::new(),
             appender: Appender::default(),
             moved_bytes: 0,
             flushed_at: None,
@@ -54,15 +57,46 @@ impl Default for Collector {
     }
 }
 
+/// Where the search for the records of a file continues.
+enum NextRecord {
+    /// At this position of the file.
+    Header(u64),
+    /// At this key among all references. A damaged header hides where the next record begins.
+    Reference(Vec<u8>),
+}
+
 /// The records of a file that one step has read.
 #[derive(Default)]
 struct Scanned {
     /// Those that the log uses, with their payloads.
     live: Vec<(Reference, Bytes)>,
-    /// Position of the next record; `None` at the end of the file, or at a damaged header.
-    next: Option<u64>,
-    /// A damaged record stays where it is, so that its file can be restored from a copy.
+    /// Their size.
+    bytes: u64,
+    /// `None` after the last record.
+    next: Option<NextRecord>,
+    /// A damaged record stays where it is, until it is repaired or its file is restored.
     damage: Option<StoreError>,
+}
+
+impl Scanned {
+    /// Reads a record if the log uses it. Returns true if the step ends with it.
+    fn add(
+        &mut self,
+        store: &RocksStore,
+        record: Reference,
+        step_bytes: u64,
+    ) -> Result<bool, StoreError> {
+        match store.live_payload(record) {
+            Ok(None) => {}
+            Ok(Some(data)) => {
+                self.bytes += record.place.record_bytes();
+                self.live.push((record, data));
+            }
+            Err(error @ StoreError::Damaged { .. }) => self.damage = Some(error),
+            Err(error) => return Err(error),
+        }
+        Ok(self.bytes >= step_bytes || self.damage.is_some())
+    }
 }
 
 impl Collector {
@@ -82,7 +116,7 @@ impl Collector {
         // While sweeps are pending, the live records of a file may be about to become garbage.
         let has_swept = self.sweep(store)?;
         if self.moving.is_none() && !has_swept {
-            self.moving = self.choose(store, disk).map(|chosen| (chosen, 0));
+            self.moving = self.choose(store, disk).map(|chosen| (chosen, NextRecord::Header(0)));
         }
         Ok(self.move_records(store)? || has_swept)
     }
@@ -90,6 +124,12 @@ impl Collector {
     /// Returns the bytes that were moved since the last call.
     pub fn take_moved_bytes(&mut self) -> u64 {
         std::mem::take(&mut self.moved_bytes)
+    }
+
+    /// Returns the groups and indexes of the entries that the last steps have found without their
+    /// payloads. Some may have left their logs.
+    pub fn take_missing(&mut self) -> Vec<(RaftGroupId, u64)> {
+        std::mem::take(&mut self.missing)
     }
 
     fn flush(&mut self, store: &RocksStore) -> Result<(), StoreError> {
@@ -104,9 +144,12 @@ impl Collector {
         let Some(from) = &self.uncounted else { return Ok(false) };
         let references = store.references(from..SWEEPS)?;
         let mut usage = store.payloads.usage.lock();
-        let places = references.iter().map(|reference| reference.place);
-        for place in places.filter(|place| place.file < store.first_new_file) {
+        let old = references.iter().filter(|reference| reference.place.file < store.first_new_file);
+        for &Reference { group, index, place } in old {
             usage.add_live(place.file, place.record_bytes());
+            if place.position + place.record_bytes() > usage.of(place.file).held {
+                self.missing.push((RaftGroupId(group), index));
+            }
         }
         self.uncounted = resumption(&references);
         Ok(true)
@@ -185,11 +228,14 @@ impl Collector {
         let Some((chosen, position)) = self.moving.take() else { return Ok(false) };
         // A file that cannot be read must not keep the others from being chosen.
         let pass = || store.payloads.usage.lock().pass(chosen.file);
-        let Scanned { live, next, damage } =
-            store.scan(chosen, position).inspect_err(|_| pass())?;
+        let scanned = match position {
+            NextRecord::Header(position) => store.scan(chosen, position),
+            NextRecord::Reference(key) => store.scan_references(chosen, &key),
+        };
+        let Scanned { live, bytes, next, damage } = scanned.inspect_err(|_| pass())?;
         if !live.is_empty() {
             store.move_payloads(&mut self.appender, &live)?;
-            self.moved_bytes += live.iter().map(|(old, _)| old.place.record_bytes()).sum::<u64>();
+            self.moved_bytes += bytes;
         }
         match next {
             Some(position) => self.moving = Some((chosen, position)),
@@ -239,26 +285,34 @@ impl RocksStore {
     fn scan(&self, Move { file, step_bytes }: Move, from: u64) -> Result<Scanned, StoreError> {
         let mut scanned = Scanned::default();
         let mut position = from;
-        let mut bytes = 0;
         for _ in 0..STEP_ROWS {
             let header = self.payloads.reader.header(file, position);
             let header = header.map_err(|e| file_error(&self.payloads.path(file), &e))?;
-            let Some(record) = header else { return Ok(scanned) };
+            let Some(record) = header else {
+                let usage = self.payloads.usage.lock().of(file);
+                let hides_records = position < usage.held && usage.live > scanned.bytes;
+                let next = hides_records.then(|| NextRecord::Reference(REFERENCES.to_vec()));
+                return Ok(Scanned { next, ..scanned });
+            };
             position += record.place.record_bytes();
-            match self.live_payload(record) {
-                Ok(None) => {}
-                Ok(Some(data)) => {
-                    bytes += record.place.record_bytes();
-                    scanned.live.push((record, data));
-                }
-                Err(error @ StoreError::Damaged { .. }) => scanned.damage = Some(error),
-                Err(error) => return Err(error),
-            }
-            if bytes >= step_bytes || scanned.damage.is_some() {
+            if scanned.add(self, record, step_bytes)? {
                 break;
             }
         }
-        Ok(Scanned { next: Some(position), ..scanned })
+        Ok(Scanned { next: Some(NextRecord::Header(position)), ..scanned })
+    }
+
+    fn scan_references(&self, chosen: Move, from: &[u8]) -> Result<Scanned, StoreError> {
+        let mut scanned = Scanned::default();
+        let references = self.references(from..SWEEPS)?;
+        let mut next = resumption(&references);
+        for record in references.into_iter().filter(|record| record.place.file == chosen.file) {
+            if scanned.add(self, record, chosen.step_bytes)? {
+                next = Some(after(&record.key()));
+                break;
+            }
+        }
+        Ok(Scanned { next: next.map(NextRecord::Reference), ..scanned })
     }
 
     /// Reads the payload of a record, unless the log no longer uses it.

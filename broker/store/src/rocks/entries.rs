@@ -80,6 +80,7 @@ impl RocksStore {
             let file = self.payloads.path(place.file);
             let what = format!("{} at byte {}: {error}", file.display(), place.position);
             if is_damage(&error) {
+                self.appender.lock().seal(place.file); // the repaired payload needs a sound file
                 StoreError::Damaged { group, index, what }
             } else {
                 StoreError::Io(what)

@@ -143,6 +143,13 @@ fn of_partitions(survey: &Survey) -> Vec<Finding> {
         "bring back the brokers that `weir topic describe` lists, and delete no volume",
     );
     check(
+        Severity::Critical,
+        "RecordsDamaged",
+        &|p| survey.status(p).is_some_and(|status| status.unrepaired_entries > 0),
+        "no other replica supplies damaged records",
+        "bring the missing brokers back, and delete no volume; the leader's log names the damaged file",
+    );
+    check(
         Severity::Warning,
         "UnderReplicated",
         &|p| survey.is_under_replicated(p) && !survey.is_leaderless(p),

@@ -251,3 +251,33 @@ fn a_step_is_dropped_if_retention_has_removed_its_entries_meanwhile() {
     world.compaction.as_mut().unwrap().idle.clear();
     world.finish();
 }
+
+#[test]
+fn a_pass_begins_again_if_an_entry_that_it_has_cleaned_is_repaired() {
+    let mut world = World::compacted(1, 3, false);
+    let (at, group) = (BrokerId(1), world.group());
+    world.compaction.as_mut().unwrap().idle.extend([BrokerId(2), BrokerId(3)]);
+    let first_rewrite = |world: &World| {
+        let step = world.compaction.as_ref().unwrap().passes.get(&at)?.1.as_ref()?;
+        let entry = step.entries.as_ref().ok()?.first()?;
+        (step.group == group).then_some(entry.index)
+    };
+    let mut run = |_| {
+        world.run(1, Faults::None);
+        first_rewrite(&world)
+    };
+    let index = (0..10_000).find_map(&mut run).unwrap();
+    while first_rewrite(&world).is_some() {
+        world.run(1, Faults::None);
+    }
+
+    // The result of the pass is not recorded yet, so the copies of the idle brokers fit.
+    world.compaction.as_mut().unwrap().idle.insert(at);
+    world.run(100, Faults::None);
+    world.damage(at, index, weir_store::mem::Part::Row);
+    world.run(5_000, Faults::None);
+    assert_eq!(world.faults["repaired entry"], 1);
+
+    world.compaction.as_mut().unwrap().idle.clear();
+    world.finish();
+}

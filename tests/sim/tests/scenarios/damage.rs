@@ -1,39 +1,148 @@
 //! Replicas that are damaged or cannot be read.
 
 use super::*;
+use weir_store::mem::Part;
+
+/// The leader of the first partition, and its followers.
+fn roles(world: &World) -> [BrokerId; 3] {
+    let (_, _, leader) = world.leaders()[0];
+    [2, 0, 1].map(|step| BrokerId(1 + (leader.0 + step) % 3))
+}
+
+fn replicas(world: &World) -> Vec<Option<ReplicaId>> {
+    world.brokers().into_iter().map(|at| world.replica(at)).collect()
+}
 
 #[test]
-fn a_damaged_replica_is_taken_out_only_where_the_others_have_everything_and_is_then_rebuilt() {
+fn replicas_that_are_all_damaged_repair_each_other_and_copy_each_entry_once() {
     for seed in 0..20 {
         let mut world = healthy(seed, 3_000);
-        let (_, _, leader) = world.leaders()[0];
-        let other = BrokerId(1 + leader.0 % 3);
-        let before = world.replica(leader);
-        // one of three is down: the leader and one follower have the only copies
-        world.crash(other);
-        world.run(800, Faults::None);
-        if world.leaders()[0].2 == leader && world.replica(other).is_none() {
-            world.find_damage(leader);
-            assert_eq!(world.replica(leader), before, "seed {seed}: it may hold the last copy");
+        let before = replicas(&world);
+        world.damage_all_replicas();
+        let damaged = world.brokers().into_iter().flat_map(|at| world.damaged_entries(at)).count();
+        if seed % 2 == 0 {
+            world.brokers().into_iter().for_each(|at| world.crash(at));
         }
-        world.settle();
-        let (_, _, leader) = world.leaders()[0];
-        let before = world.replica(leader);
-        // The leader may not know yet which followers are active. The next read reports it again.
-        for _ in 0..10 {
-            world.find_damage(leader);
-            if world.replica(leader).is_none() {
-                break;
-            }
-            world.run(20, Faults::None);
+
+        world.finish();
+        assert_eq!(replicas(&world), before, "seed {seed}");
+        assert_eq!(world.faults["repaired entry"], damaged as u64, "seed {seed}");
+    }
+}
+
+/// No replica has stored that its last entry is committed, and the damaged rows have lost their term.
+#[test]
+fn two_replicas_that_start_without_their_last_entry_get_it_from_the_third() {
+    for seed in 0..10 {
+        let mut world = healthy(seed, 3_000);
+        world.lull(60_000);
+        world.run(1_000, Faults::None);
+        let all = roles(&world);
+        all.into_iter().for_each(|at| world.crash(at));
+        for at in &all[..2] {
+            world.damage(*at, world.stored(*at).last_index, Part::Row);
         }
-        assert_eq!(world.replica(leader), None, "seed {seed}: it still takes part");
-        let acked = world.history.acknowledged();
-        world.run(20_000, Faults::None);
-        let after = world.replica(leader);
-        assert!(after > before, "seed {seed}: rebuilt under a new id: {before:?} {after:?}");
-        assert!(world.history.acknowledged() > acked);
-        world.check();
+        world.finish();
+    }
+}
+
+#[test]
+fn a_replica_whose_damaged_entry_was_never_committed_is_replaced() {
+    for seed in 0..10 {
+        let mut world = healthy(seed, 3_000);
+        let [leader, ..] = roles(&world);
+        let before = world.replica(leader);
+        isolate(&mut world, leader);
+        world.run(3_000, Faults::None);
+        world.crash(leader);
+
+        let last = world.stored(leader).last_index;
+        world.damage(leader, last, [Part::Payload, Part::Row][seed as usize % 2]);
+        world.finish();
+        if !world.faults.contains_key("repaired entry") {
+            return assert!(world.replica(leader) > before, "seed {seed}");
+        }
+    }
+    panic!("the followers always had the last entry");
+}
+
+#[test]
+fn a_replica_with_the_last_good_copy_of_an_entry_is_replaced_only_after_it_has_lent_it() {
+    for seed in 0..12 {
+        let mut world = healthy(seed, 3_000);
+        world.scrubs = false;
+        let mut all = roles(&world);
+        all.rotate_left(seed as usize % 3);
+        let before = world.replica(all[0]);
+        all[1..].iter().for_each(|at| world.damage(*at, 10, Part::Row));
+
+        world.break_offset_index(all[0]);
+        world.run(10_000, Faults::None);
+        assert!(world.replica(all[0]) > before, "seed {seed}");
+        world.scrubs = true;
+        world.finish();
+    }
+}
+
+#[test]
+fn fewer_replicas_keep_an_entry_that_only_a_leaving_one_could_read() {
+    for seed in 0..10 {
+        let mut world = healthy(seed, 3_000);
+        world.scrubs = false;
+        for at in world.brokers() {
+            let of_others = (1..=3).filter(|broker| *broker != at.0);
+            of_others.for_each(|broker| world.damage(at, 10 * broker, Part::Payload));
+        }
+
+        world.set_replicas(1);
+        world.run(10_000, Faults::None);
+        assert_eq!(replicas(&world).iter().flatten().count(), 1, "seed {seed}");
+        world.finish();
+    }
+}
+
+#[test]
+fn a_replica_that_the_majority_needs_is_not_replaced() {
+    for seed in 0..10 {
+        let mut world = healthy(seed, 3_000);
+        let [leader, follower, away] = roles(&world);
+        let damaged = [leader, follower][seed as usize % 2];
+        let before = world.replica(damaged);
+        world.stop(away, u64::MAX);
+        world.run(2_000, Faults::None);
+
+        world.break_offset_index(damaged);
+        world.run(10_000, Faults::None);
+        assert_eq!(world.replica(damaged), before, "seed {seed}");
+        assert!(world.is_led("default/t"), "seed {seed}");
+        world.finish();
+        assert!(world.replica(damaged) > before, "seed {seed}");
+    }
+}
+
+#[test]
+fn an_entry_without_any_good_copy_costs_no_other_entry_and_no_replica() {
+    let mut world = healthy(1, 3_000);
+    let before = replicas(&world);
+    for at in world.brokers() {
+        world.damage(at, 10, Part::Payload);
+        world.damage(at, 10 + at.0, Part::Payload);
+    }
+
+    world.run(20_000, Faults::None);
+    assert_eq!(replicas(&world), before);
+    assert!(world.brokers().into_iter().all(|at| world.damaged_entries(at) == [10]));
+}
+
+#[test]
+fn repairs_during_compaction_bring_back_no_removed_record() {
+    for seed in 0..30 {
+        let mut world = World::compacted(seed, 3, false);
+        for _ in 0..4 {
+            world.settle();
+            world.damage_all_replicas();
+        }
+        world.finish();
     }
 }
 
@@ -167,13 +276,35 @@ fn a_replica_is_kept_until_the_partitions_leader_calls_its_successor() {
 }
 
 #[test]
-fn damage_that_leaves_a_replica_in_service_is_not_reported_as_a_quarantine() {
+fn an_only_replica_serves_on_and_counts_its_damaged_entry_until_the_file_is_restored() {
     let mut node = alone(false);
     let group = node.partition;
     node.produce(1, 1, b"value");
     node.settle();
-    node.found_damage(group, StoreError::Damaged { group, index: 3, what: "a bit".into() });
-    assert!(matches!(node.take_effects().damage[..], [Damage::KeptInService(_)]));
+    let index = node.replica().last_index();
+    let flip = |node: &mut Single| {
+        node.store.damage(group, index, Part::Payload);
+        node.found_damage(group, StoreError::Damaged { group, index, what: "a bit".into() });
+        node.settle();
+    };
+    flip(&mut node);
+    assert_eq!(node.store.damaged(), [], "the entry was still in memory");
+
+    node.replica().log().tail().evict(index, 0);
+    flip(&mut node);
+    node.pass_time(1, 60_000);
+    assert_eq!(node.unrepaired_entries(), 1);
+    assert!(!node.replica().log().tail().expects_repair(index));
+
+    node.restart(at(60_001));
+    node.settle();
+    assert!(node.replica().serves(), "a start does not need the entry");
+    flip(&mut node);
+    assert_eq!(node.unrepaired_entries(), 1);
+    node.store.repair();
+    node.pass_time(60_001, 20_000);
+    assert_eq!(node.unrepaired_entries(), 0);
+
     node.found_damage(group, StoreError::Io("the disk is busy".into()));
     assert!(matches!(node.take_effects().damage[..], [Damage::ReadFailed(_)]));
     assert!(node.group(group).is_some_and(Replica::serves));
@@ -185,11 +316,11 @@ fn a_reader_gets_the_batches_before_a_damaged_one() {
     (1..=3).for_each(|ticket| node.produce(ticket, 1, b"value"));
     node.settle();
     let last = node.replica().last_index();
-    node.store.damage(node.partition, last);
+    node.store.damage(node.partition, last, Part::Payload);
     let tail = weir_core::replica::tail::Tail::default();
     tail.reset(last + 1, 3);
     tail.set_high_watermark(3);
     let read = |at| tail.read_stored(&*node.store, node.partition, Default::default(), at, 1 << 20);
     assert_eq!(read(0).unwrap().len(), 2);
-    assert!(read(2).unwrap_err().is_damage());
+    assert!(read(2).unwrap_err().to_string().ends_with("the next batch begins at offset 3"));
 }

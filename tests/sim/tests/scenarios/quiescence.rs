@@ -69,7 +69,7 @@ fn a_leader_lost_while_its_partition_is_quiescent_is_replaced_as_soon_as_any() {
             1 => {
                 isolate(&mut world, leader);
             }
-            _ => world.find_damage(leader),
+            _ => world.break_offset_index(leader),
         }
         let took = until_replaced(&mut world, before, &format!("seed {seed}"));
         assert!(took < 2_500, "seed {seed}: {took} ms");

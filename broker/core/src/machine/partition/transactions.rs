@@ -38,6 +38,11 @@ pub struct AbortedRanges {
 }
 
 impl AbortedRanges {
+    #[cfg(test)]
+    pub(crate) fn of(start: u64, end: u64) -> Self {
+        Self { ranges: imbl::OrdMap::unit(start, end), start: 0 }
+    }
+
     /// Returns true if readers must not see the transactional batch with these offsets.
     pub fn hides(&self, base_offset: u64, end_offset: u64) -> bool {
         end_offset <= self.start

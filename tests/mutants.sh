@@ -372,6 +372,7 @@ mutate "commit: it lacks its acknowledgements" gateway/gets_rejections_and_trans
 store=broker/store/src
 mutate "store: a payload file is deleted before its rows are synced" store/files_are_deleted $store/rocks/collect.rs 'store.sync()?;' ''
 mutate "store: a payload file is deleted before its references are counted" store/more_references $store/rocks/collect.rs 'self.count(store)? || self.delete_unused(store)?' 'self.delete_unused(store)? || self.count(store)?'
+mutate "compaction: a full follower waits for limits that it cannot receive" compaction/a_full_follower $core/replica/compaction.rs '.max(proved)' '.max(proved.min(0))'
 choice=$core/repair/choice.rs
 mutate "repair: a copy of another term is accepted" core/repair:: $choice 'term == copy.term' 'term <= copy.term'
 mutate "repair: an uncommitted copy is accepted" core/repair:: $choice 'self.is_committed && copy.is_committed' 'self.is_committed'

@@ -1,7 +1,9 @@
 //! Brokers on small file systems that become full. Mounting them needs root.
 
 use crate::cluster::writer::{Writer, check};
-use crate::cluster::{in_sync, launch, leader, make_subscription, make_topic, read_all, run, weir};
+use crate::cluster::{
+    in_sync, launch, leader, make_subscription, make_topic, publish_all, read_all, run, weir,
+};
 use crate::faults::{another_leads, publish};
 use std::path::PathBuf;
 use std::process::Command;
@@ -327,6 +329,33 @@ async fn deleting_one_of_two_topics_frees_a_disk_that_is_full_of_blob_files() {
 #[tokio::test(flavor = "multi_thread")]
 async fn deleting_one_of_two_topics_frees_a_disk_that_is_full_of_tables() {
     delete_half_of_a_full_disk(&[], 800, 192).await;
+}
+
+/// A follower takes batches for longer than a leader, so its disk gets fullest.
+#[tokio::test(flavor = "multi_thread")]
+async fn compaction_frees_the_disk_of_a_follower_that_its_topic_has_filled() {
+    let (cluster, client, small) = on_small_disks();
+    small[2].take(620);
+    make_topic(&client, "t", 1, 3).await;
+    // A quarter of each batch remains, so compaction writes more than the disk has space for.
+    let value = bytes::Bytes::from_iter((0..50_000).map(|_| fastrand::u8(..)));
+    let record = |at: u32| records::Record {
+        key: Some(if at.is_multiple_of(4) { at } else { 1 }.to_string().into()),
+        value: Some(value.clone()),
+        ..Default::default()
+    };
+    publish_all(&client, "t", (0..3_200).map(record)).await.unwrap();
+    eventually("the follower's disk is full", async || small[2].used_bytes() > 740 << 20).await;
+
+    weir(
+        &cluster,
+        &["topic", "alter", "t", "--cleanup-policy", "compact", "--cleanup-max-lag", "2s"],
+    );
+    in_sync(&client, "t", 3).await;
+    eventually("the follower has compacted", async || small[2].used_bytes() < 700 << 20).await;
+    let down = cluster.kill_all();
+    drop(small);
+    drop(down);
 }
 
 #[test]

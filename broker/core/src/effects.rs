@@ -158,7 +158,8 @@ pub enum PeerMessage {
     Leaders(Vec<LeaderAnnouncement>),
     /// Damaged replicas of the sender.
     DamagedReplicas(Vec<DamagedReplica>),
-    /// Replicas of the sender in compacted partitions that the receiver leads.
+    /// Replicas of the sender in compacted partitions that the receiver leads, or follows with a
+    /// full disk.
     Cleaned(Vec<CleanedReplica>),
     /// Whether the sender's disk is too full for publishers' batches.
     DiskFull(bool),

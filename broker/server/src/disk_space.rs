@@ -30,6 +30,8 @@ pub struct DiskReserve {
     disk: DiskSpace,
     /// bytes of batches that may be accepted until the next measurement
     batch_bytes_max: u64,
+    /// further bytes that compaction and repairs may write until then
+    rewrite_bytes_max: u64,
     /// the file system does not support allocating space
     without: bool,
 }
@@ -60,6 +62,7 @@ impl DiskReserve {
             bytes,
             disk: DiskSpace::Available,
             batch_bytes_max: u64::MAX,
+            rewrite_bytes_max: 0,
             without: false,
         };
         reserve.update(0);
@@ -74,9 +77,11 @@ impl DiskReserve {
         let there = std::fs::metadata(&self.file).is_ok_and(|file| file.len() == self.bytes);
         let usable = (free + if there { self.bytes } else { 0 }).saturating_sub(unflushed);
         self.disk = next_state(self.disk, usable, self.bytes, there);
-        // a small batch is written twice, to the log and when it is flushed; half of the reserve is
-        // for small writes
-        self.batch_bytes_max = usable.saturating_sub(self.bytes / 2) / 2;
+        // A small batch is written twice, to the log and when it is flushed. Half of the reserve is
+        // for small writes and for freeing garbage, and a quarter for compaction.
+        let kept_back = self.bytes / 4 * 3;
+        self.batch_bytes_max = usable.saturating_sub(kept_back) / 2;
+        self.rewrite_bytes_max = usable.min(kept_back).saturating_sub(self.bytes / 2) / 2;
         if self.disk != DiskSpace::Available {
             let _ = std::fs::remove_file(&self.file);
         } else if !there && !self.without && free > 2 * self.bytes && self.put_back().is_err() {
@@ -131,6 +136,9 @@ impl DiskReserve {
             }
             reported = disk;
             driver.set_disk_space(disk, batch_bytes_max, stored);
+            if disk != DiskSpace::Available {
+                driver.set_rewrite_space(self.rewrite_bytes_max);
+            }
             let filled_in =
                 Duration::from_secs_f64(batch_bytes_max as f64 / BYTES_PER_SECOND as f64);
             if filled_in < 2 * CHECK_EVERY {
@@ -150,7 +158,7 @@ fn next_state(before: DiskSpace, usable: u64, reserve: u64, there: bool) -> Disk
         _ if usable < reserve / 16 => DiskSpace::Exhausted,
         _ if usable < reserve / 8 => DiskSpace::Spent,
         DiskSpace::Spent | DiskSpace::Exhausted if usable <= reserve / 4 => DiskSpace::Spent,
-        _ if usable < reserve / 2 => DiskSpace::Full,
+        _ if usable < reserve / 4 * 3 => DiskSpace::Full,
         DiskSpace::Full | DiskSpace::Spent | DiskSpace::Exhausted if usable <= reserve => {
             DiskSpace::Full
         }
@@ -188,7 +196,7 @@ mod tests {
         let mut down_and_up = (0..=400).rev().chain(1..=400);
         let down = [
             (DiskSpace::Low, 127),
-            (DiskSpace::Full, 31),
+            (DiskSpace::Full, 47),
             (DiskSpace::Spent, 7),
             (DiskSpace::Exhausted, 3),
         ];

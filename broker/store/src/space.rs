@@ -50,6 +50,9 @@ impl Disk {
     /// Returns the garbage that may stay beside `live` bytes. The less it is, the more often the
     /// live bytes are written again.
     pub(crate) fn tolerated_garbage(self, live: u64) -> u64 {
+        if self.free < self.reserve {
+            return 0; // compaction continues only once its garbage is freed
+        }
         if self.is_scarce() {
             return live / 100;
         }

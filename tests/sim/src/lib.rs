@@ -385,6 +385,7 @@ impl World {
         let disk = if host.low_until > self.now { host.low } else { DiskSpace::Available };
         if let Some(node) = host.node.as_mut() {
             node.set_disk(disk, u64::MAX, node.stored_bytes());
+            node.set_rewrite_space(if disk < DiskSpace::Spent { u64::MAX } else { 0 });
             node.tick(now);
         }
         self.compact(id);

@@ -15,13 +15,15 @@ use std::collections::BTreeMap;
 
 /// Decisions about compaction for which a replica waits after a failed read.
 const FAILED_PAUSE_DECISIONS: u64 = 60;
+/// The same after a step for which the disk had no space. Garbage is freed meanwhile.
+const FULL_PAUSE_DECISIONS: u64 = 5;
 
 /// Passes.
 impl Node {
     /// Returns the next pass that is due, if the writes of the last one are synced.
     pub fn plan_pass(&mut self) -> Option<PassPlan> {
         self.record_finished_pass();
-        if self.awaits_rewrites() || self.disk.is_full() || !self.takes_part() {
+        if self.awaits_rewrites() || !self.disk.may_rewrite(1) || !self.takes_part() {
             return None;
         }
 
@@ -38,7 +40,10 @@ impl Node {
         let last = self.cleaner.last_group;
         let in_turn = groups.range(RaftGroupId(last.0 + 1)..).chain(groups.range(..=last));
         let mut ready = in_turn.filter(|(_, compacted)| compacted.paused_until <= self.ticks);
-        let plan = ready.find_map(|(id, _)| self.groups.get_mut(id)?.plan_pass(&mut self.ops))?;
+        let plan = ready.find_map(|(id, compacted)| {
+            let elsewhere = compacted.reports.values().max().filter(|_| self.disk.is_low());
+            self.groups.get_mut(id)?.plan_pass(elsewhere.copied().unwrap_or(0), &mut self.ops)
+        })?;
         self.cleaner.last_group = plan.group;
         Some(plan)
     }
@@ -47,6 +52,11 @@ impl Node {
     /// publishers do not wait behind many of them.
     pub fn awaits_rewrites(&self) -> bool {
         !self.rounds.is_synced(self.cleaner.round)
+    }
+
+    /// Returns true if the disk has space for the entries of a step, of this size.
+    pub fn has_space_to_rewrite(&self, bytes: u64) -> bool {
+        self.disk.may_rewrite(bytes)
     }
 
     /// Writes the result of a step. Returns the first index of the log if the pass continues.
@@ -73,7 +83,11 @@ impl Node {
         // Retention, or a checkpoint of the leader, may have removed entries since they were read.
         entries.retain(|entry| entry.index >= start);
         // The old entries are freed only later. A disk that is low may need the pass to recover.
-        let is_admitted = self.disk.admit_bytes(disk_bytes(&entries));
+        let is_admitted = self.disk.admit_rewrite(disk_bytes(&entries));
+        if !is_admitted {
+            compacted.paused_until =
+                self.ticks + FULL_PAUSE_DECISIONS * self.limits.compaction_ticks;
+        }
         self.react_to_disk();
         if !is_admitted {
             return None;
@@ -116,12 +130,22 @@ impl Node {
         let mut reports: BTreeMap<BrokerId, Vec<CleanedReplica>> = BTreeMap::new();
         for id in self.cleaner.groups.keys().copied().collect::<Vec<_>>() {
             self.decide_compaction(id);
-            if let Some((leader, report)) = self.groups.get(&id).and_then(report_of) {
-                reports.entry(leader).or_default().push(report);
+            let Some(group) = self.groups.get(&id) else { continue };
+            let offset = group.cleaned_offset();
+            for to in waiting_leader(group).into_iter().chain(self.full_followers(group)) {
+                let report = CleanedReplica { group: id, replica: group.replica(), offset };
+                reports.entry(to).or_default().push(report);
             }
         }
         let reports = reports.into_iter().map(|(to, list)| (to, PeerMessage::Cleaned(list)));
         self.out.direct.extend(reports);
+    }
+
+    /// A full follower takes no batch, and so none of the later records that would let it compact.
+    /// It learns from its leader's report instead.
+    fn full_followers(&self, group: &Replica) -> impl Iterator<Item = BrokerId> {
+        let is_full = |at: &BrokerId| *at != self.broker && self.disk.is_low_at(*at);
+        group.brokers.values().copied().filter(|_| group.is_leader()).filter(is_full)
     }
 
     /// Handles the report of a replica on the broker `from`.
@@ -158,13 +182,12 @@ impl Node {
     }
 }
 
-/// The report of a follower with the broker of its leader, as long as the leader may need it.
-fn report_of(group: &Replica) -> Option<(BrokerId, CleanedReplica)> {
+/// The broker of a follower's leader, as long as the leader may need its report.
+fn waiting_leader(group: &Replica) -> Option<BrokerId> {
     let leader = group.leader().filter(|leader| *leader != group.replica())?;
     let tombstones = group.compaction_limits().tombstones;
     let offset = group.cleaned_offset();
     let useful = offset.min(group.machine().next_offset().saturating_sub(1));
     let is_needed = tombstones.next_offset == tombstones.offset && useful > tombstones.offset;
-    let report = CleanedReplica { group: group.id(), replica: group.replica(), offset };
-    is_needed.then_some((*group.brokers.get(&leader.0)?, report))
+    group.brokers.get(&leader.0).copied().filter(|_| is_needed)
 }

@@ -14,6 +14,8 @@ pub(super) struct DiskPressure {
     space: DiskSpace,
     /// Bytes of batches that may be written before the free space is measured again.
     writable: u64,
+    /// Further bytes that only compaction and repairs may write until then.
+    pub(super) rewritable: u64,
     /// The value of [`Self::is_low`] that [`Self::take_change`] returned last.
     reported_low: bool,
     /// Other brokers that reported a low disk.
@@ -26,6 +28,7 @@ impl DiskPressure {
             me,
             space: DiskSpace::Available,
             writable: u64::MAX,
+            rewritable: 0,
             reported_low: false,
             low_others: BTreeSet::new(),
         }
@@ -101,6 +104,20 @@ impl DiskPressure {
             return false;
         }
         self.space < DiskSpace::Exhausted || message.entries.iter().all(frees_space)
+    }
+
+    /// Returns true if entries may be written again. Compaction writes before it frees, so it has
+    /// space that batches cannot take.
+    pub(super) fn may_rewrite(&self, bytes: u64) -> bool {
+        !self.is_full() && bytes <= self.writable || bytes <= self.rewritable
+    }
+
+    /// Returns true if the disk has space for entries that replace others, and subtracts them.
+    pub(super) fn admit_rewrite(&mut self, bytes: u64) -> bool {
+        if self.admit_bytes(bytes) {
+            return true;
+        }
+        self.rewritable.checked_sub(bytes).map(|rest| self.rewritable = rest).is_some()
     }
 
     /// Returns true if the disk is not full with further batches, and subtracts them from `writable`.

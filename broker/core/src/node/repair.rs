@@ -296,7 +296,7 @@ impl Node {
 
         let bytes = entry_bytes(&entry);
         self.repairs.budget.take(bytes);
-        let is_admitted = id == METADATA_GROUP || self.disk.admit_bytes(bytes);
+        let is_admitted = id == METADATA_GROUP || self.disk.admit_rewrite(bytes);
         self.react_to_disk();
         if !is_admitted {
             self.postpone(id, index, error, false);

@@ -22,6 +22,11 @@ impl Node {
         self.react_to_disk();
     }
 
+    /// Sets the bytes that compaction and repairs may write beyond the limit of [`Self::set_disk`].
+    pub fn set_rewrite_space(&mut self, bytes: u64) {
+        self.disk.rewritable = bytes;
+    }
+
     /// Bytes of entries that were accepted and are not on disk yet.
     fn unwritten_bytes(&self) -> u64 {
         let waiting =

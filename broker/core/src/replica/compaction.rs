@@ -65,19 +65,24 @@ impl Replica {
         Some(PassPlan { only_aborted: true, keys_max: 1, ..plan })
     }
 
-    /// Prepares a pass if the limits allow more than the last one has done.
-    pub(crate) fn plan_pass(&mut self, ops: &mut Vec<WriteOp>) -> Option<PassPlan> {
+    /// Prepares a pass if the limits allow more than the last one has done. The offset up to which
+    /// another replica has cleaned proves a limit that this one may not have received yet.
+    pub(crate) fn plan_pass(
+        &mut self,
+        cleaned_elsewhere: u64,
+        ops: &mut Vec<WriteOp>,
+    ) -> Option<PassPlan> {
         let CompactionLimits { records, tombstones } = self.compaction_limits();
+        let proved = cleaned_elsewhere.min(self.machine().partition()?.stable_offset());
+        let end = records.offset.max(proved).max(self.cleaned_offset());
+
         let first_tombstone = self.applied.cleaned.as_ref().and_then(|c| c.first_tombstone);
-        let is_due = records.offset > self.cleaned_offset()
+        let is_due = end > self.cleaned_offset()
             || first_tombstone.is_some_and(|offset| offset < tombstones.offset);
         if !is_due {
             return None;
         }
-        Some(PassPlan {
-            tombstones_end: tombstones.offset,
-            ..self.plan_until(records.offset, ops)?
-        })
+        Some(PassPlan { tombstones_end: tombstones.offset, ..self.plan_until(end, ops)? })
     }
 
     /// Prepares a pass over the records before `end`. All entries that it reads are applied and in

@@ -9,6 +9,7 @@ use std::hash::RandomState;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use weir_core::compaction::{Pass, PassPlan};
+use weir_core::entry::disk_bytes;
 use weir_core::machine::metadata::state::MetadataState;
 use weir_core::node::Node;
 
@@ -17,6 +18,8 @@ use weir_core::node::Node;
 const PLAN_INTERVAL: Duration = Duration::from_millis(500);
 /// Interval at which the core is asked whether the writes of a step are synced.
 const SYNC_INTERVAL: Duration = Duration::from_millis(5);
+/// Time for which a step waits for space on a full disk, before its pass is given up.
+const SPACE_WAIT: Duration = Duration::from_secs(60);
 /// Limit of the bytes that passes read and write each second.
 const BYTES_PER_SECOND_MAX: u64 = 64 << 20;
 
@@ -68,6 +71,7 @@ async fn run_pass(engine: &Engine, plan: PassPlan) -> Result<(), Error> {
         let counts = step.counts;
         let is_last = step.cleaned.is_some();
         let worked = begun.elapsed();
+        await_space(engine, step.entries.as_deref().map_or(0, disk_bytes)).await?;
         let first_index = engine.driver.update(move |node| node.rewrite(step)).await?;
         // A pass takes at most half of a processor.
         let bytes = counts.read_bytes + counts.written_bytes;
@@ -79,4 +83,14 @@ async fn run_pass(engine: &Engine, plan: PassPlan) -> Result<(), Error> {
         let Some(first_index) = first_index else { return Ok(()) };
         pass.skip_to(first_index);
     }
+}
+
+/// Waits until the garbage of earlier steps is freed, because a new pass would read the log again.
+async fn await_space(engine: &Engine, bytes: u64) -> Result<(), Error> {
+    let deadline = Instant::now() + SPACE_WAIT;
+    let has_space = move |node: &Node| node.has_space_to_rewrite(bytes);
+    while bytes > 0 && Instant::now() < deadline && !engine.driver.inspect(has_space).await? {
+        sleep(PLAN_INTERVAL).await;
+    }
+    Ok(())
 }

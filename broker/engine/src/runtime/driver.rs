@@ -276,6 +276,11 @@ impl Driver {
         self.send([Event::DiskSpace(space, batch_bytes_max, stored_before)]);
     }
 
+    /// See [`Node::set_rewrite_space`].
+    pub fn set_rewrite_space(&self, bytes: u64) {
+        drop(self.update(move |node| node.set_rewrite_space(bytes)));
+    }
+
     /// Reports damaged data that a reader found in a Raft group.
     pub fn report_damage(&self, group: RaftGroupId, error: StoreError) {
         self.send([Event::Damage(group, error)]);

@@ -281,3 +281,18 @@ fn a_pass_begins_again_if_an_entry_that_it_has_cleaned_is_repaired() {
     world.compaction.as_mut().unwrap().idle.clear();
     world.finish();
 }
+
+#[test]
+fn a_full_follower_compacts_all_that_it_has() {
+    let mut world = World::compacted(1, 3, false);
+    world.run(4_000, Faults::None);
+    let at = world.roles().1[0];
+    let host = world.hosts.get_mut(&at).unwrap();
+    (host.low_until, host.low) = (u64::MAX, weir_core::effects::DiskSpace::Full);
+    world.run(8_000, Faults::None);
+
+    let follower = world.group_at(at, world.group()).unwrap();
+    assert!(follower.compaction_limits().records.offset < follower.cleaned_offset());
+    assert_eq!(follower.cleaned_offset(), follower.log().tail().high_watermark());
+    world.finish();
+}

@@ -4,6 +4,7 @@
 use crate::entry::{EntryContext, EntryKind};
 use crate::features::Unsupported;
 use crate::ids::{BrokerId, Incarnation, RaftGroupId, ReplicaId};
+use crate::machine::MachineKind;
 use bytes::Bytes;
 use raft::eraftpb::{ConfState, Entry};
 use thiserror::Error;
@@ -216,6 +217,18 @@ pub struct StoredGroup {
     pub last_index: u64,
 }
 
+impl StoredGroup {
+    /// Drops the states of a partition's checkpoints between the oldest and the newest one. A replica
+    /// reads each from the store when it becomes the oldest.
+    pub fn drop_unused_states(&mut self) {
+        if let [_, middle @ .., newest] = &mut self.checkpoints[..]
+            && MachineKind::read(newest.kind, self.group) == Ok(MachineKind::Partition)
+        {
+            middle.iter_mut().for_each(|checkpoint| checkpoint.state = Bytes::new());
+        }
+    }
+}
+
 /// The end of a batch and its largest record timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchTime {
@@ -254,6 +267,11 @@ impl Fingerprint {
 pub trait Store: Send + Sync + 'static {
     /// Returns all groups.
     fn load(&self) -> Result<Vec<StoredGroup>, StoreError>;
+    /// As [`Self::load`], but may leave out the states that [`StoredGroup::drop_unused_states`]
+    /// drops, so that they are never in memory together.
+    fn load_for_start(&self) -> Result<Vec<StoredGroup>, StoreError> {
+        self.load()
+    }
     /// Returns the stored incarnations, see [`WriteOp::Incarnation`].
     fn incarnations(&self) -> Result<Vec<(BrokerId, Incarnation)>, StoreError>;
     /// Returns the entries `low..high`, in order, without gaps, and with verified checksums. It

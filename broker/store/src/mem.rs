@@ -115,6 +115,12 @@ impl Store for MemStore {
         self.inner().written.store.load()
     }
 
+    fn load_for_start(&self) -> Result<Vec<StoredGroup>, StoreError> {
+        let mut groups = self.load()?;
+        groups.iter_mut().for_each(StoredGroup::drop_unused_states);
+        Ok(groups)
+    }
+
     fn incarnations(&self) -> Result<Vec<(BrokerId, Incarnation)>, StoreError> {
         self.inner().written.store.incarnations()
     }

@@ -452,7 +452,11 @@ impl RocksStore {
 
 impl Store for RocksStore {
     fn load(&self) -> Result<Vec<StoredGroup>, StoreError> {
-        self.load_groups()
+        self.load_groups(|_| ())
+    }
+
+    fn load_for_start(&self) -> Result<Vec<StoredGroup>, StoreError> {
+        self.load_groups(StoredGroup::drop_unused_states)
     }
 
     fn incarnations(&self) -> Result<Vec<(BrokerId, Incarnation)>, StoreError> {

@@ -160,7 +160,7 @@ impl Node {
         seed: u64,
         now: Now,
     ) -> Result<Self, StoreError> {
-        let stored = store.load()?;
+        let stored = store.load_for_start()?;
         let guard = Guard::open(broker, &store.incarnations()?, stored.is_empty(), seed);
         let mut node = Self::without_replicas(broker, store, limits, seed, now, guard);
         let held = stored.iter().filter(|stored| !stored.destroyed).count();

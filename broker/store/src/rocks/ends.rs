@@ -55,7 +55,7 @@ impl RocksStore {
     /// Lowers the commit indexes of groups that lost entries, after the loss was accepted.
     pub(super) fn forget_lost(&self) -> Result<(), StoreError> {
         let mut ops = Vec::new();
-        for stored in self.load()? {
+        for stored in self.load_for_start()? {
             if stored.hard.commit > stored.last_index {
                 let hard = HardState { commit: stored.last_index, ..stored.hard };
                 ops.push(WriteOp::SetHardState { group: stored.group, hard });

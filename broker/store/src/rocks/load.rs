@@ -8,7 +8,11 @@ use weir_core::ids::{RaftGroupId, ReplicaId};
 use weir_core::storage::{HardState, StoreError, StoredGroup};
 
 impl RocksStore {
-    pub(super) fn load_groups(&self) -> Result<Vec<StoredGroup>, StoreError> {
+    /// Passes each group to `reduce` before it reads the next one.
+    pub(super) fn load_groups(
+        &self,
+        reduce: fn(&mut StoredGroup),
+    ) -> Result<Vec<StoredGroup>, StoreError> {
         let mut groups = Vec::new();
         let mut rows: Vec<Row> = Vec::new();
         let mut current = None;
@@ -17,7 +21,7 @@ impl RocksStore {
             let group = keys::u64_at(&key, 0);
             if current != group {
                 if let Some(done) = current {
-                    groups.push(self.load_group(done, &rows)?);
+                    reduce(groups.push_mut(self.load_group(done, &rows)?));
                 }
                 rows.clear();
                 current = group;
@@ -25,7 +29,7 @@ impl RocksStore {
             rows.push((key, value));
         }
         if let Some(done) = current {
-            groups.push(self.load_group(done, &rows)?);
+            reduce(groups.push_mut(self.load_group(done, &rows)?));
         }
         Ok(groups)
     }

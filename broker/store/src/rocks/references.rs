@@ -88,7 +88,7 @@ impl RocksStore {
             return Ok(());
         }
         if self.payloads.next_file() > 1 {
-            let groups = self.load()?;
+            let groups = self.load_for_start()?;
             let mut batch = WriteBatch::default();
             for stored in &groups {
                 self.put_references(&mut batch, &self.missing_references(stored)?);

@@ -68,6 +68,10 @@ table! {
         pub publish_seconds: Histogram = "weir_publish_seconds",
         /// Histogram of the time to write and sync one group commit
         pub sync_seconds: Histogram = "weir_sync_seconds",
+        /// Time for which a thread has run the core. At a rate of 1, the core limits the broker
+        pub(crate) core_busy: prometheus::CounterVec = "weir_core_busy_seconds_total" ["shard"],
+        /// Time for which the disk thread has written and synced. At a rate of 1, rounds grow
+        pub(crate) disk_busy: prometheus::CounterVec = "weir_disk_busy_seconds_total" ["shard"],
         /// Requests refused
         pub rejected: IntCounterVec = "weir_rejected_total" ["reason"]
             with Vec::from_iter(ErrorKind::ALL.iter().map(|kind| kind.reason())),

@@ -376,6 +376,8 @@ impl Driver {
     }
 }
 
+/// Label of the only core and disk thread in their metrics.
+const SHARD: [&str; 1] = ["0"];
 /// Limit of events handled in one turn.
 const TURN_EVENTS_MAX: usize = 4_096;
 /// Limit of a round that is written inline, in bytes.
@@ -402,6 +404,7 @@ struct CoreLoop {
     store: Arc<dyn Store>,
     view: Arc<BrokerView>,
     metrics: Arc<Metrics>,
+    busy_seconds: prometheus::Counter,
     peers: Box<dyn PeerSender>,
     disk: Disk,
     waiting: HashMap<Ticket, PendingRequest>,
@@ -452,8 +455,19 @@ fn install(
     let disk = Disk { rounds, reads, handed: 0, synced: 0 };
     let peers = Box::new(peers);
     let waiting = HashMap::new();
-    let core =
-        CoreLoop { node, store, view, metrics, peers, disk, waiting, last_ticket: 0, stop: None };
+    let busy_seconds = metrics.core_busy.with_label_values(&SHARD);
+    let core = CoreLoop {
+        node,
+        store,
+        view,
+        metrics,
+        busy_seconds,
+        peers,
+        disk,
+        waiting,
+        last_ticket: 0,
+        stop: None,
+    };
     *driver.0.core.lock().unwrap_or_else(PoisonError::into_inner) = Some(core);
     (to_write, to_read)
 }
@@ -490,6 +504,7 @@ impl CoreLoop {
             return driver.wake();
         }
         let _end = EndOnPanic("the core");
+        let begun = Instant::now();
         let now = self.view.now();
         self.node.set_now(now);
         for _ in 0..TURN_EVENTS_MAX {
@@ -512,6 +527,7 @@ impl CoreLoop {
         while self.execute_effects() {}
         self.view.stalled_ms.store(self.node.stalled_for_ms(), Ordering::Relaxed);
         self.view.clock_correction_ms.store(self.node.clock_correction_ms(), Ordering::Relaxed);
+        self.busy_seconds.inc_by(begun.elapsed().as_secs_f64());
     }
 
     /// Writes checkpoints, then ends the disk threads.
@@ -808,6 +824,7 @@ fn write(
         }
         metrics.sync_seconds.observe(started.elapsed());
     }
+    metrics.disk_busy.with_label_values(&SHARD).inc_by(started.elapsed().as_secs_f64());
     driver.send([Event::Synced(last)]);
 }
 

@@ -196,6 +196,11 @@ impl World {
         (host.low_until, host.low) = (u64::MAX, DiskSpace::Low);
     }
 
+    /// Gives a broker's disk a size, in bytes of log.
+    pub fn resize_disk(&mut self, at: BrokerId, bytes: u64) {
+        self.hosts.get_mut(&at).expect("a host").capacity = Some(bytes);
+    }
+
     /// Suspends a broker's process for `ms`.
     pub fn pause(&mut self, at: BrokerId, ms: u64) {
         self.hosts.get_mut(&at).expect("a host").paused_until = self.now + ms;

@@ -40,6 +40,8 @@ pub(crate) struct Host {
     /// The disk reports `low` until then.
     pub(crate) low_until: u64,
     pub(crate) low: DiskSpace,
+    /// Bytes of log at which the disk is full, if it has a size.
+    pub(crate) capacity: Option<u64>,
     /// An older copy of the disk, and the time at which it was made.
     pub(crate) copy: Option<(u64, Arc<MemStore>)>,
     /// The next sync fails.
@@ -68,11 +70,24 @@ impl Host {
             full_until: 0,
             low_until: 0,
             low: DiskSpace::Low,
+            capacity: None,
             copy: None,
             failing: false,
             drift,
             wall_off: 0,
             supports: LEVEL_MAX,
+        }
+    }
+
+    /// The state of the disk at the simulated time `now`. Its last tenth is the reserve.
+    pub(crate) fn disk_space(&self, now: u64) -> DiskSpace {
+        let tenths =
+            self.capacity.zip(self.node.as_ref()).map(|(all, node)| 10 * node.kept_bytes() / all);
+        match tenths {
+            _ if self.low_until > now => self.low,
+            Some(10..) => DiskSpace::Full,
+            Some(9) => DiskSpace::Low,
+            _ => DiskSpace::Available,
         }
     }
 

@@ -39,8 +39,8 @@ mod versions;
 
 use bytes::Bytes;
 use host::{GONE, Host};
-pub use state::Faults;
 use state::{Allocator, Asked, Cleaners, Consumers, Joining, Policies, Producer, Weather};
+pub use state::{Faults, Work};
 use std::collections::{BTreeMap, BTreeSet};
 use weir_checker::History;
 use weir_core::effects::{Alarm, Damage, DiskSpace, Fetch, PeerMessage, Reply};
@@ -146,6 +146,8 @@ pub struct World {
     pub read_ms: u64,
     /// Whether brokers find damaged entries that nobody reads.
     pub scrubs: bool,
+    /// What all brokers have done since a test has last taken this.
+    pub work: Work,
     /// Number of faults of each kind.
     pub faults: BTreeMap<&'static str, u64>,
     /// Hash of everything that happened.
@@ -251,6 +253,19 @@ impl World {
         Self::of(seed, meta, small_limits())
     }
 
+    /// Creates a cluster whose brokers are in the racks a, b and c in turn. Beside the topic of the
+    /// clients, it has an idle one with this many partitions.
+    pub fn large(seed: u64, brokers: u64, partitions: u32) -> Self {
+        let mut meta = first_state(brokers, 3, TopicSpec::default(), LEVEL_MAX);
+        for (id, rack) in (1..=brokers).zip(["a", "b", "c"].iter().cycle()) {
+            meta.brokers[&id].rack = rack.to_string();
+        }
+
+        let spec = TopicSpec { partitions, replicas: 3, ..Default::default() };
+        meta.apply(&placed(&meta, "default/idle", spec).into()).expect("a right topic");
+        Self::of(seed, meta, small_limits())
+    }
+
     /// Creates a cluster with the given topic, replicated to all brokers, and the given limits.
     pub fn with(seed: u64, brokers: u64, topic: TopicSpec, limits: Limits) -> Self {
         Self::of(seed, first_state(brokers, brokers as u32, topic, LEVEL_MAX), limits)
@@ -299,6 +314,7 @@ impl World {
             newer: Vec::new(),
             read_ms: 20,
             scrubs: true,
+            work: Work::default(),
             faults: BTreeMap::new(),
             trace: 0,
         };
@@ -382,7 +398,7 @@ impl World {
         self.run_disk(id);
         let Some(host) = self.hosts.get_mut(&id) else { return };
         let now = host.time(self.now);
-        let disk = if host.low_until > self.now { host.low } else { DiskSpace::Available };
+        let disk = host.disk_space(self.now);
         if let Some(node) = host.node.as_mut() {
             node.set_disk(disk, u64::MAX, node.stored_bytes());
             node.set_rewrite_space(if disk < DiskSpace::Spent { u64::MAX } else { 0 });
@@ -458,6 +474,7 @@ impl World {
             let due = before.max(self.now + self.dice.roll(pace));
             host.disk.push_back((round.id, due, round.sync));
             self.note(&[id.0, round.id, round.ops.len() as u64, round.sync.into()]);
+            self.work.rounds += 1;
             self.check_checkpoints(id, &round.ops);
             self.check_not_in_memory(id, &round.ops);
         }

@@ -61,6 +61,12 @@ impl World {
                 continue;
             }
             for message in &messages {
+                match message {
+                    PeerMessage::Raft(e) if e.group != METADATA_GROUP => {
+                        self.work.partition_messages += 1
+                    }
+                    _ => self.work.other_messages += 1,
+                }
                 let PeerMessage::Raft(Envelope { group, message: m }) = message else { continue };
                 self.note(&[
                     to.0,

@@ -211,3 +211,14 @@ pub(crate) struct Joining {
     /// The broker that it replaces.
     pub old: Option<BrokerId>,
 }
+
+/// Counts of the work of brokers.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Work {
+    /// Rounds that were written.
+    pub rounds: u64,
+    /// Raft messages of partitions that were received.
+    pub partition_messages: u64,
+    /// All other messages that were received.
+    pub other_messages: u64,
+}

@@ -40,7 +40,7 @@ impl Clocks {
     }
 
     /// Offset of a broker's clock from this one, ms.
-    fn offset_ms(&self, broker: BrokerId) -> Option<i64> {
+    pub(super) fn offset_ms(&self, broker: BrokerId) -> Option<i64> {
         self.samples.get(&broker)?.iter().copied().max()
     }
 

@@ -64,8 +64,12 @@ impl Node {
     }
 
     fn compare_clocks(&mut self, with: BrokerId, log_ms: u64) {
+        let is_new = self.clocks.offset_ms(with).is_none();
         self.clocks.add_sample(with, log_ms, self.now.log_ms);
-        self.find_skew();
+        // Known clocks are compared on a timer, because a comparison visits all brokers.
+        if is_new {
+            self.find_skew();
+        }
     }
 
     fn answer_query(&mut self, from: BrokerId, query: IncarnationQuery) {

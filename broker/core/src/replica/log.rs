@@ -4,7 +4,7 @@
 use crate::entry::entry_bytes;
 use crate::ids::RaftGroupId;
 use crate::replica::tail::Tail;
-use crate::storage::{Checkpoint, HardState, Store, StoreError};
+use crate::storage::{Checkpoint, Fingerprint, HardState, Store, StoreError};
 use raft::eraftpb::{ConfState, Entry, HardState as RaftHardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Result as RaftResult, Storage, StorageError};
 use std::cell::RefCell;
@@ -117,6 +117,8 @@ impl GroupLog {
         let newest = checkpoints.last();
         let tail = Arc::new(Tail::default());
         tail.reset(newest.map_or(0, |c| c.index) + 1, newest.map_or(0, |c| c.next_offset));
+        // Raft panics if it cannot read the term of its last entry, which may be damaged.
+        tail.set_term_before(newest.map(|c| c.term));
         tail.set_high_watermark(newest.map_or(0, |c| c.next_offset));
         tail.set_start_offset(checkpoints.first().map_or(0, |c| c.next_offset));
         Self {
@@ -352,10 +354,10 @@ impl Storage for GroupLog {
                 if let Some(term) = self.fetching.borrow().term(index) {
                     return Ok(term);
                 }
-                match self.store.entries(self.group, index, index + 1, 0) {
-                    Ok(entries) => {
-                        self.fetching.borrow_mut().terms.insert(index, entries[0].term);
-                        Ok(entries[0].term)
+                match self.store.fingerprint(self.group, index) {
+                    Ok(Fingerprint { term, .. }) => {
+                        self.fetching.borrow_mut().terms.insert(index, term);
+                        Ok(term)
                     }
                     Err(error) => {
                         *self.failed.borrow_mut() = Some(error);

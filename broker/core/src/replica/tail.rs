@@ -117,6 +117,11 @@ impl Tail {
         *self.write() = Inner { first: next, end_offset, ..Default::default() };
     }
 
+    /// Sets the term of the entry before the first one.
+    pub(crate) fn set_term_before(&self, term: Option<u64>) {
+        self.write().term_before = term;
+    }
+
     /// Returns true unless the repair of this entry, or of an earlier one, has failed.
     pub fn expects_repair(&self, index: u64) -> bool {
         !(1..=index).contains(&self.first_unrepaired.load(Ordering::Relaxed))

@@ -324,3 +324,17 @@ fn a_reader_gets_the_batches_before_a_damaged_one() {
     assert_eq!(read(0).unwrap().len(), 2);
     assert!(read(2).unwrap_err().to_string().ends_with("the next batch begins at offset 3"));
 }
+
+#[test]
+fn a_start_after_an_orderly_stop_does_not_need_the_last_entry() {
+    let mut node = alone(false);
+    node.produce(1, 1, b"value");
+    node.settle();
+    node.checkpoint_all();
+    node.settle();
+    node.store.damage(node.partition, node.replica().last_index(), Part::Row);
+
+    node.restart(at(1_000));
+    node.settle();
+    assert!(node.replica().serves());
+}

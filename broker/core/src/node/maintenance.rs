@@ -267,8 +267,7 @@ impl Node {
         let is_reached = !resigns
             && !self.resigning
             && is_current
-            && step_membership(group, &assignment, may_delete)
-            && may_delete;
+            && step_membership(group, &assignment, may_delete);
         if is_reached {
             let after_ms = self.limits.balance_after_ms;
             balance(group, &assignment, &avoided, self.now.mono_ms, after_ms);
@@ -278,7 +277,7 @@ impl Node {
         }
         self.lift_seal(id);
         self.reconcile_cursors(id, TopicId(assignment.topic));
-        if is_reached && !assignment.is_settled() && self.membership_is_on_disk(id) {
+        if is_reached && !assignment.is_settled() && self.membership_is_on_disk(id, &assignment) {
             let epoch = assignment.epoch;
             self.controller.settled(id, epoch);
             self.out.announce.push(LeaderAnnouncement {
@@ -297,7 +296,8 @@ impl Node {
 
     /// Returns false while a leaving replica may have the last good copy of an entry. A replica
     /// that moves is deleted after a new one has received every entry. Without such a new one, or
-    /// if it takes the place of the old one, the leader has to read its log first.
+    /// if it takes the place of the old one, the leader has to read its log first. In any case, it
+    /// first repairs the damage that it knows.
     fn may_delete_replicas(&mut self, id: RaftGroupId, assignment: &Assignment) -> bool {
         let group = self.groups.get(&id).filter(|_| !assignment.leaving.is_empty());
         let Some(group) = group else { return true };
@@ -306,7 +306,10 @@ impl Node {
             && assignment.replica_on(self.broker).is_some()
             && !assignment.replicas.iter().any(|replica| assignment.is_joining(replica));
         let is_uncopied = shrinks || succession(group, assignment).is_pending();
-        !is_uncopied || self.verify_log(id, assignment.epoch)
+        if is_uncopied {
+            self.verify_log(id, assignment.epoch);
+        }
+        !self.repairs.worklists.contains_key(&id)
     }
 
     fn begin_quiescence(&mut self, id: RaftGroupId) {
@@ -316,10 +319,13 @@ impl Node {
         }
     }
 
-    fn membership_is_on_disk(&mut self, id: RaftGroupId) -> bool {
+    fn membership_is_on_disk(&mut self, id: RaftGroupId, assignment: &Assignment) -> bool {
         let log_ms = self.now.log_ms;
         let Some(group) = self.groups.get_mut(&id) else { return false };
-        let is_on_disk = group.membership_is_on_disk(log_ms);
+        // A new replica counts as caught up while it still lacks a few entries.
+        let is_copy = group.profile().has_readers && !assignment.leaving.is_empty();
+        let copies = assignment.replicas.iter().filter(|r| is_copy && assignment.is_joining(r));
+        let is_on_disk = group.membership_is_on_disk(copies.map(|replica| replica.id), log_ms);
         if group.has_work() {
             self.dirty.insert(id);
         }

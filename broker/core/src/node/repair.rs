@@ -52,15 +52,13 @@ impl Node {
         }
     }
 
-    /// Returns true once the leader here has read its whole log, and has repaired all damage. The
-    /// first call in a term and an `epoch` of the assignment begins that.
-    pub(super) fn verify_log(&mut self, id: RaftGroupId, epoch: u64) -> bool {
-        let Some(leader) = self.groups.get(&id) else { return false };
+    /// Makes the leader here read its whole log, once in each term and `epoch` of the assignment.
+    pub(super) fn verify_log(&mut self, id: RaftGroupId, epoch: u64) {
+        let Some(leader) = self.groups.get(&id) else { return };
         let occasion = (leader.term(), epoch);
         if self.repairs.verified.insert(id, occasion) != Some(occasion) {
             self.repairs.worklists.entry(id).or_default().add(leader.stored_indexes());
         }
-        !self.repairs.worklists.contains_key(&id)
     }
 
     /// Passes over lenders that do not answer, and begins the attempts that are due.

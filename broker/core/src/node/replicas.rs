@@ -2,6 +2,7 @@
 //! created and removed; those that no repair helps are replaced.
 
 use crate::effects::Damage;
+use crate::features::LEVEL_SAFEGUARDS;
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId, TopicId};
 use crate::machine::Machine;
 use crate::machine::metadata::state::{Assignment, MetadataState};
@@ -152,8 +153,9 @@ impl Node {
     /// calls the successor, see [`crate::replica::succession`].
     pub(super) fn request_successor(&mut self, id: RaftGroupId, error: StoreError) {
         let Some(replica) = self.held_replica(id) else { return };
-        // One of two voters is never spared.
-        if self.groups.get(&id).is_some_and(|group| group.conf().voters.len() < 3) {
+        // One of two voters is never spared, and a leader of an earlier version checks nothing.
+        let is_unchecked = self.meta.feature_level() < LEVEL_SAFEGUARDS;
+        if self.groups.get(&id).is_some_and(|group| is_unchecked || group.conf().voters.len() < 3) {
             self.report(id, Damage::KeptInService(error));
         } else if self.repairs.to_replace.insert(id, replica).is_none() {
             self.out.damage.push(Damage::Quarantined(error));

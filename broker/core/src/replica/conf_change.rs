@@ -80,7 +80,12 @@ impl Replica {
     /// Returns true if a majority of the voters has persisted the current membership. To learn
     /// that, the leader proposes an empty control record after each change. Otherwise, if this
     /// leader's disk were lost, the others would need the votes of replicas that it has removed.
-    pub(crate) fn membership_is_on_disk(&mut self, now_ms: u64) -> bool {
+    /// The replicas `required` must have it in any case.
+    pub(crate) fn membership_is_on_disk(
+        &mut self,
+        mut required: impl Iterator<Item = u64>,
+        now_ms: u64,
+    ) -> bool {
         let Some(lead) = self.current_lead() else { return false };
         let barrier = lead.membership_barrier;
         if barrier <= self.applied.conf_index {
@@ -92,5 +97,6 @@ impl Replica {
         }
         let has = |id: &&u64| self.raft.raft.prs().get(**id).is_some_and(|p| p.matched >= barrier);
         self.conf().voters.iter().filter(has).count() > self.conf().voters.len() / 2
+            && required.all(|id| has(&&id))
     }
 }

@@ -18,10 +18,10 @@ impl Succession<'_> {
         self.assignment.replicas.iter().any(|new| self.predecessors(new).next().is_some())
     }
 
-    /// The next step to the assigned membership. `is_verified` means that the leader has read its
-    /// whole log.
+    /// The next step to the assigned membership. `is_verified` means that the leader needs no entry
+    /// of a leaving replica. Until then these stay members, whose copies always fit.
     pub(crate) fn next_step(&self, is_verified: bool, caught_up: impl Fn(u64) -> bool) -> Step {
-        if self.is_pending() && !is_verified && self.conf.voters_outgoing.is_empty() {
+        if !is_verified && self.conf.voters_outgoing.is_empty() {
             return Step::Wait;
         }
 

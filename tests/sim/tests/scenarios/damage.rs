@@ -102,6 +102,35 @@ fn fewer_replicas_keep_an_entry_that_only_a_leaving_one_could_read() {
 }
 
 #[test]
+fn a_move_keeps_the_replica_that_has_the_last_good_copy_of_a_recent_entry() {
+    for seed in 0..5 {
+        let mut world = World::new(seed, 4, 3);
+        world.scrubs = false;
+        world.run(3_000, Faults::None);
+        world.lull(u64::MAX / 2);
+        world.run(1_000, Faults::None);
+        let holders =
+            Vec::from_iter(world.brokers().into_iter().filter(|at| world.replica(*at).is_some()));
+
+        // Before the newest checkpoints, so that no broker has the entry in memory after its start.
+        let newest = |at: &BrokerId| world.stored(*at).checkpoints.last().unwrap().index;
+        let index = holders.iter().map(newest).min().unwrap() - 1;
+        world.stop(holders[0], u64::MAX);
+        for at in &holders[1..] {
+            world.crash(*at);
+            world.damage(*at, index, Part::Payload);
+        }
+        world.run(12_000, Faults::None);
+        world.drain(holders[0]);
+        world.run(10_000, Faults::None);
+
+        assert!(!world.metadata().unwrap().groups[&world.group().0].is_settled(), "seed {seed}");
+        world.scrubs = true;
+        world.finish();
+    }
+}
+
+#[test]
 fn a_replica_that_the_majority_needs_is_not_replaced() {
     for seed in 0..10 {
         let mut world = healthy(seed, 3_000);

@@ -82,9 +82,14 @@ impl Planner<'_> {
     }
 
     /// A move that waits for a broker copies nothing, so it does not keep others from beginning.
+    /// Nor does a group that only loses replicas, which may wait for a repair.
     fn is_moving(&self, group: &Assignment) -> bool {
         let is_stalled = |broker: u64| self.outages.affects(broker) || is_lost(self.meta, broker);
+        let only_shrinks = group.joining_from > 0
+            && !group.leaving.is_empty()
+            && !group.replicas.iter().any(|r| group.is_joining(r));
         !group.is_settled()
+            && !only_shrinks
             && self.has_majority(group)
             && !group.replicas.iter().any(|r| group.is_joining(r) && is_stalled(r.broker))
     }

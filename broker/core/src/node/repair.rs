@@ -329,7 +329,7 @@ impl Node {
             group.checkpoint(&mut self.ops);
         }
 
-        if list.is_hopeless() {
+        if list.is_hopeless(self.groups.contains_key(&id)) {
             self.request_successor(id, error);
         } else if is_first && self.groups.contains_key(&id) {
             self.out.damage.push(Damage::KeptInService(error));

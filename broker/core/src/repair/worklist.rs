@@ -10,9 +10,10 @@ const CHECKED_MAX: u64 = 4_096;
 const PAUSE_TICKS: u64 = 10;
 /// How often that pause doubles.
 const DOUBLINGS_MAX: u32 = 5;
-/// Turns in which only a new replica would have helped, after which the replica is replaced. A
-/// lender may need the first ones to repair or compact its own copy.
-const HOPELESS_TURNS: u32 = 3;
+/// Turns in which only a new replica would have helped, after which one that cannot start is replaced.
+const CLOSED_TURNS_MAX: u32 = 3;
+/// The same for a replica in service, whose lenders may need these four minutes to compact.
+const OPEN_TURNS_MAX: u32 = 20;
 
 /// Entries by their indexes.
 #[derive(Default)]
@@ -106,8 +107,9 @@ impl Worklist {
     }
 
     /// Returns true if the replica should be replaced.
-    pub(crate) fn is_hopeless(&self) -> bool {
-        self.hopeless_turns >= HOPELESS_TURNS && !self.failed.is_empty()
+    pub(crate) fn is_hopeless(&self, is_open: bool) -> bool {
+        self.is_turn_hopeless
+            && self.hopeless_turns >= if is_open { OPEN_TURNS_MAX } else { CLOSED_TURNS_MAX }
     }
 }
 

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-/// A read that fails again after this time has met a bad sector.
+/// A read that fails again after this time, and within six times as long, has met a bad sector.
 const LASTING: Duration = Duration::from_secs(10);
 /// Failed reads that are remembered.
 const READS_MAX: usize = 64;
@@ -21,8 +21,8 @@ pub(super) struct FailedReads(HashMap<String, Instant>);
 impl FailedReads {
     /// Records a failure. Returns true if the same read has failed long enough before.
     pub(super) fn is_lasting(&mut self, what: &str, now: Instant) -> bool {
+        self.0.retain(|_, first| now - *first < 6 * LASTING);
         if self.0.len() == READS_MAX && !self.0.contains_key(what) {
-            self.0.retain(|_, first| now - *first < 6 * LASTING);
             return false;
         }
         now - *self.0.entry(what.to_owned()).or_insert(now) >= LASTING
@@ -37,9 +37,9 @@ mod tests {
     fn only_the_same_read_that_fails_again_later_has_met_a_bad_sector() {
         let begun = Instant::now();
         let mut reads = FailedReads::default();
-        let failures = [("a", 0), ("a", 1), ("b", 20), ("a", 20)];
+        let failures = [("a", 0), ("a", 1), ("b", 20), ("a", 20), ("b", 99)];
         let lasting =
             failures.map(|(read, s)| reads.is_lasting(read, begun + Duration::from_secs(s)));
-        assert_eq!(lasting, [false, false, false, true]);
+        assert_eq!(lasting, [false, false, false, true, false]);
     }
 }

@@ -92,7 +92,8 @@ impl Node {
         let list = self.repairs.worklists.get_mut(&id)?;
         list.keep_within(&log.indexes);
         if let Some(group) = self.groups.get(&id) {
-            group.log().tail().set_first_unrepaired(list.failed().min());
+            let first = list.failed().min().filter(|_| list.has_lasting_failure);
+            group.log().tail().set_first_unrepaired(first);
         }
 
         // The older entries of a closed replica wait, since its state decides which copies fit.
@@ -319,7 +320,8 @@ impl Node {
         needs_new_replica: bool,
     ) -> Option<()> {
         let list = self.repairs.worklists.get_mut(&id)?;
-        let is_first = list.failed().is_empty();
+        let is_first = list.failed().contains(index) && !list.has_lasting_failure;
+        list.has_lasting_failure |= is_first;
         list.fail(index, needs_new_replica);
 
         // With a later checkpoint, a start does not need the entry, and retention can remove it.

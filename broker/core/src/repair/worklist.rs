@@ -30,6 +30,8 @@ pub(crate) struct Worklist {
     /// Whether a new replica would have helped in this turn.
     is_turn_hopeless: bool,
     hopeless_turns: u32,
+    /// Whether a repair has failed twice. The first failure is often due to a lender that starts.
+    pub(crate) has_lasting_failure: bool,
     /// The last round that has a repaired entry.
     pub(crate) last_round: u64,
 }

@@ -149,7 +149,9 @@ impl Groups {
             | GroupRequest::Commit(..)
             | GroupRequest::CommitPending(..) => Action::Consume,
             GroupRequest::Read | GroupRequest::Describe => Action::Describe,
-            GroupRequest::Delete | GroupRequest::DeleteOffsets(_) => Action::Seek,
+            GroupRequest::Delete | GroupRequest::DeleteOffsets(_) | GroupRequest::Restore(_) => {
+                Action::Seek
+            }
         };
         self.authorize(session, action, group)?;
         let mut act = self.act_of(session, group, &request);
@@ -273,7 +275,15 @@ impl Groups {
             }
         }
         let caller = Caller { generation: -1, ..Default::default() };
-        let commit = GroupRequest::Commit(caller, offsets.into_values().collect());
+        let offsets = Vec::from_iter(offsets.into_values());
+        let is_staged = |offset: &Offset| {
+            let meta = self.engine.view.metadata();
+            meta.topic(TopicId(offset.topic)).is_some_and(|topic| topic.staged.is_some())
+        };
+        let commit = match !offsets.is_empty() && offsets.iter().all(is_staged) {
+            true => GroupRequest::Restore(offsets),
+            false => GroupRequest::Commit(caller, offsets),
+        };
         let resource = format!("{} to {topics:?}", group.0);
         let act = self.engine.metrics.audit.act(session, "ResetGroup", &resource);
         let committed = async {

@@ -185,6 +185,10 @@ impl Coordinator {
             GroupRequest::CommitPending(by, offsets, producer) => {
                 self.commit_pending(name, &by, offsets, producer, now, out).map(done)
             }
+            GroupRequest::Restore(offsets) => self.fitting(name, offsets, now).map(|offsets| {
+                self.record(name, Change::Commit(Offsets { offsets }), out);
+                Some(GroupAnswer::Done)
+            }),
             GroupRequest::Read => Ok(Some(GroupAnswer::Stored(self.state.group(name).cloned()))),
             GroupRequest::Describe => self.describe(name).map(Some),
             GroupRequest::Delete => self.delete(name, out).map(done),

@@ -159,12 +159,15 @@ pub enum GroupRequest {
     Delete,
     /// Removes offsets. Is answered with [`GroupAnswer::Each`], by topic.
     DeleteOffsets(Vec<NamedPartitions>),
+    /// Sets offsets in the staged topics of a restore. No member reads those, so members may exist.
+    Restore(Vec<Offset>),
 }
 
 impl GroupRequest {
     /// Returns true if the request may add to the replicated state, which has this group.
     pub(crate) fn needs_space(&self, group: Option<&Group>) -> bool {
         matches!(self, Self::Join(_) | Self::Sync(_) | Self::Commit(..) | Self::CommitPending(..))
+            || matches!(self, Self::Restore(_))
             || matches!(self, Self::Beat(beat) if beat.needs_space(group))
     }
 }

@@ -46,7 +46,11 @@ impl GroupRequest {
                 caller.principal = principal;
             }
             Self::Leave(all) => all.iter_mut().for_each(|caller| caller.principal = principal),
-            Self::Read | Self::Describe | Self::Delete | Self::DeleteOffsets(_) => {}
+            Self::Read
+            | Self::Describe
+            | Self::Delete
+            | Self::DeleteOffsets(_)
+            | Self::Restore(_) => {}
         }
     }
 }
@@ -76,6 +80,7 @@ impl Members<'_> {
             GroupRequest::Read
             | GroupRequest::Describe
             | GroupRequest::Delete
+            | GroupRequest::Restore(_)
             | GroupRequest::DeleteOffsets(_) => false,
         }
     }

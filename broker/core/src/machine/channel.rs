@@ -57,6 +57,13 @@ pub struct Step {
     /// The batch to append, without a producer.
     #[prost(bytes = "bytes", tag = "8")]
     pub batch: Bytes,
+    /// Log time of the decision of an `Append` or an `End`, set when the step is sent; feature
+    /// level 11. Only backups read it.
+    #[prost(uint64, tag = "9")]
+    pub decided_ms: u64,
+    /// The real number of an `End` that has overtaken a batch; set only with `decided_ms`.
+    #[prost(uint64, tag = "10")]
+    pub overtaking_number: u64,
 }
 
 /// Content of a [`ChannelMessage`].

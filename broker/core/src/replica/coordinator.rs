@@ -113,7 +113,11 @@ impl Replica {
         let Some(state) = self.machine().coordinator() else { return };
         let committed = state.transactions.last_number();
         let Some(coordinator) = self.started() else { return };
-        for due in coordinator.transactions.due_messages(committed) {
+        for mut due in coordinator.transactions.due_messages(committed) {
+            if let Some(state) = self.machine().coordinator() {
+                let steps = due.steps.iter_mut().chain(&mut due.later_ends);
+                steps.for_each(|step| state.transactions.date(step));
+            }
             self.outbox.events.extend(due.is_repeated.then_some(TransactionEvent::Retried));
             let content =
                 Some(Content::Steps(Steps { steps: due.steps, later_ends: due.later_ends }));

@@ -22,6 +22,7 @@ mod checkpoint;
 mod compaction;
 mod conf_change;
 mod coordinator;
+pub mod decisions;
 pub mod deliveries;
 mod election;
 mod leader;

@@ -12,6 +12,7 @@ use crate::machine::channel::{
 use crate::machine::coordinator::transactions::requests::TransactionEvent;
 use crate::machine::partition::cursor::Cursors;
 use crate::replica::Replica;
+use crate::replica::decisions::with_decision_time;
 use crate::replica::leader_state::Waiter;
 use std::collections::BTreeSet;
 
@@ -25,12 +26,16 @@ impl Replica {
     pub(crate) fn take_steps(
         &mut self,
         source: u32,
-        Steps { steps, later_ends }: Steps,
+        Steps { mut steps, mut later_ends }: Steps,
         pressure: Pressure,
         has_space: bool,
         level: FeatureLevel,
         now_ms: u64,
     ) -> usize {
+        if level < LEVEL_SAFEGUARDS {
+            steps.iter_mut().chain(&mut later_ends).for_each(|step| step.decided_ms = 0);
+        }
+
         let taken = |replica: &Self| {
             Some(replica.current_lead()?.partition.as_ref()?.transactions.taken.last(source))
         };
@@ -76,7 +81,8 @@ impl Replica {
             if !applied.is_some_and(|state| state.transactions.is_ended_by(source, &step)) {
                 continue;
             }
-            let step = Step { number, ..step };
+            let overtaking_number = if step.decided_ms > 0 { step.number } else { 0 };
+            let step = Step { number, overtaking_number, ..step };
             if self.propose_step(TakenStep { source, step }, level, now_ms).is_err() {
                 return;
             }
@@ -117,6 +123,7 @@ impl Replica {
         let lead = self.current_lead().ok_or(Refusal::NotLeader)?;
         let context = lead.context(EntryKind::Batch, records, now_ms);
         let mut data = with_producer(&step.batch, ProducerStamp::of_step(source, step.number));
+        data = with_decision_time(data, step.decided_ms, context.append_time_ms);
         if self.sets_append_time {
             data = with_append_time(&data, context.append_time_ms);
         }

@@ -134,14 +134,14 @@ impl Transactions {
     }
 
     /// Waits until every transaction that is decided now has taken effect in all its participants.
-    /// The caller must be an administrator.
-    pub async fn flush(&self) -> Result<(), Error> {
+    /// The caller must be an administrator. Returns the last step of each coordinator.
+    pub async fn flush(&self) -> Result<Vec<u64>, Error> {
         let meta = self.engine.view.metadata();
         let coordinators =
             meta.coordinators().filter(|_| meta.feature_level() >= LEVEL_TRANSACTIONS);
         let flush = |id| self.send(Errand::new(id, String::new(), TransactionCall::Flush(())));
         let all = Vec::from_iter(coordinators.map(flush));
-        try_join_all(all).await.map(drop)
+        Ok(try_join_all(all).await?.iter().map(|answer| answer.last_step).collect())
     }
 
     /// Aborts the open transaction of a Kafka producer, as its deadline would.

@@ -130,7 +130,9 @@ impl TransactionLeader {
             TransactionCall::TakeChecks(()) => Ok(with(self.take_checks(name))),
             TransactionCall::Read(()) => self.read(name).map(|one| with(vec![one])),
             TransactionCall::List(list) => Ok(with(self.list(name, &list))),
-            TransactionCall::Flush(()) => Ok(done(())),
+            TransactionCall::Flush(()) => {
+                Ok(TransactionAnswer { last_step: self.table.last_number, ..Default::default() })
+            }
         };
         let upto = self.table.last_number;
         match outcome {

@@ -263,6 +263,9 @@ pub struct TransactionAnswer {
     /// Transactions.
     #[prost(message, repeated, tag = "3")]
     pub summaries: Vec<TransactionSummary>,
+    /// Number of the last step that a flush has awaited.
+    #[prost(uint64, tag = "4")]
+    pub last_step: u64,
 }
 
 /// Answer to a [`TransactionCall`].

@@ -77,6 +77,16 @@ impl TransactionTable {
         self.last_number
     }
 
+    /// Sets [`Step::decided_ms`]. Only the applied table has the same times at every leader.
+    pub(crate) fn date(&self, step: &mut Step) {
+        if matches!(step.kind(), StepKind::Append | StepKind::End)
+            && let Some(channel) = self.channels.get(&step.target)
+            && let Ok(at) = channel.binary_search_by_key(&step.number, |queued| queued.step.number)
+        {
+            step.decided_ms = channel[at].since_ms;
+        }
+    }
+
     /// Returns the head with a name.
     pub fn head(&self, name: &str) -> Option<&Head> {
         self.by_name.get(name).map(|transaction| &transaction.head)

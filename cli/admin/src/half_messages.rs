@@ -9,7 +9,8 @@ use weir_proto::{levels, v1};
 /// Time for which a search may delay the command that warns of its result.
 const SEARCH_WITHIN: Duration = Duration::from_secs(3);
 
-async fn undecided(client: &Client) -> Result<Vec<v1::TransactionStatus>, Error> {
+/// Lists the open and the parked ones of all namespaces.
+pub async fn undecided(client: &Client) -> Result<Vec<v1::TransactionStatus>, Error> {
     if client.cluster().metadata.feature_level < levels::TRANSACTIONS {
         return Ok(Vec::new());
     }
@@ -18,7 +19,8 @@ async fn undecided(client: &Client) -> Result<Vec<v1::TransactionStatus>, Error>
     Ok(all)
 }
 
-fn name(half: &v1::TransactionStatus) -> String {
+/// Names a half message with its producer group.
+pub fn name(half: &v1::TransactionStatus) -> String {
     format!("{} of {}", half.id, half.name)
 }
 

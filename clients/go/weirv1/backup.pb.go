@@ -343,7 +343,10 @@ func (*AwaitTransactionsRequest) Descriptor() ([]byte, []int) {
 }
 
 type AwaitTransactionsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Number of the last awaited step of each coordinator. Later decisions have only higher numbers.
+	// Valid from feature level 11.
+	LastSteps     []uint64 `protobuf:"varint,1,rep,packed,name=last_steps,json=lastSteps,proto3" json:"last_steps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -378,6 +381,217 @@ func (*AwaitTransactionsResponse) Descriptor() ([]byte, []int) {
 	return file_weir_v1_backup_proto_rawDescGZIP(), []int{6}
 }
 
+func (x *AwaitTransactionsResponse) GetLastSteps() []uint64 {
+	if x != nil {
+		return x.LastSteps
+	}
+	return nil
+}
+
+type ReadTransactionEndsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Of    *BackupPartition       `protobuf:"bytes,1,opt,name=of,proto3" json:"of,omitempty"`
+	// Offset of the batch whose end is wanted. Fails with the reason OFFSET unless the log has it.
+	Offset uint64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	// `next_page` of the previous response; 0 to begin at `offset`. Fails with a transient error
+	// while the log has no further entry.
+	Page          uint64 `protobuf:"varint,3,opt,name=page,proto3" json:"page,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadTransactionEndsRequest) Reset() {
+	*x = ReadTransactionEndsRequest{}
+	mi := &file_weir_v1_backup_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadTransactionEndsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadTransactionEndsRequest) ProtoMessage() {}
+
+func (x *ReadTransactionEndsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_backup_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadTransactionEndsRequest.ProtoReflect.Descriptor instead.
+func (*ReadTransactionEndsRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ReadTransactionEndsRequest) GetOf() *BackupPartition {
+	if x != nil {
+		return x.Of
+	}
+	return nil
+}
+
+func (x *ReadTransactionEndsRequest) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *ReadTransactionEndsRequest) GetPage() uint64 {
+	if x != nil {
+		return x.Page
+	}
+	return 0
+}
+
+type ReadTransactionEndsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In the order of the log. A page may have none.
+	Ends     []*TransactionEnd `protobuf:"bytes,1,rep,name=ends,proto3" json:"ends,omitempty"`
+	NextPage uint64            `protobuf:"varint,2,opt,name=next_page,json=nextPage,proto3" json:"next_page,omitempty"`
+	// Offset up to which the log was read.
+	NextOffset    uint64 `protobuf:"varint,3,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadTransactionEndsResponse) Reset() {
+	*x = ReadTransactionEndsResponse{}
+	mi := &file_weir_v1_backup_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadTransactionEndsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadTransactionEndsResponse) ProtoMessage() {}
+
+func (x *ReadTransactionEndsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_backup_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadTransactionEndsResponse.ProtoReflect.Descriptor instead.
+func (*ReadTransactionEndsResponse) Descriptor() ([]byte, []int) {
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ReadTransactionEndsResponse) GetEnds() []*TransactionEnd {
+	if x != nil {
+		return x.Ends
+	}
+	return nil
+}
+
+func (x *ReadTransactionEndsResponse) GetNextPage() uint64 {
+	if x != nil {
+		return x.NextPage
+	}
+	return 0
+}
+
+func (x *ReadTransactionEndsResponse) GetNextOffset() uint64 {
+	if x != nil {
+		return x.NextOffset
+	}
+	return 0
+}
+
+type TransactionEnd struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The batches of the transaction lie before this offset.
+	Offset     uint64 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
+	ProducerId uint64 `protobuf:"varint,2,opt,name=producer_id,json=producerId,proto3" json:"producer_id,omitempty"`
+	// Position in `last_steps` of AwaitTransactionsResponse.
+	Coordinator uint32 `protobuf:"varint,3,opt,name=coordinator,proto3" json:"coordinator,omitempty"`
+	Step        uint64 `protobuf:"varint,4,opt,name=step,proto3" json:"step,omitempty"`
+	// Time of the decision, the same in all partitions; 0 if it ended below feature level 11.
+	DecidedMs     uint64 `protobuf:"varint,5,opt,name=decided_ms,json=decidedMs,proto3" json:"decided_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransactionEnd) Reset() {
+	*x = TransactionEnd{}
+	mi := &file_weir_v1_backup_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactionEnd) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactionEnd) ProtoMessage() {}
+
+func (x *TransactionEnd) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_backup_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactionEnd.ProtoReflect.Descriptor instead.
+func (*TransactionEnd) Descriptor() ([]byte, []int) {
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *TransactionEnd) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *TransactionEnd) GetProducerId() uint64 {
+	if x != nil {
+		return x.ProducerId
+	}
+	return 0
+}
+
+func (x *TransactionEnd) GetCoordinator() uint32 {
+	if x != nil {
+		return x.Coordinator
+	}
+	return 0
+}
+
+func (x *TransactionEnd) GetStep() uint64 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+func (x *TransactionEnd) GetDecidedMs() uint64 {
+	if x != nil {
+		return x.DecidedMs
+	}
+	return 0
+}
+
 type BeginRestoreRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -386,7 +600,7 @@ type BeginRestoreRequest struct {
 
 func (x *BeginRestoreRequest) Reset() {
 	*x = BeginRestoreRequest{}
-	mi := &file_weir_v1_backup_proto_msgTypes[7]
+	mi := &file_weir_v1_backup_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -398,7 +612,7 @@ func (x *BeginRestoreRequest) String() string {
 func (*BeginRestoreRequest) ProtoMessage() {}
 
 func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[7]
+	mi := &file_weir_v1_backup_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -411,7 +625,7 @@ func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreRequest.ProtoReflect.Descriptor instead.
 func (*BeginRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{10}
 }
 
 type RestoreResponse struct {
@@ -424,7 +638,7 @@ type RestoreResponse struct {
 
 func (x *RestoreResponse) Reset() {
 	*x = RestoreResponse{}
-	mi := &file_weir_v1_backup_proto_msgTypes[8]
+	mi := &file_weir_v1_backup_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -436,7 +650,7 @@ func (x *RestoreResponse) String() string {
 func (*RestoreResponse) ProtoMessage() {}
 
 func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[8]
+	mi := &file_weir_v1_backup_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -449,7 +663,7 @@ func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreResponse.ProtoReflect.Descriptor instead.
 func (*RestoreResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RestoreResponse) GetRestore() uint64 {
@@ -475,7 +689,7 @@ type StageTopicRequest struct {
 
 func (x *StageTopicRequest) Reset() {
 	*x = StageTopicRequest{}
-	mi := &file_weir_v1_backup_proto_msgTypes[9]
+	mi := &file_weir_v1_backup_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -487,7 +701,7 @@ func (x *StageTopicRequest) String() string {
 func (*StageTopicRequest) ProtoMessage() {}
 
 func (x *StageTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[9]
+	mi := &file_weir_v1_backup_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -500,7 +714,7 @@ func (x *StageTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageTopicRequest.ProtoReflect.Descriptor instead.
 func (*StageTopicRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *StageTopicRequest) GetRestore() uint64 {
@@ -551,7 +765,7 @@ type StageTopicResponse struct {
 
 func (x *StageTopicResponse) Reset() {
 	*x = StageTopicResponse{}
-	mi := &file_weir_v1_backup_proto_msgTypes[10]
+	mi := &file_weir_v1_backup_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -563,7 +777,7 @@ func (x *StageTopicResponse) String() string {
 func (*StageTopicResponse) ProtoMessage() {}
 
 func (x *StageTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[10]
+	mi := &file_weir_v1_backup_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -576,7 +790,7 @@ func (x *StageTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageTopicResponse.ProtoReflect.Descriptor instead.
 func (*StageTopicResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *StageTopicResponse) GetTopic() string {
@@ -618,7 +832,7 @@ type RestorePartRequest struct {
 
 func (x *RestorePartRequest) Reset() {
 	*x = RestorePartRequest{}
-	mi := &file_weir_v1_backup_proto_msgTypes[11]
+	mi := &file_weir_v1_backup_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -630,7 +844,7 @@ func (x *RestorePartRequest) String() string {
 func (*RestorePartRequest) ProtoMessage() {}
 
 func (x *RestorePartRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[11]
+	mi := &file_weir_v1_backup_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -643,7 +857,7 @@ func (x *RestorePartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestorePartRequest.ProtoReflect.Descriptor instead.
 func (*RestorePartRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RestorePartRequest) GetRestore() uint64 {
@@ -697,7 +911,7 @@ type RestorePartResponse struct {
 
 func (x *RestorePartResponse) Reset() {
 	*x = RestorePartResponse{}
-	mi := &file_weir_v1_backup_proto_msgTypes[12]
+	mi := &file_weir_v1_backup_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -709,7 +923,7 @@ func (x *RestorePartResponse) String() string {
 func (*RestorePartResponse) ProtoMessage() {}
 
 func (x *RestorePartResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[12]
+	mi := &file_weir_v1_backup_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -722,7 +936,7 @@ func (x *RestorePartResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestorePartResponse.ProtoReflect.Descriptor instead.
 func (*RestorePartResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RestorePartResponse) GetEndOffset() uint64 {
@@ -742,7 +956,7 @@ type SealPartitionRequest struct {
 
 func (x *SealPartitionRequest) Reset() {
 	*x = SealPartitionRequest{}
-	mi := &file_weir_v1_backup_proto_msgTypes[13]
+	mi := &file_weir_v1_backup_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -754,7 +968,7 @@ func (x *SealPartitionRequest) String() string {
 func (*SealPartitionRequest) ProtoMessage() {}
 
 func (x *SealPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[13]
+	mi := &file_weir_v1_backup_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -767,7 +981,7 @@ func (x *SealPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealPartitionRequest.ProtoReflect.Descriptor instead.
 func (*SealPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SealPartitionRequest) GetRestore() uint64 {
@@ -792,7 +1006,7 @@ type SealPartitionResponse struct {
 
 func (x *SealPartitionResponse) Reset() {
 	*x = SealPartitionResponse{}
-	mi := &file_weir_v1_backup_proto_msgTypes[14]
+	mi := &file_weir_v1_backup_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -804,7 +1018,7 @@ func (x *SealPartitionResponse) String() string {
 func (*SealPartitionResponse) ProtoMessage() {}
 
 func (x *SealPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[14]
+	mi := &file_weir_v1_backup_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -817,7 +1031,7 @@ func (x *SealPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealPartitionResponse.ProtoReflect.Descriptor instead.
 func (*SealPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{17}
 }
 
 type CommitRestoreRequest struct {
@@ -837,7 +1051,7 @@ type CommitRestoreRequest struct {
 
 func (x *CommitRestoreRequest) Reset() {
 	*x = CommitRestoreRequest{}
-	mi := &file_weir_v1_backup_proto_msgTypes[15]
+	mi := &file_weir_v1_backup_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -849,7 +1063,7 @@ func (x *CommitRestoreRequest) String() string {
 func (*CommitRestoreRequest) ProtoMessage() {}
 
 func (x *CommitRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[15]
+	mi := &file_weir_v1_backup_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -862,7 +1076,7 @@ func (x *CommitRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitRestoreRequest.ProtoReflect.Descriptor instead.
 func (*CommitRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CommitRestoreRequest) GetRestore() uint64 {
@@ -910,7 +1124,7 @@ type RestoreExchangeRequest struct {
 
 func (x *RestoreExchangeRequest) Reset() {
 	*x = RestoreExchangeRequest{}
-	mi := &file_weir_v1_backup_proto_msgTypes[16]
+	mi := &file_weir_v1_backup_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -922,7 +1136,7 @@ func (x *RestoreExchangeRequest) String() string {
 func (*RestoreExchangeRequest) ProtoMessage() {}
 
 func (x *RestoreExchangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[16]
+	mi := &file_weir_v1_backup_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -935,7 +1149,7 @@ func (x *RestoreExchangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreExchangeRequest.ProtoReflect.Descriptor instead.
 func (*RestoreExchangeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RestoreExchangeRequest) GetName() string {
@@ -960,7 +1174,7 @@ type RestoreExchangeResponse struct {
 
 func (x *RestoreExchangeResponse) Reset() {
 	*x = RestoreExchangeResponse{}
-	mi := &file_weir_v1_backup_proto_msgTypes[17]
+	mi := &file_weir_v1_backup_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -972,7 +1186,7 @@ func (x *RestoreExchangeResponse) String() string {
 func (*RestoreExchangeResponse) ProtoMessage() {}
 
 func (x *RestoreExchangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[17]
+	mi := &file_weir_v1_backup_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -985,7 +1199,7 @@ func (x *RestoreExchangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreExchangeResponse.ProtoReflect.Descriptor instead.
 func (*RestoreExchangeResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{20}
 }
 
 type AbortRestoreRequest struct {
@@ -998,7 +1212,7 @@ type AbortRestoreRequest struct {
 
 func (x *AbortRestoreRequest) Reset() {
 	*x = AbortRestoreRequest{}
-	mi := &file_weir_v1_backup_proto_msgTypes[18]
+	mi := &file_weir_v1_backup_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1010,7 +1224,7 @@ func (x *AbortRestoreRequest) String() string {
 func (*AbortRestoreRequest) ProtoMessage() {}
 
 func (x *AbortRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backup_proto_msgTypes[18]
+	mi := &file_weir_v1_backup_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1023,7 +1237,7 @@ func (x *AbortRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortRestoreRequest.ProtoReflect.Descriptor instead.
 func (*AbortRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backup_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_backup_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AbortRestoreRequest) GetRestore() uint64 {
@@ -1055,8 +1269,27 @@ const file_weir_v1_backup_proto_rawDesc = "" +
 	"\x11ReadGroupsRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12.\n" +
 	"\x04page\x18\x02 \x01(\v2\x1a.weir.v1.ListGroupsRequestR\x04page\"\x1a\n" +
-	"\x18AwaitTransactionsRequest\"\x1b\n" +
-	"\x19AwaitTransactionsResponse\"\x15\n" +
+	"\x18AwaitTransactionsRequest\":\n" +
+	"\x19AwaitTransactionsResponse\x12\x1d\n" +
+	"\n" +
+	"last_steps\x18\x01 \x03(\x04R\tlastSteps\"r\n" +
+	"\x1aReadTransactionEndsRequest\x12(\n" +
+	"\x02of\x18\x01 \x01(\v2\x18.weir.v1.BackupPartitionR\x02of\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
+	"\x04page\x18\x03 \x01(\x04R\x04page\"\x88\x01\n" +
+	"\x1bReadTransactionEndsResponse\x12+\n" +
+	"\x04ends\x18\x01 \x03(\v2\x17.weir.v1.TransactionEndR\x04ends\x12\x1b\n" +
+	"\tnext_page\x18\x02 \x01(\x04R\bnextPage\x12\x1f\n" +
+	"\vnext_offset\x18\x03 \x01(\x04R\n" +
+	"nextOffset\"\x9e\x01\n" +
+	"\x0eTransactionEnd\x12\x16\n" +
+	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1f\n" +
+	"\vproducer_id\x18\x02 \x01(\x04R\n" +
+	"producerId\x12 \n" +
+	"\vcoordinator\x18\x03 \x01(\rR\vcoordinator\x12\x12\n" +
+	"\x04step\x18\x04 \x01(\x04R\x04step\x12\x1d\n" +
+	"\n" +
+	"decided_ms\x18\x05 \x01(\x04R\tdecidedMs\"\x15\n" +
 	"\x13BeginRestoreRequest\"+\n" +
 	"\x0fRestoreResponse\x12\x18\n" +
 	"\arestore\x18\x01 \x01(\x04R\arestore\"\xb2\x01\n" +
@@ -1098,12 +1331,13 @@ const file_weir_v1_backup_proto_rawDesc = "" +
 	"\x04spec\x18\x02 \x01(\v2\x15.weir.v1.ExchangeSpecR\x04spec\"\x19\n" +
 	"\x17RestoreExchangeResponse\"/\n" +
 	"\x13AbortRestoreRequest\x12\x18\n" +
-	"\arestore\x18\x01 \x01(\x04R\arestore2\xd3\x06\n" +
+	"\arestore\x18\x01 \x01(\x04R\arestore2\xb5\a\n" +
 	"\x06Backup\x12N\n" +
 	"\rReadPositions\x12\x1d.weir.v1.ReadPositionsRequest\x1a\x1e.weir.v1.ReadPositionsResponse\x12E\n" +
 	"\n" +
 	"ReadGroups\x12\x1a.weir.v1.ReadGroupsRequest\x1a\x1b.weir.v1.ListGroupsResponse\x12Z\n" +
-	"\x11AwaitTransactions\x12!.weir.v1.AwaitTransactionsRequest\x1a\".weir.v1.AwaitTransactionsResponse\x12F\n" +
+	"\x11AwaitTransactions\x12!.weir.v1.AwaitTransactionsRequest\x1a\".weir.v1.AwaitTransactionsResponse\x12`\n" +
+	"\x13ReadTransactionEnds\x12#.weir.v1.ReadTransactionEndsRequest\x1a$.weir.v1.ReadTransactionEndsResponse\x12F\n" +
 	"\fBeginRestore\x12\x1c.weir.v1.BeginRestoreRequest\x1a\x18.weir.v1.RestoreResponse\x12E\n" +
 	"\n" +
 	"StageTopic\x12\x1a.weir.v1.StageTopicRequest\x1a\x1b.weir.v1.StageTopicResponse\x12H\n" +
@@ -1126,81 +1360,88 @@ func file_weir_v1_backup_proto_rawDescGZIP() []byte {
 	return file_weir_v1_backup_proto_rawDescData
 }
 
-var file_weir_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_weir_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_weir_v1_backup_proto_goTypes = []any{
-	(*BackupPartition)(nil),           // 0: weir.v1.BackupPartition
-	(*SavedPosition)(nil),             // 1: weir.v1.SavedPosition
-	(*ReadPositionsRequest)(nil),      // 2: weir.v1.ReadPositionsRequest
-	(*ReadPositionsResponse)(nil),     // 3: weir.v1.ReadPositionsResponse
-	(*ReadGroupsRequest)(nil),         // 4: weir.v1.ReadGroupsRequest
-	(*AwaitTransactionsRequest)(nil),  // 5: weir.v1.AwaitTransactionsRequest
-	(*AwaitTransactionsResponse)(nil), // 6: weir.v1.AwaitTransactionsResponse
-	(*BeginRestoreRequest)(nil),       // 7: weir.v1.BeginRestoreRequest
-	(*RestoreResponse)(nil),           // 8: weir.v1.RestoreResponse
-	(*StageTopicRequest)(nil),         // 9: weir.v1.StageTopicRequest
-	(*StageTopicResponse)(nil),        // 10: weir.v1.StageTopicResponse
-	(*RestorePartRequest)(nil),        // 11: weir.v1.RestorePartRequest
-	(*RestorePartResponse)(nil),       // 12: weir.v1.RestorePartResponse
-	(*SealPartitionRequest)(nil),      // 13: weir.v1.SealPartitionRequest
-	(*SealPartitionResponse)(nil),     // 14: weir.v1.SealPartitionResponse
-	(*CommitRestoreRequest)(nil),      // 15: weir.v1.CommitRestoreRequest
-	(*RestoreExchangeRequest)(nil),    // 16: weir.v1.RestoreExchangeRequest
-	(*RestoreExchangeResponse)(nil),   // 17: weir.v1.RestoreExchangeResponse
-	(*AbortRestoreRequest)(nil),       // 18: weir.v1.AbortRestoreRequest
-	nil,                               // 19: weir.v1.CommitRestoreRequest.QueuesEntry
-	(*OffsetRange)(nil),               // 20: weir.v1.OffsetRange
-	(*ListGroupsRequest)(nil),         // 21: weir.v1.ListGroupsRequest
-	(*TopicSpec)(nil),                 // 22: weir.v1.TopicSpec
-	(*Batch)(nil),                     // 23: weir.v1.Batch
-	(*ApplySubscriptionRequest)(nil),  // 24: weir.v1.ApplySubscriptionRequest
-	(*ExchangeSpec)(nil),              // 25: weir.v1.ExchangeSpec
-	(*Queue)(nil),                     // 26: weir.v1.Queue
-	(*ResetGroupRequest)(nil),         // 27: weir.v1.ResetGroupRequest
-	(*ListGroupsResponse)(nil),        // 28: weir.v1.ListGroupsResponse
-	(*ResetGroupResponse)(nil),        // 29: weir.v1.ResetGroupResponse
-	(*ApplyResponse)(nil),             // 30: weir.v1.ApplyResponse
+	(*BackupPartition)(nil),             // 0: weir.v1.BackupPartition
+	(*SavedPosition)(nil),               // 1: weir.v1.SavedPosition
+	(*ReadPositionsRequest)(nil),        // 2: weir.v1.ReadPositionsRequest
+	(*ReadPositionsResponse)(nil),       // 3: weir.v1.ReadPositionsResponse
+	(*ReadGroupsRequest)(nil),           // 4: weir.v1.ReadGroupsRequest
+	(*AwaitTransactionsRequest)(nil),    // 5: weir.v1.AwaitTransactionsRequest
+	(*AwaitTransactionsResponse)(nil),   // 6: weir.v1.AwaitTransactionsResponse
+	(*ReadTransactionEndsRequest)(nil),  // 7: weir.v1.ReadTransactionEndsRequest
+	(*ReadTransactionEndsResponse)(nil), // 8: weir.v1.ReadTransactionEndsResponse
+	(*TransactionEnd)(nil),              // 9: weir.v1.TransactionEnd
+	(*BeginRestoreRequest)(nil),         // 10: weir.v1.BeginRestoreRequest
+	(*RestoreResponse)(nil),             // 11: weir.v1.RestoreResponse
+	(*StageTopicRequest)(nil),           // 12: weir.v1.StageTopicRequest
+	(*StageTopicResponse)(nil),          // 13: weir.v1.StageTopicResponse
+	(*RestorePartRequest)(nil),          // 14: weir.v1.RestorePartRequest
+	(*RestorePartResponse)(nil),         // 15: weir.v1.RestorePartResponse
+	(*SealPartitionRequest)(nil),        // 16: weir.v1.SealPartitionRequest
+	(*SealPartitionResponse)(nil),       // 17: weir.v1.SealPartitionResponse
+	(*CommitRestoreRequest)(nil),        // 18: weir.v1.CommitRestoreRequest
+	(*RestoreExchangeRequest)(nil),      // 19: weir.v1.RestoreExchangeRequest
+	(*RestoreExchangeResponse)(nil),     // 20: weir.v1.RestoreExchangeResponse
+	(*AbortRestoreRequest)(nil),         // 21: weir.v1.AbortRestoreRequest
+	nil,                                 // 22: weir.v1.CommitRestoreRequest.QueuesEntry
+	(*OffsetRange)(nil),                 // 23: weir.v1.OffsetRange
+	(*ListGroupsRequest)(nil),           // 24: weir.v1.ListGroupsRequest
+	(*TopicSpec)(nil),                   // 25: weir.v1.TopicSpec
+	(*Batch)(nil),                       // 26: weir.v1.Batch
+	(*ApplySubscriptionRequest)(nil),    // 27: weir.v1.ApplySubscriptionRequest
+	(*ExchangeSpec)(nil),                // 28: weir.v1.ExchangeSpec
+	(*Queue)(nil),                       // 29: weir.v1.Queue
+	(*ResetGroupRequest)(nil),           // 30: weir.v1.ResetGroupRequest
+	(*ListGroupsResponse)(nil),          // 31: weir.v1.ListGroupsResponse
+	(*ResetGroupResponse)(nil),          // 32: weir.v1.ResetGroupResponse
+	(*ApplyResponse)(nil),               // 33: weir.v1.ApplyResponse
 }
 var file_weir_v1_backup_proto_depIdxs = []int32{
-	20, // 0: weir.v1.SavedPosition.acked:type_name -> weir.v1.OffsetRange
+	23, // 0: weir.v1.SavedPosition.acked:type_name -> weir.v1.OffsetRange
 	0,  // 1: weir.v1.ReadPositionsRequest.of:type_name -> weir.v1.BackupPartition
 	1,  // 2: weir.v1.ReadPositionsResponse.positions:type_name -> weir.v1.SavedPosition
-	21, // 3: weir.v1.ReadGroupsRequest.page:type_name -> weir.v1.ListGroupsRequest
-	22, // 4: weir.v1.StageTopicRequest.spec:type_name -> weir.v1.TopicSpec
-	0,  // 5: weir.v1.RestorePartRequest.to:type_name -> weir.v1.BackupPartition
-	23, // 6: weir.v1.RestorePartRequest.batches:type_name -> weir.v1.Batch
-	1,  // 7: weir.v1.RestorePartRequest.positions:type_name -> weir.v1.SavedPosition
-	0,  // 8: weir.v1.SealPartitionRequest.of:type_name -> weir.v1.BackupPartition
-	24, // 9: weir.v1.CommitRestoreRequest.subscriptions:type_name -> weir.v1.ApplySubscriptionRequest
-	19, // 10: weir.v1.CommitRestoreRequest.queues:type_name -> weir.v1.CommitRestoreRequest.QueuesEntry
-	25, // 11: weir.v1.RestoreExchangeRequest.spec:type_name -> weir.v1.ExchangeSpec
-	26, // 12: weir.v1.CommitRestoreRequest.QueuesEntry.value:type_name -> weir.v1.Queue
-	2,  // 13: weir.v1.Backup.ReadPositions:input_type -> weir.v1.ReadPositionsRequest
-	4,  // 14: weir.v1.Backup.ReadGroups:input_type -> weir.v1.ReadGroupsRequest
-	5,  // 15: weir.v1.Backup.AwaitTransactions:input_type -> weir.v1.AwaitTransactionsRequest
-	7,  // 16: weir.v1.Backup.BeginRestore:input_type -> weir.v1.BeginRestoreRequest
-	9,  // 17: weir.v1.Backup.StageTopic:input_type -> weir.v1.StageTopicRequest
-	11, // 18: weir.v1.Backup.RestorePart:input_type -> weir.v1.RestorePartRequest
-	27, // 19: weir.v1.Backup.RestoreGroup:input_type -> weir.v1.ResetGroupRequest
-	13, // 20: weir.v1.Backup.SealPartition:input_type -> weir.v1.SealPartitionRequest
-	15, // 21: weir.v1.Backup.CommitRestore:input_type -> weir.v1.CommitRestoreRequest
-	16, // 22: weir.v1.Backup.RestoreExchange:input_type -> weir.v1.RestoreExchangeRequest
-	18, // 23: weir.v1.Backup.AbortRestore:input_type -> weir.v1.AbortRestoreRequest
-	3,  // 24: weir.v1.Backup.ReadPositions:output_type -> weir.v1.ReadPositionsResponse
-	28, // 25: weir.v1.Backup.ReadGroups:output_type -> weir.v1.ListGroupsResponse
-	6,  // 26: weir.v1.Backup.AwaitTransactions:output_type -> weir.v1.AwaitTransactionsResponse
-	8,  // 27: weir.v1.Backup.BeginRestore:output_type -> weir.v1.RestoreResponse
-	10, // 28: weir.v1.Backup.StageTopic:output_type -> weir.v1.StageTopicResponse
-	12, // 29: weir.v1.Backup.RestorePart:output_type -> weir.v1.RestorePartResponse
-	29, // 30: weir.v1.Backup.RestoreGroup:output_type -> weir.v1.ResetGroupResponse
-	14, // 31: weir.v1.Backup.SealPartition:output_type -> weir.v1.SealPartitionResponse
-	30, // 32: weir.v1.Backup.CommitRestore:output_type -> weir.v1.ApplyResponse
-	17, // 33: weir.v1.Backup.RestoreExchange:output_type -> weir.v1.RestoreExchangeResponse
-	8,  // 34: weir.v1.Backup.AbortRestore:output_type -> weir.v1.RestoreResponse
-	24, // [24:35] is the sub-list for method output_type
-	13, // [13:24] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	24, // 3: weir.v1.ReadGroupsRequest.page:type_name -> weir.v1.ListGroupsRequest
+	0,  // 4: weir.v1.ReadTransactionEndsRequest.of:type_name -> weir.v1.BackupPartition
+	9,  // 5: weir.v1.ReadTransactionEndsResponse.ends:type_name -> weir.v1.TransactionEnd
+	25, // 6: weir.v1.StageTopicRequest.spec:type_name -> weir.v1.TopicSpec
+	0,  // 7: weir.v1.RestorePartRequest.to:type_name -> weir.v1.BackupPartition
+	26, // 8: weir.v1.RestorePartRequest.batches:type_name -> weir.v1.Batch
+	1,  // 9: weir.v1.RestorePartRequest.positions:type_name -> weir.v1.SavedPosition
+	0,  // 10: weir.v1.SealPartitionRequest.of:type_name -> weir.v1.BackupPartition
+	27, // 11: weir.v1.CommitRestoreRequest.subscriptions:type_name -> weir.v1.ApplySubscriptionRequest
+	22, // 12: weir.v1.CommitRestoreRequest.queues:type_name -> weir.v1.CommitRestoreRequest.QueuesEntry
+	28, // 13: weir.v1.RestoreExchangeRequest.spec:type_name -> weir.v1.ExchangeSpec
+	29, // 14: weir.v1.CommitRestoreRequest.QueuesEntry.value:type_name -> weir.v1.Queue
+	2,  // 15: weir.v1.Backup.ReadPositions:input_type -> weir.v1.ReadPositionsRequest
+	4,  // 16: weir.v1.Backup.ReadGroups:input_type -> weir.v1.ReadGroupsRequest
+	5,  // 17: weir.v1.Backup.AwaitTransactions:input_type -> weir.v1.AwaitTransactionsRequest
+	7,  // 18: weir.v1.Backup.ReadTransactionEnds:input_type -> weir.v1.ReadTransactionEndsRequest
+	10, // 19: weir.v1.Backup.BeginRestore:input_type -> weir.v1.BeginRestoreRequest
+	12, // 20: weir.v1.Backup.StageTopic:input_type -> weir.v1.StageTopicRequest
+	14, // 21: weir.v1.Backup.RestorePart:input_type -> weir.v1.RestorePartRequest
+	30, // 22: weir.v1.Backup.RestoreGroup:input_type -> weir.v1.ResetGroupRequest
+	16, // 23: weir.v1.Backup.SealPartition:input_type -> weir.v1.SealPartitionRequest
+	18, // 24: weir.v1.Backup.CommitRestore:input_type -> weir.v1.CommitRestoreRequest
+	19, // 25: weir.v1.Backup.RestoreExchange:input_type -> weir.v1.RestoreExchangeRequest
+	21, // 26: weir.v1.Backup.AbortRestore:input_type -> weir.v1.AbortRestoreRequest
+	3,  // 27: weir.v1.Backup.ReadPositions:output_type -> weir.v1.ReadPositionsResponse
+	31, // 28: weir.v1.Backup.ReadGroups:output_type -> weir.v1.ListGroupsResponse
+	6,  // 29: weir.v1.Backup.AwaitTransactions:output_type -> weir.v1.AwaitTransactionsResponse
+	8,  // 30: weir.v1.Backup.ReadTransactionEnds:output_type -> weir.v1.ReadTransactionEndsResponse
+	11, // 31: weir.v1.Backup.BeginRestore:output_type -> weir.v1.RestoreResponse
+	13, // 32: weir.v1.Backup.StageTopic:output_type -> weir.v1.StageTopicResponse
+	15, // 33: weir.v1.Backup.RestorePart:output_type -> weir.v1.RestorePartResponse
+	32, // 34: weir.v1.Backup.RestoreGroup:output_type -> weir.v1.ResetGroupResponse
+	17, // 35: weir.v1.Backup.SealPartition:output_type -> weir.v1.SealPartitionResponse
+	33, // 36: weir.v1.Backup.CommitRestore:output_type -> weir.v1.ApplyResponse
+	20, // 37: weir.v1.Backup.RestoreExchange:output_type -> weir.v1.RestoreExchangeResponse
+	11, // 38: weir.v1.Backup.AbortRestore:output_type -> weir.v1.RestoreResponse
+	27, // [27:39] is the sub-list for method output_type
+	15, // [15:27] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_backup_proto_init() }
@@ -1215,7 +1456,7 @@ func file_weir_v1_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_backup_proto_rawDesc), len(file_weir_v1_backup_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

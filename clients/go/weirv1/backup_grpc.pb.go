@@ -21,17 +21,18 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Backup_ReadPositions_FullMethodName     = "/weir.v1.Backup/ReadPositions"
-	Backup_ReadGroups_FullMethodName        = "/weir.v1.Backup/ReadGroups"
-	Backup_AwaitTransactions_FullMethodName = "/weir.v1.Backup/AwaitTransactions"
-	Backup_BeginRestore_FullMethodName      = "/weir.v1.Backup/BeginRestore"
-	Backup_StageTopic_FullMethodName        = "/weir.v1.Backup/StageTopic"
-	Backup_RestorePart_FullMethodName       = "/weir.v1.Backup/RestorePart"
-	Backup_RestoreGroup_FullMethodName      = "/weir.v1.Backup/RestoreGroup"
-	Backup_SealPartition_FullMethodName     = "/weir.v1.Backup/SealPartition"
-	Backup_CommitRestore_FullMethodName     = "/weir.v1.Backup/CommitRestore"
-	Backup_RestoreExchange_FullMethodName   = "/weir.v1.Backup/RestoreExchange"
-	Backup_AbortRestore_FullMethodName      = "/weir.v1.Backup/AbortRestore"
+	Backup_ReadPositions_FullMethodName       = "/weir.v1.Backup/ReadPositions"
+	Backup_ReadGroups_FullMethodName          = "/weir.v1.Backup/ReadGroups"
+	Backup_AwaitTransactions_FullMethodName   = "/weir.v1.Backup/AwaitTransactions"
+	Backup_ReadTransactionEnds_FullMethodName = "/weir.v1.Backup/ReadTransactionEnds"
+	Backup_BeginRestore_FullMethodName        = "/weir.v1.Backup/BeginRestore"
+	Backup_StageTopic_FullMethodName          = "/weir.v1.Backup/StageTopic"
+	Backup_RestorePart_FullMethodName         = "/weir.v1.Backup/RestorePart"
+	Backup_RestoreGroup_FullMethodName        = "/weir.v1.Backup/RestoreGroup"
+	Backup_SealPartition_FullMethodName       = "/weir.v1.Backup/SealPartition"
+	Backup_CommitRestore_FullMethodName       = "/weir.v1.Backup/CommitRestore"
+	Backup_RestoreExchange_FullMethodName     = "/weir.v1.Backup/RestoreExchange"
+	Backup_AbortRestore_FullMethodName        = "/weir.v1.Backup/AbortRestore"
 )
 
 // BackupClient is the client API for Backup service.
@@ -48,13 +49,16 @@ type BackupClient interface {
 	ReadGroups(ctx context.Context, in *ReadGroupsRequest, opts ...grpc.CallOption) (*ListGroupsResponse, error)
 	// Waits until every transaction that is decided now has taken effect in all its partitions.
 	AwaitTransactions(ctx context.Context, in *AwaitTransactionsRequest, opts ...grpc.CallOption) (*AwaitTransactionsResponse, error)
+	// Returns where the transactions of Kafka's producers end in a partition. A transactional batch
+	// belongs to the first end of its producer that follows it.
+	ReadTransactionEnds(ctx context.Context, in *ReadTransactionEndsRequest, opts ...grpc.CallOption) (*ReadTransactionEndsResponse, error)
 	// Opens a restore. It aborts an earlier one that is still open.
 	BeginRestore(ctx context.Context, in *BeginRestoreRequest, opts ...grpc.CallOption) (*RestoreResponse, error)
 	// Creates a staged topic.
 	StageTopic(ctx context.Context, in *StageTopicRequest, opts ...grpc.CallOption) (*StageTopicResponse, error)
 	// Appends to a partition of a staged topic.
 	RestorePart(ctx context.Context, in *RestorePartRequest, opts ...grpc.CallOption) (*RestorePartResponse, error)
-	// As Groups.ResetGroup, with the names of staged topics.
+	// As Groups.ResetGroup, with the names of staged topics. The group may have members.
 	RestoreGroup(ctx context.Context, in *ResetGroupRequest, opts ...grpc.CallOption) (*ResetGroupResponse, error)
 	// Makes a partition that the restore replaces refuse publishes until the restore has ended. Fails
 	// with the reason CONFLICT if it has records.
@@ -100,6 +104,16 @@ func (c *backupClient) AwaitTransactions(ctx context.Context, in *AwaitTransacti
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(AwaitTransactionsResponse)
 	err := c.cc.Invoke(ctx, Backup_AwaitTransactions_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *backupClient) ReadTransactionEnds(ctx context.Context, in *ReadTransactionEndsRequest, opts ...grpc.CallOption) (*ReadTransactionEndsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadTransactionEndsResponse)
+	err := c.cc.Invoke(ctx, Backup_ReadTransactionEnds_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -200,13 +214,16 @@ type BackupServer interface {
 	ReadGroups(context.Context, *ReadGroupsRequest) (*ListGroupsResponse, error)
 	// Waits until every transaction that is decided now has taken effect in all its partitions.
 	AwaitTransactions(context.Context, *AwaitTransactionsRequest) (*AwaitTransactionsResponse, error)
+	// Returns where the transactions of Kafka's producers end in a partition. A transactional batch
+	// belongs to the first end of its producer that follows it.
+	ReadTransactionEnds(context.Context, *ReadTransactionEndsRequest) (*ReadTransactionEndsResponse, error)
 	// Opens a restore. It aborts an earlier one that is still open.
 	BeginRestore(context.Context, *BeginRestoreRequest) (*RestoreResponse, error)
 	// Creates a staged topic.
 	StageTopic(context.Context, *StageTopicRequest) (*StageTopicResponse, error)
 	// Appends to a partition of a staged topic.
 	RestorePart(context.Context, *RestorePartRequest) (*RestorePartResponse, error)
-	// As Groups.ResetGroup, with the names of staged topics.
+	// As Groups.ResetGroup, with the names of staged topics. The group may have members.
 	RestoreGroup(context.Context, *ResetGroupRequest) (*ResetGroupResponse, error)
 	// Makes a partition that the restore replaces refuse publishes until the restore has ended. Fails
 	// with the reason CONFLICT if it has records.
@@ -236,6 +253,9 @@ func (UnimplementedBackupServer) ReadGroups(context.Context, *ReadGroupsRequest)
 }
 func (UnimplementedBackupServer) AwaitTransactions(context.Context, *AwaitTransactionsRequest) (*AwaitTransactionsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AwaitTransactions not implemented")
+}
+func (UnimplementedBackupServer) ReadTransactionEnds(context.Context, *ReadTransactionEndsRequest) (*ReadTransactionEndsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadTransactionEnds not implemented")
 }
 func (UnimplementedBackupServer) BeginRestore(context.Context, *BeginRestoreRequest) (*RestoreResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method BeginRestore not implemented")
@@ -332,6 +352,24 @@ func _Backup_AwaitTransactions_Handler(srv interface{}, ctx context.Context, dec
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(BackupServer).AwaitTransactions(ctx, req.(*AwaitTransactionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Backup_ReadTransactionEnds_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadTransactionEndsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackupServer).ReadTransactionEnds(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backup_ReadTransactionEnds_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackupServer).ReadTransactionEnds(ctx, req.(*ReadTransactionEndsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -498,6 +536,10 @@ var Backup_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AwaitTransactions",
 			Handler:    _Backup_AwaitTransactions_Handler,
+		},
+		{
+			MethodName: "ReadTransactionEnds",
+			Handler:    _Backup_ReadTransactionEnds_Handler,
 		},
 		{
 			MethodName: "BeginRestore",

@@ -12061,8 +12061,52 @@ pub struct ReadGroupsRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AwaitTransactionsRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AwaitTransactionsResponse {
+    /// Number of the last awaited step of each coordinator. Later decisions have only higher numbers.
+    /// Valid from feature level 11.
+    #[prost(uint64, repeated, tag = "1")]
+    pub last_steps: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadTransactionEndsRequest {
+    #[prost(message, optional, tag = "1")]
+    pub of: ::core::option::Option<BackupPartition>,
+    /// Offset of the batch whose end is wanted. Fails with the reason OFFSET unless the log has it.
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
+    /// `next_page` of the previous response; 0 to begin at `offset`. Fails with a transient error
+    /// while the log has no further entry.
+    #[prost(uint64, tag = "3")]
+    pub page: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadTransactionEndsResponse {
+    /// In the order of the log. A page may have none.
+    #[prost(message, repeated, tag = "1")]
+    pub ends: ::prost::alloc::vec::Vec<TransactionEnd>,
+    #[prost(uint64, tag = "2")]
+    pub next_page: u64,
+    /// Offset up to which the log was read.
+    #[prost(uint64, tag = "3")]
+    pub next_offset: u64,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AwaitTransactionsResponse {}
+pub struct TransactionEnd {
+    /// The batches of the transaction lie before this offset.
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    #[prost(uint64, tag = "2")]
+    pub producer_id: u64,
+    /// Position in `last_steps` of AwaitTransactionsResponse.
+    #[prost(uint32, tag = "3")]
+    pub coordinator: u32,
+    #[prost(uint64, tag = "4")]
+    pub step: u64,
+    /// Time of the decision, the same in all partitions; 0 if it ended below feature level 11.
+    #[prost(uint64, tag = "5")]
+    pub decided_ms: u64,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BeginRestoreRequest {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -12331,6 +12375,32 @@ pub mod backup_client {
                 .insert(GrpcMethod::new("weir.v1.Backup", "AwaitTransactions"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns where the transactions of Kafka's producers end in a partition. A transactional batch
+        /// belongs to the first end of its producer that follows it.
+        pub async fn read_transaction_ends(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadTransactionEndsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadTransactionEndsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Backup/ReadTransactionEnds",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Backup", "ReadTransactionEnds"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Opens a restore. It aborts an earlier one that is still open.
         pub async fn begin_restore(
             &mut self,
@@ -12405,7 +12475,7 @@ pub mod backup_client {
                 .insert(GrpcMethod::new("weir.v1.Backup", "RestorePart"));
             self.inner.unary(req, path, codec).await
         }
-        /// As Groups.ResetGroup, with the names of staged topics.
+        /// As Groups.ResetGroup, with the names of staged topics. The group may have members.
         pub async fn restore_group(
             &mut self,
             request: impl tonic::IntoRequest<super::ResetGroupRequest>,
@@ -12568,6 +12638,15 @@ pub mod backup_server {
             tonic::Response<super::AwaitTransactionsResponse>,
             tonic::Status,
         >;
+        /// Returns where the transactions of Kafka's producers end in a partition. A transactional batch
+        /// belongs to the first end of its producer that follows it.
+        async fn read_transaction_ends(
+            &self,
+            request: tonic::Request<super::ReadTransactionEndsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadTransactionEndsResponse>,
+            tonic::Status,
+        >;
         /// Opens a restore. It aborts an earlier one that is still open.
         async fn begin_restore(
             &self,
@@ -12589,7 +12668,7 @@ pub mod backup_server {
             tonic::Response<super::RestorePartResponse>,
             tonic::Status,
         >;
-        /// As Groups.ResetGroup, with the names of staged topics.
+        /// As Groups.ResetGroup, with the names of staged topics. The group may have members.
         async fn restore_group(
             &self,
             request: tonic::Request<super::ResetGroupRequest>,
@@ -12823,6 +12902,51 @@ pub mod backup_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AwaitTransactionsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Backup/ReadTransactionEnds" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadTransactionEndsSvc<T: Backup>(pub Arc<T>);
+                    impl<
+                        T: Backup,
+                    > tonic::server::UnaryService<super::ReadTransactionEndsRequest>
+                    for ReadTransactionEndsSvc<T> {
+                        type Response = super::ReadTransactionEndsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadTransactionEndsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Backup>::read_transaction_ends(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadTransactionEndsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -82,8 +82,34 @@ impl Backup for GrpcContext {
         request: Request<v1::AwaitTransactionsRequest>,
     ) -> RpcResult<v1::AwaitTransactionsResponse> {
         self.administrator(&request)?;
-        self.transactions.flush().await.or_status()?;
-        Ok(Response::new(v1::AwaitTransactionsResponse {}))
+        let last_steps = self.transactions.flush().await.or_status()?;
+        Ok(Response::new(v1::AwaitTransactionsResponse { last_steps }))
+    }
+
+    async fn read_transaction_ends(
+        &self,
+        request: Request<v1::ReadTransactionEndsRequest>,
+    ) -> RpcResult<v1::ReadTransactionEndsResponse> {
+        let session = self.administrator(&request)?;
+        let answers = self.budget().status(self.connection(&request));
+        let v1::ReadTransactionEndsRequest { of, offset, page } = request.into_inner();
+        let of = partition(&session, of).or_status()?;
+        let held = answers.take(ANSWER_BYTES_MAX).await;
+        let found = self.transaction_ends(&session, &of, offset, page).await.or_status()?;
+
+        let ends = found.ends.iter().map(|end| v1::TransactionEnd {
+            offset: end.offset,
+            producer_id: end.producer,
+            coordinator: end.coordinator,
+            step: end.step,
+            decided_ms: end.decided_ms,
+        });
+        let page = v1::ReadTransactionEndsResponse {
+            ends: ends.collect(),
+            next_page: found.next_index,
+            next_offset: found.next_offset,
+        };
+        Ok(response::once(Default::default(), EncodedResponse::new(&page, held)))
     }
 
     async fn begin_restore(

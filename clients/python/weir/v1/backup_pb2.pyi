@@ -58,8 +58,44 @@ class AwaitTransactionsRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class AwaitTransactionsResponse(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("last_steps",)
+    LAST_STEPS_FIELD_NUMBER: _ClassVar[int]
+    last_steps: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, last_steps: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class ReadTransactionEndsRequest(_message.Message):
+    __slots__ = ("of", "offset", "page")
+    OF_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    PAGE_FIELD_NUMBER: _ClassVar[int]
+    of: BackupPartition
+    offset: int
+    page: int
+    def __init__(self, of: _Optional[_Union[BackupPartition, _Mapping]] = ..., offset: _Optional[int] = ..., page: _Optional[int] = ...) -> None: ...
+
+class ReadTransactionEndsResponse(_message.Message):
+    __slots__ = ("ends", "next_page", "next_offset")
+    ENDS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_FIELD_NUMBER: _ClassVar[int]
+    NEXT_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    ends: _containers.RepeatedCompositeFieldContainer[TransactionEnd]
+    next_page: int
+    next_offset: int
+    def __init__(self, ends: _Optional[_Iterable[_Union[TransactionEnd, _Mapping]]] = ..., next_page: _Optional[int] = ..., next_offset: _Optional[int] = ...) -> None: ...
+
+class TransactionEnd(_message.Message):
+    __slots__ = ("offset", "producer_id", "coordinator", "step", "decided_ms")
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    PRODUCER_ID_FIELD_NUMBER: _ClassVar[int]
+    COORDINATOR_FIELD_NUMBER: _ClassVar[int]
+    STEP_FIELD_NUMBER: _ClassVar[int]
+    DECIDED_MS_FIELD_NUMBER: _ClassVar[int]
+    offset: int
+    producer_id: int
+    coordinator: int
+    step: int
+    decided_ms: int
+    def __init__(self, offset: _Optional[int] = ..., producer_id: _Optional[int] = ..., coordinator: _Optional[int] = ..., step: _Optional[int] = ..., decided_ms: _Optional[int] = ...) -> None: ...
 
 class BeginRestoreRequest(_message.Message):
     __slots__ = ()

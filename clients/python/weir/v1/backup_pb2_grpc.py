@@ -53,6 +53,11 @@ class BackupStub(object):
                 request_serializer=weir_dot_v1_dot_backup__pb2.AwaitTransactionsRequest.SerializeToString,
                 response_deserializer=weir_dot_v1_dot_backup__pb2.AwaitTransactionsResponse.FromString,
                 _registered_method=True)
+        self.ReadTransactionEnds = channel.unary_unary(
+                '/weir.v1.Backup/ReadTransactionEnds',
+                request_serializer=weir_dot_v1_dot_backup__pb2.ReadTransactionEndsRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_backup__pb2.ReadTransactionEndsResponse.FromString,
+                _registered_method=True)
         self.BeginRestore = channel.unary_unary(
                 '/weir.v1.Backup/BeginRestore',
                 request_serializer=weir_dot_v1_dot_backup__pb2.BeginRestoreRequest.SerializeToString,
@@ -122,6 +127,14 @@ class BackupServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ReadTransactionEnds(self, request, context):
+        """Returns where the transactions of Kafka's producers end in a partition. A transactional batch
+        belongs to the first end of its producer that follows it.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def BeginRestore(self, request, context):
         """Opens a restore. It aborts an earlier one that is still open.
         """
@@ -144,7 +157,7 @@ class BackupServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def RestoreGroup(self, request, context):
-        """As Groups.ResetGroup, with the names of staged topics.
+        """As Groups.ResetGroup, with the names of staged topics. The group may have members.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -197,6 +210,11 @@ def add_BackupServicer_to_server(servicer, server):
                     servicer.AwaitTransactions,
                     request_deserializer=weir_dot_v1_dot_backup__pb2.AwaitTransactionsRequest.FromString,
                     response_serializer=weir_dot_v1_dot_backup__pb2.AwaitTransactionsResponse.SerializeToString,
+            ),
+            'ReadTransactionEnds': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReadTransactionEnds,
+                    request_deserializer=weir_dot_v1_dot_backup__pb2.ReadTransactionEndsRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_backup__pb2.ReadTransactionEndsResponse.SerializeToString,
             ),
             'BeginRestore': grpc.unary_unary_rpc_method_handler(
                     servicer.BeginRestore,
@@ -323,6 +341,33 @@ class Backup(object):
             '/weir.v1.Backup/AwaitTransactions',
             weir_dot_v1_dot_backup__pb2.AwaitTransactionsRequest.SerializeToString,
             weir_dot_v1_dot_backup__pb2.AwaitTransactionsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReadTransactionEnds(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Backup/ReadTransactionEnds',
+            weir_dot_v1_dot_backup__pb2.ReadTransactionEndsRequest.SerializeToString,
+            weir_dot_v1_dot_backup__pb2.ReadTransactionEndsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -74,6 +74,22 @@ _BackupAwaitTransactionsType = typing_extensions.TypeVar(
     ],
 )
 
+_BackupReadTransactionEndsType = typing_extensions.TypeVar(
+    '_BackupReadTransactionEndsType',
+    grpc.UnaryUnaryMultiCallable[
+        weir.v1.backup_pb2.ReadTransactionEndsRequest,
+        weir.v1.backup_pb2.ReadTransactionEndsResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.backup_pb2.ReadTransactionEndsRequest,
+        weir.v1.backup_pb2.ReadTransactionEndsResponse,
+    ],
+    default=grpc.UnaryUnaryMultiCallable[
+        weir.v1.backup_pb2.ReadTransactionEndsRequest,
+        weir.v1.backup_pb2.ReadTransactionEndsResponse,
+    ],
+)
+
 _BackupBeginRestoreType = typing_extensions.TypeVar(
     '_BackupBeginRestoreType',
     grpc.UnaryUnaryMultiCallable[
@@ -202,7 +218,7 @@ _BackupAbortRestoreType = typing_extensions.TypeVar(
     ],
 )
 
-class BackupStub(typing.Generic[_BackupReadPositionsType, _BackupReadGroupsType, _BackupAwaitTransactionsType, _BackupBeginRestoreType, _BackupStageTopicType, _BackupRestorePartType, _BackupRestoreGroupType, _BackupSealPartitionType, _BackupCommitRestoreType, _BackupRestoreExchangeType, _BackupAbortRestoreType]):
+class BackupStub(typing.Generic[_BackupReadPositionsType, _BackupReadGroupsType, _BackupAwaitTransactionsType, _BackupReadTransactionEndsType, _BackupBeginRestoreType, _BackupStageTopicType, _BackupRestorePartType, _BackupRestoreGroupType, _BackupSealPartitionType, _BackupCommitRestoreType, _BackupRestoreExchangeType, _BackupAbortRestoreType]):
     """All calls need an administrator, and can be repeated. A backup reads records with Log.Fetch. A
     restore, which requires feature level 7, writes them to staged topics that only administrators
     see, and then commits those. Calls about a partition or a group are answered by its leader.
@@ -221,6 +237,10 @@ class BackupStub(typing.Generic[_BackupReadPositionsType, _BackupReadGroupsType,
         grpc.UnaryUnaryMultiCallable[
             weir.v1.backup_pb2.AwaitTransactionsRequest,
             weir.v1.backup_pb2.AwaitTransactionsResponse,
+        ],
+        grpc.UnaryUnaryMultiCallable[
+            weir.v1.backup_pb2.ReadTransactionEndsRequest,
+            weir.v1.backup_pb2.ReadTransactionEndsResponse,
         ],
         grpc.UnaryUnaryMultiCallable[
             weir.v1.backup_pb2.BeginRestoreRequest,
@@ -271,6 +291,10 @@ class BackupStub(typing.Generic[_BackupReadPositionsType, _BackupReadGroupsType,
             weir.v1.backup_pb2.AwaitTransactionsResponse,
         ],
         grpc.aio.UnaryUnaryMultiCallable[
+            weir.v1.backup_pb2.ReadTransactionEndsRequest,
+            weir.v1.backup_pb2.ReadTransactionEndsResponse,
+        ],
+        grpc.aio.UnaryUnaryMultiCallable[
             weir.v1.backup_pb2.BeginRestoreRequest,
             weir.v1.backup_pb2.RestoreResponse,
         ],
@@ -313,6 +337,11 @@ class BackupStub(typing.Generic[_BackupReadPositionsType, _BackupReadGroupsType,
     AwaitTransactions: _BackupAwaitTransactionsType
     """Waits until every transaction that is decided now has taken effect in all its partitions."""
 
+    ReadTransactionEnds: _BackupReadTransactionEndsType
+    """Returns where the transactions of Kafka's producers end in a partition. A transactional batch
+    belongs to the first end of its producer that follows it.
+    """
+
     BeginRestore: _BackupBeginRestoreType
     """Opens a restore. It aborts an earlier one that is still open."""
 
@@ -323,7 +352,7 @@ class BackupStub(typing.Generic[_BackupReadPositionsType, _BackupReadGroupsType,
     """Appends to a partition of a staged topic."""
 
     RestoreGroup: _BackupRestoreGroupType
-    """As Groups.ResetGroup, with the names of staged topics."""
+    """As Groups.ResetGroup, with the names of staged topics. The group may have members."""
 
     SealPartition: _BackupSealPartitionType
     """Makes a partition that the restore replaces refuse publishes until the restore has ended. Fails
@@ -353,6 +382,10 @@ BackupAsyncStub: typing_extensions.TypeAlias = BackupStub[
     grpc.aio.UnaryUnaryMultiCallable[
         weir.v1.backup_pb2.AwaitTransactionsRequest,
         weir.v1.backup_pb2.AwaitTransactionsResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.backup_pb2.ReadTransactionEndsRequest,
+        weir.v1.backup_pb2.ReadTransactionEndsResponse,
     ],
     grpc.aio.UnaryUnaryMultiCallable[
         weir.v1.backup_pb2.BeginRestoreRequest,
@@ -419,6 +452,16 @@ class BackupServicer(metaclass=abc.ABCMeta):
         """Waits until every transaction that is decided now has taken effect in all its partitions."""
 
     @abc.abstractmethod
+    def ReadTransactionEnds(
+        self,
+        request: weir.v1.backup_pb2.ReadTransactionEndsRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[weir.v1.backup_pb2.ReadTransactionEndsResponse, collections.abc.Awaitable[weir.v1.backup_pb2.ReadTransactionEndsResponse]]:
+        """Returns where the transactions of Kafka's producers end in a partition. A transactional batch
+        belongs to the first end of its producer that follows it.
+        """
+
+    @abc.abstractmethod
     def BeginRestore(
         self,
         request: weir.v1.backup_pb2.BeginRestoreRequest,
@@ -448,7 +491,7 @@ class BackupServicer(metaclass=abc.ABCMeta):
         request: weir.v1.weir_pb2.ResetGroupRequest,
         context: _ServicerContext,
     ) -> typing.Union[weir.v1.weir_pb2.ResetGroupResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ResetGroupResponse]]:
-        """As Groups.ResetGroup, with the names of staged topics."""
+        """As Groups.ResetGroup, with the names of staged topics. The group may have members."""
 
     @abc.abstractmethod
     def SealPartition(

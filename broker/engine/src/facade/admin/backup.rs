@@ -1,10 +1,12 @@
 //! Backups and restores, for administrators. A backup reads records as any client does; only the
-//! cursors need a request of their own. `docs/internals/backups.md` explains a restore.
+//! cursors and the ends of transactions need requests of their own.
+//! `docs/internals/backups.md` explains a restore.
 
-use crate::engine::{Engine, placements};
+use crate::engine::{Engine, check_range, placements};
 use crate::error::{Error, ErrorKind};
 use crate::facade::broker::Broker;
 use crate::facade::fetch::TopicPartition;
+use crate::runtime::blocking::run_blocking;
 use crate::runtime::view::PartitionReader;
 use std::time::Duration;
 use weir_core::batch::{self, BatchHeader, RECORDS_MAX};
@@ -17,6 +19,7 @@ use weir_core::machine::metadata::names;
 use weir_core::machine::metadata::state::TopicSpec;
 use weir_core::machine::partition::cursor::{Cursor, staged_id};
 use weir_core::node::Node;
+use weir_core::replica::decisions::TransactionEnds;
 use weir_core::replica::restore::RestoredPart;
 use weir_core::replica::tail::LogBatch;
 use weir_security::{Action, Resource, Session};
@@ -157,6 +160,30 @@ impl Broker {
             Some(SavedPosition { subscription, offset: cursor.position(), acked })
         };
         Ok((cursors.into_iter().filter_map(saved).collect(), next))
+    }
+
+    /// Reads a page of the ends of Kafka's transactions that follow `offset` in a partition led here.
+    /// `index` is 0, or continues the previous page.
+    pub async fn transaction_ends(
+        &self,
+        session: &Session,
+        of: &TopicPartition,
+        offset: u64,
+        index: u64,
+    ) -> Result<TransactionEnds, Error> {
+        self.authorize_backup(session)?;
+        let engine = &self.engine;
+        let group = engine.find_partition(&of.topic, of.partition)?.of_topic(of.topic_id)?.group;
+        let mut partition = engine.led_partition(group).await?;
+        let applied = engine.driver.inspect(move |node| Some(node.group(group)?.applied()));
+        let applied = applied.await?.ok_or_else(|| engine.view.not_leader(group))?;
+
+        let PartitionReader { tail, store, .. } = partition.clone();
+        let read = move || TransactionEnds::read(&tail, &*store, group, offset, index, applied);
+        let page = run_blocking(read).await.map_err(|_| Error::stopping())?;
+        // Afterwards, because retention may remove the first end while the page is read.
+        check_range(engine, &mut partition, offset).await?;
+        page?.ok_or_else(|| Error::new(ErrorKind::NotReady, "the log here ends earlier; retry"))
     }
 
     /// Opens a restore, and aborts an earlier one that is still open. Returns its id.

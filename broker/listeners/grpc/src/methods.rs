@@ -52,7 +52,7 @@ pub(crate) fn needs(path: &str) -> Option<Needs> {
         | ("weir.v1.Exchanges", "ApplyExchange" | "DeleteExchange" | "Bind" | "Unbind"
             | "GetExchange" | "ListExchanges" | "ListBindings")
         | ("weir.v1.Backup", "ReadPositions" | "ReadGroups" | "AwaitTransactions"
-            | "BeginRestore" | "StageTopic" | "RestoreExchange"
+            | "BeginRestore" | "StageTopic" | "RestoreExchange" | "ReadTransactionEnds"
             | "RestorePart" | "RestoreGroup" | "SealPartition" | "CommitRestore" | "AbortRestore")
         | ("weir.v1.Session", "WhoAmI" | "Renew")
         | ("weir.v1.Security", "ApplyPolicy" | "DeletePolicy" | "ApplyUser" | "DeleteUser"

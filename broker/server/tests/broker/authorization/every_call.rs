@@ -255,6 +255,7 @@ async fn refusals(channel: Channel) -> BTreeMap<String, Vec<u8>> {
     let mut backup = v1::backup_client::BackupClient::new(channel.clone());
     denied!(backup.read_positions(ReadPositionsRequest {}));
     denied!(backup.read_groups(ReadGroupsRequest {}));
+    denied!(backup.read_transaction_ends(ReadTransactionEndsRequest {}));
     denied!(backup.await_transactions(AwaitTransactionsRequest {}));
     denied!(backup.begin_restore(BeginRestoreRequest {}));
     denied!(backup.stage_topic(StageTopicRequest {}));

@@ -41,6 +41,9 @@ struct Take {
     /// Write an increment: leave out the records of this earlier backup and of those before it.
     #[arg(long, value_name = "BACKUP")]
     since: Option<Location>,
+    /// Leave out the partitions that have no leader, and name them, instead of failing.
+    #[arg(long)]
+    skip_unavailable: bool,
 }
 
 #[derive(Subcommand)]
@@ -57,6 +60,8 @@ enum BackupCommand {
 #[command(after_help = "Examples:
   weir restore monday.backup
   weir restore monday.backup tuesday.backup --until 2026-01-27T08:00:00Z
+  weir restore monday.backup tuesday.backup --as-of 2026-01-27T08:00:00Z
+  weir restore monday.backup --topic orders --as orders-monday
   ssh vault cat monday.backup | weir restore - --topic orders")]
 pub(crate) struct Restore {
     /// A full backup, and then its increments in order: files, s3://BUCKET/KEY, or - for standard
@@ -66,9 +71,17 @@ pub(crate) struct Restore {
     /// Topic, or pattern of topics, to restore with its subscriptions. Can be repeated. Default: all.
     #[arg(long = "topic", value_name = "TOPIC", value_parser = topics)]
     topics: Vec<String>,
-    /// Leave out the records that were appended after this time, such as 2026-01-31T08:00:00Z.
+    /// Restore the topic of --topic under this name, without its subscriptions, groups and bindings.
+    #[arg(long = "as", value_name = "NAME", value_parser = args::name, requires = "topics")]
+    new_name: Option<String>,
+    /// Leave out the records and transactions that were committed after this time, such as
+    /// 2026-01-31T08:00:00Z.
     #[arg(long, value_name = "TIME", value_parser = time)]
     until: Option<u64>,
+    /// As --until, but with the topics and positions of the last backup before this time. Topics that
+    /// the next backup adds are restored, too.
+    #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "until")]
+    as_of: Option<u64>,
     /// Replicas of the topics that the restore creates. Default: as in the backup.
     #[arg(long, value_parser = replicas)]
     replicas: Option<u32>,
@@ -76,7 +89,7 @@ pub(crate) struct Restore {
     #[arg(long)]
     finish: bool,
     /// Restore nothing, but delete what a restore that was killed has left.
-    #[arg(long, conflicts_with_all = ["backups", "topics", "until", "replicas", "finish"])]
+    #[arg(long, conflicts_with_all = ["backups", "topics", "new_name", "until", "as_of", "replicas", "finish"])]
     abort: bool,
 }
 
@@ -164,7 +177,7 @@ fn check_input<'a>(backups: impl IntoIterator<Item = &'a Location>) -> anyhow::R
 /// `client` connects, which `inspect` does not need.
 pub(crate) async fn backup(
     client: impl Future<Output = anyhow::Result<Client>>,
-    Backup { command, take: Take { target, topics, since } }: Backup,
+    Backup { command, take: Take { target, topics, since, skip_unavailable } }: Backup,
     output: Output,
 ) -> anyhow::Result<()> {
     if let Some(BackupCommand::Inspect { backup }) = command {
@@ -186,7 +199,7 @@ pub(crate) async fn backup(
     let client = client.await?;
     let mut stop = Stop::new()?;
     let progress = Progress::new(output);
-    let options = BackupOptions { topics, since };
+    let options = BackupOptions { topics, since, skips_unavailable: skip_unavailable };
     let taken =
         weir_backup::backup(&client, &target, &options, progress.clone(), stop.requested()).await;
     progress.bar.finish_and_clear();
@@ -204,7 +217,7 @@ pub(crate) async fn restore(
     command: Restore,
     output: Output,
 ) -> anyhow::Result<()> {
-    let Restore { backups, topics, until, replicas, finish, abort } = command;
+    let Restore { backups, topics, new_name, until, as_of, replicas, finish, abort } = command;
     if abort {
         let aborted = weir_backup::abort(client).await?;
         let text =
@@ -214,7 +227,14 @@ pub(crate) async fn restore(
     check_input(&backups)?;
     let mut stop = Stop::new()?;
     let progress = Progress::new(output);
-    let options = RestoreOptions { topics, until_ms: until, replicas, only_finishes: finish };
+    let options = RestoreOptions {
+        topics,
+        until_ms: until,
+        as_of_ms: as_of,
+        new_name,
+        replicas,
+        only_finishes: finish,
+    };
     let restored =
         weir_backup::restore(client, &backups, &options, progress.clone(), stop.requested()).await;
     progress.bar.finish_and_clear();
@@ -291,7 +311,9 @@ fn contents(contents: &Contents) -> (String, Value) {
         lines.push(format!("exchange {name}\t{}", counted(count, "binding")));
         exchanges.push(json!({"name": name, "bindings": count}));
     }
+    lines.extend(header.left_out.iter().map(|text| format!("left out\t{text}")));
     let json = json!({"id": id, "previous": previous, "startedMs": header.started_ms,
+        "leftOut": header.left_out,
         "cluster": header.cluster_id, "version": header.program, "bytes": contents.bytes,
         "topics": topics, "subscriptions": subscriptions, "groups": groups, "exchanges": exchanges});
     (lines.join("\n"), json)

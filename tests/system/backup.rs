@@ -1,7 +1,9 @@
 //! `weir backup` and `weir restore`. `make backup` runs the long tests.
 
 mod export;
+mod left_out;
 mod long;
+mod moments;
 mod queues;
 mod s3;
 mod transactions;
@@ -44,6 +46,19 @@ fn refusal(cluster: &Cluster, args: &[&str], input: impl AsRef<[u8]>) -> String 
     let (code, _, said) = run(cluster, args, input);
     assert_eq!(code, 1, "weir {args:?}: {said}");
     said
+}
+
+/// Runs a command that must succeed, and returns its notes.
+fn notes(cluster: &Cluster, args: &[&str]) -> String {
+    let (code, _, said) = run(cluster, args, "");
+    assert_eq!(code, 0, "weir {args:?}: {said}");
+    said
+}
+
+async fn values(client: &Client, topic: &str, partitions: u32) -> Vec<String> {
+    client.connect(PATIENCE).await.unwrap();
+    let messages = read_all(client, topic, partitions).await.into_iter();
+    messages.map(|found| String::from_utf8(found.record.value.unwrap().into()).unwrap()).collect()
 }
 
 async fn topics(client: &Client) -> Vec<String> {
@@ -126,6 +141,17 @@ async fn pull(client: &Client, subscription: &str) -> Vec<u64> {
     let pulled =
         eventually("messages are delivered", async || subscriber.pull(request.clone()).await).await;
     pulled.into_inner().messages.iter().map(|message| message.offset).collect()
+}
+
+/// One pull may return only some of the waiting messages.
+async fn pull_at_least(client: &Client, subscription: &str, count: usize) -> Vec<u64> {
+    let mut received = Vec::new();
+    while received.len() < count {
+        let more = pull(client, subscription).await;
+        assert!(!more.is_empty(), "{received:?}");
+        received.extend(more);
+    }
+    received
 }
 
 /// A broker with the topic `t`, whose subscription `s` has acknowledged 0, 1 and 3 of 6 messages.
@@ -395,13 +421,7 @@ async fn logs_that_start_late_or_have_gaps_keep_their_offsets_and_expire_by_thei
     let log = weir_client::consumer::offsets(&copy, "gaps", 0, Some(then_ms + 8)).await.unwrap();
     assert!((start + 8..end).contains(&log.offset), "{log:?}");
     make_subscription(&copy, "s", "gaps", v1::SubscriptionMode::Shared).await;
-    let mut received = Vec::new();
-    while received.len() < 3 {
-        let more = pull(&copy, "s").await;
-        assert!(!more.is_empty(), "{received:?}");
-        received.extend(more);
-    }
-    assert_eq!(received, [start, start + 7, end - 1]);
+    assert_eq!(pull_at_least(&copy, "s", 3).await, [start, start + 7, end - 1]);
     let builder = to.stop();
     let (_restarted, copy) = launch(builder);
     assert_equal_logs(&source, &copy, "gaps", 1).await;

@@ -1,5 +1,6 @@
 //! Calls to brokers that are repeated through a failover.
 
+use crate::cut::Cut;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tonic::{Response, Status};
@@ -97,18 +98,27 @@ pub(crate) fn is_unknown_call(error: &Error) -> bool {
     has_reason(&weir_admin::versions::or_too_old(error.clone()), "BROKER_TOO_OLD")
 }
 
-/// Waits until the transactions that are decided have taken effect.
-pub(crate) async fn await_transactions(client: &Client) -> Result<(), Error> {
+/// Waits until the transactions that are decided have taken effect, and returns the cut after them.
+pub(crate) async fn await_transactions(client: &Client) -> Result<Cut, Error> {
+    let has_steps = client.cluster().metadata.feature_level >= weir_proto::levels::SAFEGUARDS;
     let request = v1::AwaitTransactionsRequest {};
     let call = |channel| async move { service(channel).await_transactions(request).await };
-    anywhere(client, call).await.map(drop)
+    let awaited = anywhere(client, call).await?;
+    Ok(if has_steps { Cut(awaited.last_steps) } else { Cut::default() })
 }
 
-/// Returns the consumer groups of a namespace.
-pub(crate) async fn groups(client: &Client, namespace: &str) -> Result<Vec<v1::Group>, Error> {
+/// Returns the consumer groups of a namespace, except those of the `skipped` coordinators.
+pub(crate) async fn groups(
+    client: &Client,
+    namespace: &str,
+    skipped: &[u32],
+) -> Result<Vec<v1::Group>, Error> {
     let mut groups = Vec::new();
     let mut next = v1::ListGroupsRequest::default();
     loop {
+        while skipped.contains(&next.coordinator) {
+            next.coordinator += 1;
+        }
         let request =
             v1::ReadGroupsRequest { namespace: namespace.to_owned(), page: Some(next.clone()) };
         let page = weir_admin::groups::at_any_coordinator(client, |channel| {

@@ -2,6 +2,7 @@
 
 mod backup;
 mod calls;
+mod cut;
 mod dead_letters;
 pub mod format;
 mod inspect;

@@ -164,6 +164,13 @@ impl Sink for Output {
 }
 
 impl Output {
+    pub(crate) fn upload(&mut self) -> Option<&mut Upload> {
+        match &mut self.0 {
+            Target::S3(upload) => Some(upload),
+            _ => None,
+        }
+    }
+
     /// Makes the backup durable. `stop` ends an upload, whose requests may be retried for minutes.
     pub(crate) async fn finish(self, stop: impl Future<Output = ()>) -> io::Result<()> {
         match self.0 {

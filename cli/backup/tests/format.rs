@@ -32,8 +32,15 @@ fn read(file: &[u8]) -> Result<(Catalog, Items), ReadError> {
 fn batch(log: LogId, base_offset: u64, bytes: usize) -> (Item, Vec<u8>) {
     let mut data = vec![0; bytes];
     fastrand::Rng::with_seed(base_offset).fill(&mut data);
-    let batch =
-        Batch { log, base_offset, count: 2, records: 1, append_time_ms: 9, bytes: bytes as u32 };
+    let batch = Batch {
+        log,
+        base_offset,
+        count: 2,
+        records: 1,
+        append_time_ms: 9,
+        bytes: bytes as u32,
+        commit: None,
+    };
     (Item::Batch(batch), data)
 }
 

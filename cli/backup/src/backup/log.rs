@@ -2,9 +2,11 @@
 
 use crate::SharedObserver;
 use crate::calls::{self, has_reason};
-use crate::format::{Batch, Item, LogId, Mark, Writer};
+use crate::cut::{Cut, KafkaEnds, Transaction};
+use crate::format::{Batch, Commit, Item, LogId, Mark, Writer};
 use crate::location::Output;
 use anyhow::{Context as _, ensure};
+use bytes::Bytes;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use weir_client::{Client, Error};
@@ -26,6 +28,10 @@ pub(super) struct Source {
     pub(super) at: v1::BackupPartition,
     /// end of the log in the previous backup, or 0
     pub(super) from: u64,
+    /// what an earlier pass of this backup has copied
+    pub(super) copied: Option<Copied>,
+    /// whether it is left out, because it has no leader
+    pub(super) is_skipped: bool,
     /// limit of its topic; 0 for the default
     pub(super) batch_bytes_max: u32,
 }
@@ -47,12 +53,15 @@ impl Source {
 }
 
 /// How far the copy of a log has come.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Copied {
     pub(super) start: u64,
     pub(super) end: u64,
     /// whether compaction has removed records of the copied offsets
     pub(super) is_compacted: bool,
+    /// whether the last pass has found records removed, and a batch that follows the cut
+    pub(super) met_removal: bool,
+    pub(super) met_later_commit: bool,
     /// the copy is complete at this offset
     goal: u64,
 }
@@ -76,6 +85,7 @@ impl Copied {
                 // The records that supersede the removed ones may be beyond the goal.
                 self.goal = self.goal.max(response.high_watermark);
                 self.is_compacted = true;
+                self.met_removal = true;
             }
             self.end = batch.base_offset + u64::from(batch.count);
         }
@@ -87,12 +97,13 @@ impl Copied {
 enum Piece {
     Start(Mark),
     Note(String),
-    Batches(LogId, Vec<v1::Batch>, OwnedSemaphorePermit),
+    Batches(Vec<(Batch, Bytes)>, OwnedSemaphorePermit),
 }
 
 #[derive(Clone)]
 pub(super) struct Copier {
     client: Client,
+    cut: Cut,
     budget: Arc<Semaphore>,
     pieces: mpsc::Sender<Piece>,
 }
@@ -102,12 +113,13 @@ impl Copier {
     pub(super) async fn copy(
         client: &Client,
         sources: Vec<Source>,
+        cut: &Cut,
         writer: &mut Writer<'_, Output>,
         observer: &SharedObserver,
     ) -> anyhow::Result<Vec<(LogId, Option<Copied>)>> {
         let (pieces, mut received) = mpsc::channel(16);
         let budget = Arc::new(Semaphore::new(BUFFERED_BYTES_MAX as usize));
-        let copier = Self { client: client.clone(), budget, pieces };
+        let copier = Self { client: client.clone(), cut: cut.clone(), budget, pieces };
         let read = calls::for_each(sources, move |source| copier.clone().copy_log(source));
         let write = async {
             while let Some(piece) = received.recv().await {
@@ -131,14 +143,22 @@ impl Copier {
     }
 
     async fn read_log(&self, source: &Source) -> anyhow::Result<Copied> {
-        let mut copied = Copied { start: 0, end: source.from, is_compacted: false, goal: 0 };
+        let mut copied = source.copied.unwrap_or(Copied { end: source.from, ..Default::default() });
+        if source.is_skipped {
+            return Ok(copied);
+        }
+
+        copied.met_removal = false;
+        let mut ends = KafkaEnds::default();
         self.restart(source, &mut copied).await?;
         while copied.end < copied.goal {
             let bytes = source.batch_bytes_max.clamp(FETCH_BYTES, BUFFERED_BYTES_MAX);
             let permit = self.budget.clone().acquire_many_owned(bytes).await?;
-            match self.fetch(&source.at, copied.end).await {
-                Ok(response) if copied.add(&response) => {
-                    self.pieces.send(Piece::Batches(source.log, response.batches, permit)).await?;
+            match self.read_batches(source, copied.end, &mut ends).await {
+                Ok((response, batches)) if copied.add(&response) => {
+                    let mut commits = batches.iter().filter_map(|(batch, _)| batch.commit);
+                    copied.met_later_commit |= commits.any(|commit| commit.is_after_cut);
+                    self.pieces.send(Piece::Batches(batches, permit)).await?;
                 }
                 Err(error) if !has_reason(&error, "OFFSET") && !has_reason(&error, "STORE") => {
                     return Err(error.into());
@@ -174,8 +194,59 @@ impl Copier {
                 format!("waiting for an open transaction in partition {partition} of {topic}");
             self.pieces.send(Piece::Note(text)).await?;
         }
+        if source.copied.is_some() && log.start_offset <= copied.end {
+            // The start stays, because a transaction after the cut may have freed what was copied.
+            copied.goal = log.high_watermark + log.held_back;
+            return Ok(());
+        }
         copied.restart(&log);
         Ok(self.pieces.send(Piece::Start(Mark { log: source.log, offset: copied.start })).await?)
+    }
+
+    /// Fetches batches, and returns them also as the items of the backup.
+    async fn read_batches(
+        &self,
+        source: &Source,
+        offset: u64,
+        ends: &mut KafkaEnds,
+    ) -> Result<(v1::FetchResponse, Vec<(Batch, Bytes)>), Error> {
+        let response = self.fetch(&source.at, offset).await?;
+        let mut batches = Vec::new();
+        for v1::Batch { base_offset, count, append_time_ms, batch: data, .. } in &response.batches {
+            let mut batch = Batch::of(source.log, *base_offset, *count, *append_time_ms, data);
+            batch.commit = match Transaction::of(&batch, data).filter(|_| !self.cut.0.is_empty()) {
+                None => None,
+                Some(Transaction::Native(step)) => self.cut.commit_of(step),
+                Some(Transaction::Kafka { producer }) => {
+                    // The log may start within its first batch.
+                    self.kafka_commit(&source.at, producer, offset.max(*base_offset), ends).await?
+                }
+            };
+            batches.push((batch, data.clone()));
+        }
+        Ok((response, batches))
+    }
+
+    /// Reads ahead to the end of a batch's transaction. It exists, because the batch was served.
+    async fn kafka_commit(
+        &self,
+        at: &v1::BackupPartition,
+        producer: u64,
+        offset: u64,
+        ends: &mut KafkaEnds,
+    ) -> Result<Option<Commit>, Error> {
+        loop {
+            if let Some(step) = ends.find(producer, offset) {
+                return Ok(self.cut.commit_of(step));
+            }
+
+            let page = ends.page_for(offset);
+            let read = calls::at_leader(&self.client, at, |channel| {
+                let request = v1::ReadTransactionEndsRequest { of: Some(at.clone()), offset, page };
+                async move { calls::service(channel).read_transaction_ends(request).await }
+            });
+            ends.add(offset, read.await?);
+        }
     }
 
     async fn fetch(
@@ -206,17 +277,16 @@ async fn write(
     writer: &mut Writer<'_, Output>,
     observer: &SharedObserver,
 ) -> std::io::Result<()> {
-    let (log, batches, _permit) = match piece {
+    let (batches, _permit) = match piece {
         Piece::Start(mark) => return writer.item(Item::Start(mark), &[]).await,
         Piece::Note(text) => {
             observer.note(text);
             return Ok(());
         }
-        Piece::Batches(log, batches, permit) => (log, batches, permit),
+        Piece::Batches(batches, permit) => (batches, permit),
     };
     let mut copied = 0;
-    for v1::Batch { base_offset, count, append_time_ms, batch, .. } in batches {
-        let item = Batch::of(log, base_offset, count, append_time_ms, &batch);
+    for (item, batch) in batches {
         writer.item(Item::Batch(item), &batch).await?;
         copied += u64::from(item.bytes);
     }
@@ -235,7 +305,7 @@ mod tests {
 
     #[test]
     fn a_copy_follows_the_end_of_its_log_only_after_records_were_removed() {
-        let mut copied = Copied { start: 0, end: 0, is_compacted: false, goal: 20 };
+        let mut copied = Copied { goal: 20, ..Default::default() };
         assert!(copied.add(&response(0, 0, 30)));
         assert_eq!((copied.end, copied.goal, copied.is_compacted), (5, 20, false));
         assert!(copied.add(&response(0, 10, 40)));

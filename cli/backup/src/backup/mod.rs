@@ -2,9 +2,11 @@
 //! is acknowledged meanwhile is repeated after a restore, and none is skipped.
 
 mod exchanges;
+mod left_out;
 mod log;
 mod positions;
 
+use crate::cut::Cut;
 use crate::format::{Catalog, Counts, Header, Item, LogId, Mark, Subscription, Topic, Writer};
 use crate::inspect::{Contents, inspect};
 use crate::location::{Location, Output};
@@ -12,11 +14,17 @@ use crate::{SharedObserver, Summary, calls, overwrite};
 use anyhow::{Context as _, anyhow, ensure};
 use log::{Copied, Copier, Source, UNWRITTEN};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use weir_client::Client;
+use weir_client::{Client, Error};
 use weir_proto::v1;
 
 /// Default of a topic's `deleteRetention`, in ms.
 const DELETE_RETENTION_MS: u64 = weir_proto::limits::DELETE_RETENTION.default;
+
+/// Context of an error while the cut is made.
+const UNAWAITED: &str =
+    "cannot wait for transactions (if a partition has no leader, use --skip-unavailable)";
+/// Passes over volatile logs before the cut. Each copies what was written during the previous one.
+const PASSES_BEFORE_CUT: usize = 2;
 
 /// What a backup contains.
 #[derive(Clone, Debug, Default)]
@@ -25,6 +33,8 @@ pub struct BackupOptions {
     pub topics: Vec<String>,
     /// An earlier backup, whose records are left out.
     pub since: Option<Location>,
+    /// Leaves out the partitions without a leader, instead of failing.
+    pub skips_unavailable: bool,
 }
 
 /// Writes a backup, unless `stop` ends first. After an error, no file or object has changed.
@@ -100,20 +110,43 @@ async fn write(
     }
     let wanted: Vec<String> = options.topics.iter().map(|name| client.full_name(name)).collect();
     select(&mut catalog, &wanted, &observer)?;
-    let sources = sources(&cluster.metadata, &catalog, previous.as_ref())?;
-    catalog.groups = positions::groups(client, &catalog, is_supported, &observer).await?;
+    let mut sources = sources(&cluster.metadata, &catalog, previous.as_ref())?;
+    let skipped_coordinators =
+        left_out::skip_leaderless(client, &mut catalog, &mut sources, options.skips_unavailable)
+            .await?;
+    let objects = left_out::objects(client, &catalog).await;
+    catalog.header.left_out.extend(objects);
+    if let Some(upload) = output.upload() {
+        upload.expect_bytes(expected_bytes(client, &sources).await?)?;
+    }
+
+    catalog.groups =
+        positions::groups(client, &catalog, &skipped_coordinators, is_supported, &observer).await?;
     catalog.retain(|_| true);
     let positions =
         positions::read(client, &cluster.metadata, &sources, is_supported, &observer).await?;
-    if is_supported {
-        // The messages of a transaction must be copied if its acknowledgements are.
-        calls::await_transactions(client).await.context("cannot wait for transactions")?;
+    catalog.header.positions_ms = weir_proto::now_ms();
+
+    // The messages of a transaction must be copied if its acknowledgements are.
+    let awaited =
+        if is_supported { calls::await_transactions(client).await } else { Ok(Cut::default()) };
+    let cut = match awaited {
+        Err(error @ Error::Deadline { .. }) if options.skips_unavailable => {
+            let text = format!("any part of a transaction that was under way: {error}");
+            catalog.header.left_out.push(text);
+            Cut::default()
+        }
+        awaited => awaited.context(UNAWAITED)?,
+    };
+    for text in &catalog.header.left_out {
+        observer.note(format!("not in the backup: {text}"));
     }
 
     let mut writer = Writer::open(output, &catalog).await.context(UNWRITTEN)?;
+    let cut = copy_volatile(client, &catalog, &mut sources, cut, &mut writer, &observer).await?;
     let mut copied = BTreeMap::new();
     for sources in in_order(sources, &catalog) {
-        copied.extend(Copier::copy(client, sources, &mut writer, &observer).await?);
+        copied.extend(Copier::copy(client, sources, &cut, &mut writer, &observer).await?);
     }
     let deleted: BTreeSet<u64> =
         copied.iter().filter(|(_, log)| log.is_none()).map(|(id, _)| id.topic).collect();
@@ -145,6 +178,65 @@ async fn write(
         records: counts.records,
         bytes: counts.bytes,
     })
+}
+
+/// Copies compacted topics and queues, and returns a later cut. A transaction after the cut is not
+/// restored, but lets brokers remove the records that it supersedes or acknowledges. Few of them
+/// must therefore remain to be copied when the cut is made.
+async fn copy_volatile(
+    client: &Client,
+    catalog: &Catalog,
+    sources: &mut [Source],
+    first_cut: Cut,
+    writer: &mut Writer<'_, Output>,
+    observer: &SharedObserver,
+) -> anyhow::Result<Cut> {
+    let topics = catalog.topics.iter().filter(|t| t.is_compacted() || t.spec.until_acknowledged);
+    let topics: HashMap<u64, &Topic> = topics.map(|topic| (topic.id, topic)).collect();
+    let is_volatile = |log: LogId| !log.is_schedule && topics.contains_key(&log.topic);
+    let mut volatile = Vec::from_iter(sources.iter_mut().filter(|source| is_volatile(source.log)));
+    if volatile.is_empty() || first_cut.0.is_empty() {
+        return Ok(first_cut);
+    }
+
+    let mut cut = first_cut.postponed();
+    for pass in 0..=PASSES_BEFORE_CUT {
+        if pass == PASSES_BEFORE_CUT {
+            cut = calls::await_transactions(client).await.context(UNAWAITED)?;
+        }
+        let logs = volatile.iter().map(|source| Source::clone(source)).collect();
+        let copied = BTreeMap::from_iter(Copier::copy(client, logs, &cut, writer, observer).await?);
+        volatile.iter_mut().for_each(|source| source.copied = copied[&source.log]);
+    }
+
+    for source in volatile {
+        let topic = topics[&source.log.topic];
+        if topic.is_compacted()
+            && source.copied.is_some_and(|c| c.met_removal && c.met_later_commit)
+        {
+            observer.note(format!(
+                "compaction may have overtaken the copy of {}; a key that a transaction wrote \
+                 meanwhile may lack its value until the next increment",
+                topic.name_of(source.log)
+            ));
+        }
+    }
+    Ok(cut)
+}
+
+/// Estimates the size of the batches to copy.
+async fn expected_bytes(client: &Client, sources: &[Source]) -> Result<u64, Error> {
+    let starts: HashMap<_, _> = sources
+        .iter()
+        .map(|source| ((&source.at.topic, source.at.partition), source.from))
+        .collect();
+    let new_bytes = |log: &v1::PartitionStatus| {
+        let from = log.start_offset.max(*starts.get(&(&log.topic, log.partition))?);
+        let new = u128::from(log.high_watermark.saturating_sub(from));
+        let all = u128::from(log.high_watermark.saturating_sub(log.start_offset));
+        Some((u128::from(log.log_bytes) * new).checked_div(all)? as u64)
+    };
+    Ok(client.describe(&[]).await?.iter().filter_map(new_bytes).sum())
 }
 
 /// The topics with the scheduled messages of a topic. A topic from before 0.1.0 may have two.
@@ -228,6 +320,8 @@ fn sources(
                 from: previous
                     .and_then(|contents| contents.logs.get(&log))
                     .map_or(0, |log| log.end),
+                copied: None,
+                is_skipped: false,
                 batch_bytes_max: topic.spec.message_bytes_max.unwrap_or(0),
             });
         }
@@ -282,7 +376,11 @@ fn check_tombstones(
     previous: Option<&Contents>,
     observer: &SharedObserver,
 ) -> anyhow::Result<()> {
-    for topic in &catalog.topics {
+    // Aborted transactions leave gaps in other topics, too.
+    let earlier = previous.iter().flat_map(|before| &before.catalog.topics);
+    let with_tombstones = catalog.topics.iter().chain(earlier).filter(|topic| topic.is_compacted());
+    let with_tombstones = BTreeSet::from_iter(with_tombstones.map(|topic| topic.id));
+    for topic in catalog.topics.iter().filter(|topic| with_tombstones.contains(&topic.id)) {
         let kept_ms =
             topic.spec.cleanup.and_then(|c| c.delete_retention_ms).unwrap_or(DELETE_RETENTION_MS);
         let is_late =
@@ -299,6 +397,18 @@ fn check_tombstones(
              could return; take a full backup",
             topic.name
         );
+        // The copy of a log that the previous backup has skipped is older than that backup.
+        let has_older_copy = |before: &Contents| {
+            let mut skipped =
+                compacted.iter().filter(|log| before.catalog.header.skipped.contains(log));
+            skipped.any(|log| before.logs.get(log).is_some_and(|extent| extent.end > 0))
+        };
+        ensure!(
+            !continued.is_some_and(has_older_copy),
+            "the backup of --since has skipped a partition of topic {}, so deleted keys could \
+             return; continue the backup before it, or take a full backup",
+            topic.name
+        );
         if !compacted.is_empty() && is_late(&catalog.header) {
             observer.note(format!(
                 "the backup took longer than the deleteRetention of topic {}; a key that was deleted \
@@ -308,4 +418,41 @@ fn check_tombstones(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::inspect::Extent;
+    use v1::CleanupPolicy::{Compact, Delete};
+
+    struct Quiet;
+
+    impl crate::Observer for Quiet {
+        fn copied(&self, _: u64) {}
+        fn note(&self, _: String) {}
+    }
+
+    #[test]
+    fn gaps_refuse_an_increment_only_where_a_tombstone_may_have_expired() {
+        let log = LogId::default();
+        let mut copied = BTreeMap::<LogId, Copied>::new();
+        copied.entry(log).or_default().is_compacted = true;
+        let observer: SharedObserver = std::sync::Arc::new(Quiet);
+        let accepts = |policy: v1::CleanupPolicy, header| {
+            let cleanup = Some(v1::Cleanup { policy: policy.into(), ..Default::default() });
+            let spec = v1::TopicSpec { partitions: 1, cleanup, ..Default::default() };
+            let topics = vec![Topic { spec, ..Default::default() }];
+            let catalog = Catalog { header, topics, ..Default::default() };
+            let logs = [(log, Extent { end: 1, ..Default::default() })].into();
+            let before = Contents { catalog, logs, backlogs: BTreeMap::new(), bytes: 0 };
+            check_tombstones(&before.catalog, &copied, Some(&before), &observer).is_ok()
+        };
+
+        let recent = Header::of_full_backup("");
+        let old = Header { started_ms: 1, ..recent.clone() };
+        assert!(accepts(Delete, old.clone()) && accepts(Compact, recent.clone()));
+        assert!(!accepts(Compact, old));
+        assert!(!accepts(Compact, Header { skipped: vec![log], ..recent }));
+    }
 }

@@ -39,13 +39,14 @@ pub(super) async fn is_supported(client: &Client) -> Result<bool, Error> {
 pub(super) async fn groups(
     client: &Client,
     catalog: &Catalog,
+    skipped_coordinators: &[u32],
     is_supported: bool,
     observer: &SharedObserver,
 ) -> Result<Vec<v1::Group>, Error> {
     let mut groups = Vec::new();
     if is_supported {
         for namespace in calls::namespaces(catalog.topics.iter().map(|topic| &topic.name)) {
-            groups.extend(calls::groups(client, &namespace).await?);
+            groups.extend(calls::groups(client, &namespace, skipped_coordinators).await?);
         }
     } else {
         observer.note(format!(
@@ -78,9 +79,10 @@ pub(super) async fn read(
         false => readers.get(&*source.at.topic).cloned().unwrap_or_default(),
     };
     let read: Vec<Source> = sources.iter().filter(|s| !names_of(s).is_empty()).cloned().collect();
+    let available = Vec::from_iter(read.iter().filter(|source| !source.is_skipped).cloned());
     let mut found = match is_supported {
-        true => with_ranges(client, read.clone(), observer).await?,
-        false => without_ranges(client, &read).await?,
+        true => with_ranges(client, available, observer).await?,
+        false => without_ranges(client, &available).await?,
     };
     let mut positions = Vec::new();
     for source in &read {
@@ -204,6 +206,8 @@ mod tests {
             log: LogId { topic: 7, is_schedule: false, partition },
             at: v1::BackupPartition { topic: "a/t".into(), topic_id: 7, partition },
             from: 0,
+            copied: None,
+            is_skipped: false,
             batch_bytes_max: 0,
         };
         let sources = [source(0), source(1)];

@@ -70,6 +70,15 @@ pub struct Header {
     /// program before 0.3.0 has written a part of the chain.
     #[prost(fixed64, repeated, tag = "7")]
     pub ancestors: Vec<u64>,
+    /// Time by which all positions were read, ms since the epoch; 0 if it is not recorded.
+    #[prost(uint64, tag = "8")]
+    pub positions_ms: u64,
+    /// What the cluster had and the backup lacks, as texts for the user.
+    #[prost(string, repeated, tag = "9")]
+    pub left_out: Vec<String>,
+    /// Logs that had no leader. They end as in the previous backup.
+    #[prost(message, repeated, tag = "10")]
+    pub skipped: Vec<LogId>,
 }
 
 impl Header {
@@ -104,6 +113,17 @@ pub struct Topic {
 }
 
 impl Topic {
+    /// Returns true if a record can supersede an earlier one with its key.
+    pub(crate) fn is_compacted(&self) -> bool {
+        self.spec.cleanup.is_some_and(|cleanup| cleanup.policy() != v1::CleanupPolicy::Delete)
+    }
+
+    /// Names one of its logs for the user.
+    pub(crate) fn name_of(&self, log: LogId) -> String {
+        let kind = if log.is_schedule { " (scheduled messages)" } else { "" };
+        format!("{}/{}{kind}", self.name, log.partition)
+    }
+
     /// The logs of its scheduled messages, and then those of its records. A backup has none of a
     /// memory topic.
     pub fn logs(&self) -> impl Iterator<Item = LogId> + use<> {
@@ -204,6 +224,20 @@ pub struct Batch {
     pub append_time_ms: u64,
     #[prost(uint32, tag = "6")]
     pub bytes: u32,
+    /// Set for a batch of a transaction, in a backup that is cut between transactions.
+    #[prost(message, optional, tag = "7")]
+    pub commit: Option<Commit>,
+}
+
+/// When a transaction was committed. All its batches in one backup have the same values.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct Commit {
+    /// By the clock of its coordinator, ms since the epoch; 0 if the log has not recorded it.
+    #[prost(uint64, tag = "1")]
+    pub time_ms: u64,
+    /// True if the backup may lack other batches of the transaction. The next increment has them.
+    #[prost(bool, tag = "2")]
+    pub is_after_cut: bool,
 }
 
 impl Batch {
@@ -211,7 +245,15 @@ impl Batch {
     pub fn of(log: LogId, base_offset: u64, count: u32, append_time_ms: u64, data: &[u8]) -> Self {
         // the number of records in the header of a batch
         let records = data.get(57..61).map_or(0, |mut field| bytes::Buf::get_u32(&mut field));
-        Self { log, base_offset, count, records, append_time_ms, bytes: data.len() as u32 }
+        Self {
+            log,
+            base_offset,
+            count,
+            records,
+            append_time_ms,
+            bytes: data.len() as u32,
+            commit: None,
+        }
     }
 
     /// One past its last offset.

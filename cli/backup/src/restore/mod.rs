@@ -1,15 +1,17 @@
 //! Restores a backup and its increments. The records go to staged topics while they are read. These
 //! are committed only after the last checksum, and deleted after any error.
 
+mod as_of;
 mod parts;
 mod paused;
+mod rename;
 mod rest;
 mod seal;
 mod subscriptions;
 
 use crate::calls::{self, has_reason, service};
 use crate::format::{Catalog, LogId, Subscription};
-use crate::location::{Input, Location, on_thread};
+use crate::location::{Location, on_thread};
 use crate::{SharedObserver, Summary};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use parts::{Outcome, Part};
@@ -31,8 +33,12 @@ const COMMITS_MAX: usize = 5;
 pub struct RestoreOptions {
     /// Names or patterns of topics; empty for all.
     pub topics: Vec<String>,
-    /// Records that were appended after this time are left out; ms since the epoch.
+    /// Records that were committed after this time are left out; ms since the epoch.
     pub until_ms: Option<u64>,
+    /// As `until_ms`, with the topics and positions of the last backup before this time.
+    pub as_of_ms: Option<u64>,
+    /// Another name for the only selected topic.
+    pub new_name: Option<String>,
     /// Replaces the number of replicas of the topics that the restore creates.
     pub replicas: Option<u32>,
     /// Restores only what follows the commit: memory topics, exchanges and bindings.
@@ -50,14 +56,27 @@ pub async fn restore(
     let mut stop = std::pin::pin!(stop);
     let interrupted = || anyhow!("interrupted; nothing was restored");
     let last = backups.last().context("name a backup")?.clone();
-    let (mut catalog, input) = tokio::select! {
-        opened = on_thread(move |runtime| last.open(runtime)) => opened?,
+    let open = async {
+        if let Some(time_ms) = options.as_of_ms {
+            let (catalog, base) = as_of::catalog(backups, time_ms, &observer).await?;
+            return Ok((catalog, None, Some(base)));
+        }
+        let (catalog, input) = on_thread(move |runtime| last.open(runtime)).await?;
+        anyhow::Ok((catalog, Some(input), None))
+    };
+    let (mut catalog, input, base) = tokio::select! {
+        opened = open => opened?,
         () = &mut stop => return Err(interrupted()),
     };
     let wanted: Vec<String> = options.topics.iter().map(|name| client.full_name(name)).collect();
     let unmatched = |idle| anyhow!("the backup has no topic {idle}; see `weir backup inspect`");
     let mut paused = Paused::of(&catalog);
     catalog.select(&wanted).map_err(unmatched)?;
+    if let Some(name) = &options.new_name
+        && let Some(text) = rename::rename(&mut catalog, client.full_name(name))?
+    {
+        observer.note(text);
+    }
     ensure!(
         !catalog.needs_queues() || client.cluster().metadata.feature_level >= levels::QUEUES,
         "the backup has queues, exchanges or memory topics, which need feature level {}; \
@@ -90,6 +109,14 @@ pub async fn restore(
         }
         begun => begun?.restore,
     };
+    let plan = parts::Plan {
+        backups: backups.to_vec(),
+        last: input.map(|input| (catalog.header.clone(), input)),
+        topics: catalog.topics.clone(),
+        subscriptions: catalog.subscriptions.iter().map(|found| found.name.clone()).collect(),
+        until_ms: options.as_of_ms.or(options.until_ms),
+        base,
+    };
     let mut restore = Restore {
         client,
         id,
@@ -99,7 +126,7 @@ pub async fn restore(
         sealed: BTreeSet::new(),
     };
     let written = tokio::select! {
-        written = restore.write(backups, input, options, &observer) => written,
+        written = restore.write(plan, options, &observer) => written,
         () = &mut stop => Err(interrupted()),
     };
     let committed = match written {
@@ -166,8 +193,7 @@ struct Restore<'a> {
 impl Restore<'_> {
     async fn write(
         &mut self,
-        backups: &[Location],
-        last: Input,
+        plan: parts::Plan,
         options: &RestoreOptions,
         observer: &SharedObserver,
     ) -> anyhow::Result<Outcome> {
@@ -178,14 +204,15 @@ impl Restore<'_> {
         }
         self.stage(options.replicas).await?;
         let (sender, parts) = mpsc::channel(1);
-        let plan = parts::Plan {
-            backups: backups.to_vec(),
-            last: (self.catalog.header.clone(), last),
-            topics: self.catalog.topics.clone(),
-            until_ms: options.until_ms,
-        };
         let read = on_thread(move |runtime| parts::read(plan, runtime, sender));
         let (outcome, ()) = tokio::try_join!(read, self.send(parts, observer))?;
+        outcome.notes.iter().for_each(|text| observer.note(text.clone()));
+        for topic in self.catalog.topics.iter().filter(|t| outcome.deleted.contains(&t.id)) {
+            observer.note(format!(
+                "topic {} was deleted during the backup, and is left out",
+                topic.name
+            ));
+        }
         self.catalog.retain(|topic| !outcome.deleted.contains(&topic.id));
         if options.until_ms.is_some() && outcome.records == outcome.scheduled {
             observer.note("no record of the backup was appended before --until".to_owned());
@@ -220,15 +247,34 @@ impl Restore<'_> {
             );
         }
         for namespace in calls::namespaces(self.catalog.groups.iter().map(|group| &group.name)) {
-            for group in calls::groups(self.client, &namespace).await? {
+            for group in calls::groups(self.client, &namespace, &[]).await? {
                 ensure!(
-                    group.members == 0 || self.catalog.groups.iter().all(|g| g.name != group.name),
+                    !self.is_in_use(&group).await?,
                     "group {} has members, so its offsets cannot be restored; stop them first",
                     group.name
                 );
             }
         }
         Ok(())
+    }
+
+    /// Returns true if members of a group could overwrite its restored offsets.
+    async fn is_in_use(&self, group: &v1::Group) -> Result<bool, Error> {
+        let saved = self.catalog.groups.iter().find(|saved| saved.name == group.name);
+        let Some(saved) = saved.filter(|_| group.members > 0) else { return Ok(false) };
+        if self.client.cluster().metadata.feature_level < levels::SAFEGUARDS {
+            return Ok(true);
+        }
+        let Some(found) = weir_admin::groups::find(self.client, &group.name).await? else {
+            return Ok(false);
+        };
+
+        // During a rebalance, the assignments do not show what the members read.
+        let is_stable = found.group.is_some_and(|group| group.state == "Stable");
+        let namespace = weir_proto::names::namespace(&group.name);
+        let assigned = found.members.iter().flat_map(|member| &member.assignment);
+        let assigned = BTreeSet::from_iter(assigned.map(|a| format!("{namespace}/{}", a.topic)));
+        Ok(!is_stable || saved.topics.iter().any(|topic| assigned.contains(&topic.name)))
     }
 
     async fn stage(&mut self, replicas: Option<u32>) -> anyhow::Result<()> {
@@ -333,8 +379,10 @@ impl Restore<'_> {
         let clamped = |of: &v1::GroupTopic| {
             let topic = ids[&*of.name];
             let clamp = |&v1::GroupOffset { partition, offset }: &v1::GroupOffset| {
-                let end = outcome.ends.get(&LogId { topic, is_schedule: false, partition })?;
-                Some(v1::GroupOffset { partition, offset: offset.min(*end as i64) })
+                let log = outcome.offsets.get(&LogId { topic, is_schedule: false, partition })?;
+                // A negative offset means none.
+                let lowest = if offset < 0 { offset } else { log.start as i64 };
+                Some(v1::GroupOffset { partition, offset: offset.max(lowest).min(log.end as i64) })
             };
             let offsets = of.offsets.iter().filter_map(clamp).collect();
             v1::GroupTopic { name: self.staged[&topic].topic.clone(), offsets }

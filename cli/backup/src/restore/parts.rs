@@ -1,13 +1,16 @@
 //! Turns the items of a backup and its increments into requests for the staged logs. It blocks on
 //! its input and on its memory budget.
 
+use crate::cut::{Selection, Transaction};
 use crate::format::{Batch, Header, Item, LogId, Mark, Position, Topic};
 use crate::location::{Input, Location};
 use anyhow::{Context as _, bail};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::ops::Range;
 use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use weir_admin::words::{counted, listed};
 use weir_proto::v1;
 
 /// Size of a request, unless one batch is larger.
@@ -20,11 +23,22 @@ const BUFFERED_BYTES_MAX: usize = 16 << 20;
 /// What is read.
 pub(super) struct Plan {
     pub(super) backups: Vec<Location>,
-    /// the last of them, whose catalog was read
-    pub(super) last: (Header, Input),
-    /// the selected topics of that catalog
+    /// the last of them, if it is open
+    pub(super) last: Option<(Header, Input)>,
     pub(super) topics: Vec<Topic>,
+    /// the names whose positions are restored
+    pub(super) subscriptions: HashSet<String>,
     pub(super) until_ms: Option<u64>,
+    /// set for `--as-of`
+    pub(super) base: Option<Base>,
+}
+
+/// The backup whose positions `--as-of` restores.
+pub(super) struct Base {
+    /// its place among the backups
+    pub(super) index: usize,
+    /// the logs that the next backup adds
+    pub(super) added: HashSet<LogId>,
 }
 
 /// A request for one log, without its addressee.
@@ -37,8 +51,10 @@ pub(super) struct Part {
 /// What the backups contained.
 #[derive(Default)]
 pub(super) struct Outcome {
-    pub(super) ends: HashMap<LogId, u64>,
-    /// ids of the topics that were deleted during the last backup
+    pub(super) offsets: HashMap<LogId, Range<u64>>,
+    /// what the user should know about the result
+    pub(super) notes: Vec<String>,
+    /// ids of the topics that were deleted during the backup of their positions
     pub(super) deleted: BTreeSet<u64>,
     pub(super) records: u64,
     /// those of the records that are scheduled messages
@@ -53,8 +69,14 @@ struct Log {
     stated_start: u64,
     start: u64,
     end: u64,
-    /// whether a batch was left out for its time
-    is_cut_off: bool,
+    /// the end of the batches that were read, also of those that are left out
+    read_end: u64,
+    /// whether one of them was appended after the time
+    is_past_time: bool,
+    /// place of the backup that decides its start and its positions; later ones only add batches
+    anchor: usize,
+    /// place of a later backup before which retention has removed records that no backup has
+    gap_before: Option<usize>,
     is_complete: bool,
 }
 
@@ -63,6 +85,12 @@ struct Parts<'a> {
     sender: mpsc::Sender<Part>,
     budget: Arc<Semaphore>,
     until_ms: Option<u64>,
+    /// places among the backups: of the base of `--as-of`, of the one that is read, and of the last
+    base: Option<usize>,
+    current: usize,
+    last: usize,
+    subscriptions: HashSet<String>,
+    selection: Selection,
     logs: HashMap<LogId, Log>,
     /// the request that is being filled
     open: Option<Part>,
@@ -91,85 +119,152 @@ pub(super) fn read(
     runtime: &Handle,
     sender: mpsc::Sender<Part>,
 ) -> anyhow::Result<Outcome> {
-    let Plan { backups, last: (last_header, mut last), topics, until_ms } = plan;
+    let Plan { backups, last: mut opened, topics, subscriptions, until_ms, base } = plan;
+    let last = backups.len() - 1;
+    let log = |id| {
+        let anchor = base.as_ref().map(|base| base.index + usize::from(base.added.contains(&id)));
+        (id, Log { anchor: anchor.unwrap_or(last), ..Default::default() })
+    };
     let mut parts = Parts {
         runtime,
         sender,
         budget: Arc::new(Semaphore::new(BUFFERED_BYTES_MAX)),
         until_ms,
-        logs: topics.iter().flat_map(Topic::logs).map(|id| (id, Log::default())).collect(),
+        base: base.as_ref().map(|base| base.index),
+        current: 0,
+        last,
+        subscriptions,
+        selection: Selection::default(),
+        logs: topics.iter().flat_map(Topic::logs).map(log).collect(),
         open: None,
         outcome: Outcome::default(),
     };
-    let (last_location, earlier) = backups.split_last().expect("it has a catalog");
+
     let mut previous = 0;
+    let mut left_out = BTreeSet::new();
     let copies: BTreeSet<_> = topics.iter().map(|topic| (topic.id, topic.first_backup)).collect();
-    for location in earlier {
-        let (catalog, mut input) = location.open(runtime)?;
-        check_chain(previous, &catalog.header).with_context(|| location.unreadable())?;
-        previous = catalog.header.id;
+    for (index, location) in backups.iter().enumerate() {
+        let (header, saved, mut input) = match opened.take_if(|_| index == last) {
+            Some((header, input)) => (header, topics.clone(), input),
+            None => {
+                let (catalog, input) = location.open(runtime)?;
+                (catalog.header, catalog.topics, input)
+            }
+        };
+        check_chain(previous, &header).with_context(|| location.unreadable())?;
+        previous = header.id;
+        if index == last || parts.base == Some(index) {
+            left_out.extend(header.left_out);
+        }
+
         // A later backup has copied a topic anew if one in between has left it out.
-        let continued = catalog.topics.iter().filter(|t| copies.contains(&(t.id, t.first_backup)));
+        let continued = saved.iter().filter(|t| copies.contains(&(t.id, t.first_backup)));
+        parts.current = index;
         parts
-            .read(&mut input, &continued.map(|topic| topic.id).collect(), false)
+            .read(&mut input, &continued.map(|topic| topic.id).collect())
             .with_context(|| location.unreadable())?;
     }
-    check_chain(previous, &last_header).with_context(|| last_location.unreadable())?;
-    let all = topics.iter().map(|topic| topic.id).collect();
-    parts.read(&mut last, &all, true).with_context(|| last_location.unreadable())?;
     parts.flush()?;
-    let Parts { logs, mut outcome, .. } = parts;
-    if logs.iter().any(|(id, log)| !log.is_complete && !outcome.deleted.contains(&id.topic)) {
-        return Err(last.damaged("a log has no end")).context(last_location.unreadable());
+
+    let Parts { logs, mut outcome, selection, .. } = parts;
+    outcome.notes.extend(left_out.iter().map(|text| format!("not in the backup: {text}")));
+    outcome.notes.extend(selection.warning().map(str::to_owned));
+    if selection.deferred > 0 {
+        outcome.notes.push(format!(
+            "left out {} of transactions that committed during the last backup; they need its increment",
+            counted(selection.deferred, "record")
+        ));
     }
-    outcome.ends = logs.into_iter().map(|(id, log)| (id, log.end)).collect();
+    outcome.notes.extend(gap_note(&topics, &logs));
+    outcome.offsets = logs.into_iter().map(|(id, log)| (id, log.start..log.end)).collect();
     Ok(outcome)
 }
 
+fn gap_note(topics: &[Topic], logs: &HashMap<LogId, Log>) -> Option<String> {
+    let mut names = Vec::new();
+    for topic in topics {
+        let with_gaps = topic.logs().filter(|id| logs[id].gap_before.is_some());
+        names.extend(with_gaps.map(|id| topic.name_of(id)));
+    }
+    let text = "records that were published and removed between two backups are missing in";
+    (!names.is_empty()).then(|| format!("{text} {}", listed(&names)))
+}
+
 impl Parts<'_> {
-    /// Takes the records of `topics`. Only the last backup decides the ends and the positions.
-    fn read(
-        &mut self,
-        input: &mut Input,
-        topics: &BTreeSet<u64>,
-        is_last: bool,
-    ) -> anyhow::Result<()> {
+    /// Takes what the current backup has of `topics`.
+    fn read(&mut self, input: &mut Input, topics: &BTreeSet<u64>) -> anyhow::Result<()> {
         while let Some(item) = input.next_item()? {
             match item {
-                Item::Start(Mark { log, offset }) => {
-                    if let Some(log) = self.logs.get_mut(&log) {
-                        log.stated_start = log.stated_start.max(offset);
-                    }
-                }
+                Item::Start(mark) => self.start(mark),
                 Item::Batch(batch) if topics.contains(&batch.log.topic) => {
                     self.batch(&batch, input)?
                 }
-                Item::End(mark) if is_last => self.end(mark, input)?,
-                Item::Position(position) if is_last => self.position(position)?,
-                Item::Deleted(topic) if is_last => _ = self.outcome.deleted.insert(topic),
+                Item::End(mark) if self.is_anchor_of(mark.log) => self.end(mark, input)?,
+                Item::Position(position) if self.is_anchor_of(position.log) => {
+                    self.position(position)?
+                }
+                Item::Deleted(topic) => self.deleted(topic),
                 _ => {}
             }
+        }
+
+        if self.logs.values().any(|log| log.anchor == self.current && !log.is_complete) {
+            return Err(input.damaged("a log has no end").into());
         }
         Ok(())
     }
 
-    /// Scheduled messages are restored whole. Brokers rewrite waiting ones at the end of their log,
-    /// so the append time does not tell when one was scheduled.
-    fn until_ms_of(&self, log: LogId) -> Option<u64> {
-        self.until_ms.filter(|_| !log.is_schedule)
+    fn is_anchor_of(&self, id: LogId) -> bool {
+        self.logs.get(&id).is_some_and(|log| log.anchor == self.current)
+    }
+
+    fn deleted(&mut self, topic: u64) {
+        if self.is_anchor_of(LogId { topic, ..Default::default() }) {
+            self.outcome.deleted.insert(topic);
+        }
+        let logs = self.logs.iter_mut().filter(|(id, _)| id.topic == topic);
+        logs.for_each(|(_, log)| log.is_complete = true);
+    }
+
+    fn start(&mut self, Mark { log, offset }: Mark) {
+        let Some(log) = self.logs.get_mut(&log) else { return };
+        if self.current <= log.anchor {
+            log.stated_start = log.stated_start.max(offset);
+        }
+        let follows_base = self.base.is_some_and(|base| self.current == base + 1);
+        if follows_base && offset > log.read_end && !log.is_past_time {
+            log.gap_before = Some(self.current);
+        }
+    }
+
+    /// Brokers rewrite waiting messages at the end of their log, so an append time does not tell when
+    /// one was scheduled. The time applies to them only where the earlier copies are restored as
+    /// waiting: after the base of `--as-of`, and if none is missing.
+    fn until_ms_of(&self, id: LogId) -> Option<u64> {
+        let has_earlier_copies = self.base.is_some_and(|base| self.current > base)
+            && self.logs.get(&id)?.gap_before != Some(self.current);
+        self.until_ms.filter(|_| !id.is_schedule || has_earlier_copies)
     }
 
     fn batch(&mut self, batch: &Batch, input: &mut Input) -> anyhow::Result<()> {
         let Batch { log: id, base_offset, count, append_time_ms, .. } = *batch;
         let until_ms = self.until_ms_of(id);
         let Some(log) = self.logs.get_mut(&id) else { return Ok(()) };
-        log.is_cut_off |= until_ms.is_some_and(|until_ms| append_time_ms > until_ms);
-        if log.is_cut_off || batch.end_offset() <= log.end {
+        if batch.end_offset() <= log.read_end {
             return Ok(());
         }
-        if base_offset < log.end {
+        if base_offset < log.read_end {
             return Err(input.damaged("two batches overlap").into());
         }
+        log.read_end = batch.end_offset();
+        log.is_past_time |= until_ms.is_some_and(|until_ms| append_time_ms > until_ms);
+
+        let data = input.batch()?;
+        let is_transactional = Transaction::of(batch, &data).is_some();
+        if !self.selection.takes(batch, is_transactional, self.current == self.last, until_ms) {
+            return Ok(());
+        }
+
         let offset = log.end;
         // Retention has removed what lies between, and so also everything before.
         let start = Some(log.stated_start.min(base_offset)).filter(|start| *start > offset);
@@ -180,7 +275,6 @@ impl Parts<'_> {
         }
         let request = self.request(id, offset, batch.bytes as usize)?;
         request.start_offset = start.unwrap_or(request.start_offset);
-        let data = input.batch()?;
         request.batches.push(v1::Batch {
             base_offset,
             count,
@@ -199,12 +293,13 @@ impl Parts<'_> {
         let Some(log) = self.logs.get_mut(&mark.log) else { return Ok(()) };
         let offset = log.end;
         // At an earlier time, the log still had the records that retention removed later.
-        if is_whole || log.end == 0 {
+        if is_whole || self.base.is_some() || log.end == 0 {
             log.start = log.stated_start;
         }
         log.end = log.end.max(log.start);
+        log.read_end = log.read_end.max(log.start);
         log.is_complete = true;
-        if is_whole && log.end != mark.offset {
+        if is_whole && log.read_end != mark.offset {
             return Err(input.damaged("a log lacks batches").into());
         }
         let Log { start, end, .. } = *log;
@@ -218,6 +313,14 @@ impl Parts<'_> {
 
     fn position(&mut self, mut position: Position) -> anyhow::Result<()> {
         let Some(&Log { start, end, .. }) = self.logs.get(&position.log) else { return Ok(()) };
+        if !position.log.is_schedule && !self.subscriptions.contains(&position.saved.subscription) {
+            return Ok(());
+        }
+        if self.base.is_some_and(|base| self.current > base) {
+            // These acknowledgements may be later than the time.
+            position.saved.offset = 0;
+            position.saved.acked.clear();
+        }
         position.clamp(start, end);
         let bytes = size_of_val(&position.saved.acked[..]);
         self.request(position.log, end, bytes)?.positions.push(position.saved);

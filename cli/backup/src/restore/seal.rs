@@ -63,7 +63,7 @@ fn has_records(topic: &str, found: &v1::BackupPartition) -> Error {
     let what = if found.topic == topic { "records" } else { "scheduled messages" };
     let message = format!(
         "topic {topic} has {what}, and a restore replaces none; delete the topic, \
-         or select others with --topic"
+         select others with --topic, or restore it under another name with --as"
     );
     Error::Refused { code: tonic::Code::FailedPrecondition, reason: "CONFLICT".to_owned(), message }
 }

@@ -22,8 +22,10 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::task::{JoinHandle, JoinSet};
 
-/// Size of the parts of an upload. One is collected while [`UPLOADING_MAX`] are sent.
-const PART_BYTES: usize = 16 << 20;
+/// Smallest size of the parts of an upload. One is collected while [`UPLOADING_MAX`] are sent.
+const PART_BYTES_MIN: usize = 16 << 20;
+/// With parts of this size, an object stays below 5 TiB, which is the limit of many stores.
+const PART_BYTES_MAX: usize = 512 << 20;
 const UPLOADING_MAX: usize = 2;
 /// S3's limit of the parts of an object.
 const PARTS_MAX: usize = 10_000;
@@ -50,12 +52,25 @@ impl Object {
     }
 }
 
+/// Returns a size of parts that leaves room for logs that grow by half while they are copied.
+fn part_bytes_for(expected_bytes: u64) -> anyhow::Result<usize> {
+    let needed = expected_bytes.div_ceil(PARTS_MAX as u64) as usize;
+    anyhow::ensure!(
+        needed <= PART_BYTES_MAX,
+        "the topics have {} GiB, and an object takes {}; divide the backup with --topic",
+        expected_bytes >> 30,
+        (PARTS_MAX * PART_BYTES_MAX) >> 30
+    );
+    Ok((needed + needed / 2).clamp(PART_BYTES_MIN, PART_BYTES_MAX))
+}
+
 /// An object that appears once it is finished.
 pub(crate) struct Upload {
     object: Arc<Object>,
     id: MultipartId,
     part: Vec<Bytes>,
     part_bytes: usize,
+    full_part_bytes: usize,
     uploading: JoinSet<Result<(usize, PartId), Failure>>,
     /// by their numbers
     uploaded: BTreeMap<usize, PartId>,
@@ -72,18 +87,25 @@ impl Upload {
             id,
             part: Vec::new(),
             part_bytes: 0,
+            full_part_bytes: PART_BYTES_MIN,
             uploading: JoinSet::new(),
             uploaded: BTreeMap::new(),
         })
     }
 
+    /// Chooses the size of the parts. It must precede [`Self::append`].
+    pub(crate) fn expect_bytes(&mut self, bytes: u64) -> anyhow::Result<()> {
+        self.full_part_bytes = part_bytes_for(bytes)?;
+        Ok(())
+    }
+
     pub(crate) async fn append(&mut self, mut bytes: Bytes) -> io::Result<()> {
         // Some stores require that all parts but the last have the same size.
         while !bytes.is_empty() {
-            if self.part_bytes == PART_BYTES {
+            if self.part_bytes == self.full_part_bytes {
                 self.send_part().await?;
             }
-            let piece = bytes.split_to(bytes.len().min(PART_BYTES - self.part_bytes));
+            let piece = bytes.split_to(bytes.len().min(self.full_part_bytes - self.part_bytes));
             self.part_bytes += piece.len();
             self.part.push(piece);
         }
@@ -93,7 +115,7 @@ impl Upload {
     async fn send_part(&mut self) -> io::Result<()> {
         let number = self.uploaded.len() + self.uploading.len();
         if number == PARTS_MAX {
-            let gib = (PARTS_MAX * PART_BYTES) >> 30;
+            let gib = (PARTS_MAX * self.full_part_bytes) >> 30;
             return Err(io::Error::other(format!(
                 "the backup has more than {gib} GiB; divide it with --topic, \
                  or pipe it into an upload tool"
@@ -202,5 +224,19 @@ impl Drop for Download {
         if let Some(next) = &self.next {
             next.abort();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_fits_into_its_parts_or_is_refused_before_the_upload() {
+        assert_eq!(part_bytes_for(100 << 30).unwrap(), PART_BYTES_MIN);
+        for gib in [0, 157, 1_000, 5_000] {
+            assert!((part_bytes_for(gib << 30).unwrap() * PARTS_MAX) as u64 >= gib << 30);
+        }
+        assert!(part_bytes_for(5_001 << 30).unwrap_err().to_string().contains("--topic"));
     }
 }

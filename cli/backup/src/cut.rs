@@ -1,0 +1,309 @@
+//! Decides which batches a restore takes, so that it has each transaction completely or not at all.
+//! It uses only what coordinators have recorded: the numbers of their steps, and the times of their
+//! decisions.
+
+use crate::format::{Batch, Commit};
+use bytes::Buf as _;
+use std::collections::BTreeMap;
+use weir_proto::v1;
+
+/// The attribute of a batch in a transaction of a Kafka producer.
+const TRANSACTIONAL: u8 = 0b1_0000;
+/// A batch that a coordinator has held has this producer id plus its step, and this epoch. Its
+/// sequence is the coordinator.
+const STEP_PRODUCERS: i64 = 1 << 62;
+const STEP_EPOCH: i16 = i16::MAX - 1;
+
+/// The step by which the commit of a transaction has reached a partition.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Step {
+    coordinator: u32,
+    number: u64,
+    /// 0 if it is not recorded
+    decided_ms: u64,
+}
+
+/// What the header of a batch says about its transaction.
+pub(crate) enum Transaction {
+    Native(Step),
+    /// The step follows in the log; see [`KafkaEnds`].
+    Kafka {
+        producer: u64,
+    },
+}
+
+impl Transaction {
+    /// Returns `None` for a batch outside of transactions, or without records.
+    pub(crate) fn of(batch: &Batch, data: &[u8]) -> Option<Self> {
+        let mut stamp = data.get(43..57).filter(|_| batch.records > 0)?;
+        let producer = stamp.get_i64();
+        if data[22] & TRANSACTIONAL != 0 {
+            return Some(Self::Kafka { producer: producer as u64 });
+        }
+        if producer < STEP_PRODUCERS || stamp.get_i16() != STEP_EPOCH {
+            return None;
+        }
+
+        // `broker/core/src/replica/decisions.rs` writes this field.
+        let decided_ms = match (&data[12..16]).get_u32() {
+            0 | u32::MAX => 0,
+            field => batch.append_time_ms.saturating_add(1 << 31).saturating_sub(field.into()),
+        };
+        let number = (producer - STEP_PRODUCERS) as u64;
+        Some(Self::Native(Step { coordinator: stamp.get_u32(), number, decided_ms }))
+    }
+}
+
+/// The ends of Kafka's transactions that lie ahead of the copy of one log.
+#[derive(Default)]
+pub(crate) struct KafkaEnds {
+    /// by producer and offset
+    steps: BTreeMap<(u64, u64), Step>,
+    next_page: u64,
+    next_offset: u64,
+}
+
+impl KafkaEnds {
+    /// Returns the step that ends the batch of a producer, unless a further page is needed. Offsets
+    /// must rise from call to call.
+    pub(crate) fn find(&self, producer: u64, offset: u64) -> Option<Step> {
+        let mut later = self.steps.range((producer, offset + 1)..=(producer, u64::MAX));
+        later.next().map(|(_, step)| *step)
+    }
+
+    /// The page to request for the batch at `offset`. The log before that batch is skipped.
+    pub(crate) fn page_for(&self, offset: u64) -> u64 {
+        if self.next_offset > offset { self.next_page } else { 0 }
+    }
+
+    /// Adds the page that was requested for the batch at `offset`.
+    pub(crate) fn add(&mut self, offset: u64, page: v1::ReadTransactionEndsResponse) {
+        self.steps.retain(|(_, end), _| *end > offset);
+        for v1::TransactionEnd { offset, producer_id, coordinator, step, decided_ms } in page.ends {
+            // A second end at one offset has no batches here.
+            let step = Step { coordinator, number: step, decided_ms };
+            self.steps.entry((producer_id, offset)).or_insert(step);
+        }
+        self.next_page = page.next_page;
+        self.next_offset = self.next_offset.max(page.next_offset);
+    }
+}
+
+/// The transactions that a backup has completely: the last step of each coordinator. Without steps,
+/// the backup is not cut.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Cut(pub(crate) Vec<u64>);
+
+impl Cut {
+    /// Stands for a cut that is still to be made, and so follows every commit that is read now.
+    pub(crate) fn postponed(&self) -> Self {
+        Self(vec![u64::MAX; self.0.len()])
+    }
+
+    pub(crate) fn commit_of(&self, step: Step) -> Option<Commit> {
+        let last = *self.0.get(step.coordinator as usize)?;
+        Some(Commit { time_ms: step.decided_ms, is_after_cut: step.number > last })
+    }
+}
+
+/// Selects the batches of a restore, and notices where facts are missing.
+#[derive(Default)]
+pub(crate) struct Selection {
+    /// number of the records that are left to the next increment
+    pub(crate) deferred: u64,
+    is_uncut: bool,
+    has_undated: bool,
+    /// whether the time has kept, and left out, a batch of any transaction
+    has_earlier: bool,
+    has_later: bool,
+}
+
+impl Selection {
+    /// Returns true if a batch is restored. `is_last` is false if an increment follows its backup.
+    pub(crate) fn takes(
+        &mut self,
+        batch: &Batch,
+        is_transactional: bool,
+        is_last: bool,
+        until_ms: Option<u64>,
+    ) -> bool {
+        let committed_ms = batch.commit.map(|commit| commit.time_ms).filter(|ms| *ms > 0);
+        let time_ms = committed_ms.unwrap_or(batch.append_time_ms);
+        let is_taken = until_ms.is_none_or(|until_ms| time_ms <= until_ms);
+        if is_last && batch.commit.is_some_and(|commit| commit.is_after_cut) {
+            self.deferred += if is_taken { u64::from(batch.records) } else { 0 };
+            return false;
+        }
+
+        if is_transactional {
+            self.is_uncut |= is_last && is_taken && batch.commit.is_none();
+            self.has_undated |= committed_ms.is_none();
+            self.has_earlier |= is_taken;
+            self.has_later |= !is_taken;
+        }
+        is_taken
+    }
+
+    /// Says why a transaction may be restored in part, if one may.
+    pub(crate) fn warning(&self) -> Option<&'static str> {
+        if self.has_undated && self.has_earlier && self.has_later {
+            return Some(
+                "the backup lacks the commit times of some transactions, so their records are \
+                 selected by append time, and such a transaction may be restored in part",
+            );
+        }
+        self.is_uncut.then_some(
+            "the backup does not record where transactions end, so one that committed while it was \
+             taken may be restored in part",
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+    use std::collections::VecDeque;
+
+    const LOGS: usize = 3;
+    const PRODUCERS: u64 = 4;
+
+    #[derive(Clone, Copy, Debug)]
+    enum Entry {
+        Plain,
+        Native { transaction: usize, step: Step },
+        Kafka { transaction: usize, producer: u64 },
+        End { producer: u64, step: Step },
+    }
+
+    /// Logs, and the truth about their transactions.
+    #[derive(Default)]
+    struct History {
+        logs: [Vec<Entry>; LOGS],
+        cut: Cut,
+        commits: Vec<Commit>,
+    }
+
+    /// Two coordinators decide by arbitrary clocks, and the batches of all producers interleave.
+    fn history(dice: &mut fastrand::Rng) -> History {
+        let mut history = History { cut: Cut(vec![0; 2]), ..Default::default() };
+        let mut numbers = [0; 2];
+        let cut_after = [dice.usize(..20), dice.usize(..20)];
+        let mut unwritten = BTreeMap::<_, VecDeque<_>>::new();
+        for transaction in 0..20 {
+            let producer = dice.u64(..PRODUCERS);
+            let at = producer as usize % 2;
+            let decided_ms = dice.u64(1..50);
+            let is_native = dice.bool();
+            for log in 0..LOGS {
+                numbers[at] += 1;
+                let step = Step { coordinator: at as u32, number: numbers[at], decided_ms };
+                let entries = unwritten.entry((log, producer)).or_default();
+                let batch = match is_native {
+                    true => Entry::Native { transaction, step },
+                    false => Entry::Kafka { transaction, producer },
+                };
+                entries.extend(vec![batch; dice.usize(..3)]);
+                entries.push_back(if is_native {
+                    Entry::Plain
+                } else {
+                    Entry::End { producer, step }
+                });
+            }
+
+            let is_after_cut = transaction > cut_after[at];
+            if !is_after_cut {
+                history.cut.0[at] = numbers[at];
+            }
+            history.commits.push(Commit { time_ms: decided_ms, is_after_cut });
+        }
+
+        while let Some(((log, _), entries)) = dice.choice(unwritten.iter_mut()) {
+            history.logs[*log].extend(entries.pop_front());
+            unwritten.retain(|_, entries| !entries.is_empty());
+        }
+        history
+    }
+
+    fn offset_of(log: &[Entry], index: usize) -> u64 {
+        log[..index].iter().filter(|entry| !matches!(entry, Entry::End { .. })).count() as u64
+    }
+
+    /// Answers as a broker does.
+    fn page(log: &[Entry], from: usize, entries: usize) -> v1::ReadTransactionEndsResponse {
+        assert!(from < log.len(), "an end was missed");
+        let next = log.len().min(from + entries);
+        let end = |index: usize| {
+            let Entry::End { producer, step } = log[index] else { return None };
+            Some(v1::TransactionEnd {
+                offset: offset_of(log, index),
+                producer_id: producer,
+                coordinator: step.coordinator,
+                step: step.number,
+                decided_ms: step.decided_ms,
+            })
+        };
+        v1::ReadTransactionEndsResponse {
+            ends: (from..next).filter_map(end).collect(),
+            next_page: next as u64,
+            next_offset: offset_of(log, next),
+        }
+    }
+
+    fn check_selection(seed: u64, is_last: bool, until_ms: Option<u64>) {
+        let mut dice = fastrand::Rng::with_seed(seed);
+        let History { logs, cut, commits } = history(&mut dice);
+        let mut selection = Selection::default();
+        for log in &logs {
+            let mut ends = KafkaEnds::default();
+            for (index, entry) in log.iter().enumerate() {
+                let offset = offset_of(log, index);
+                let append_time_ms = index as u64;
+                let (truth, step) = match *entry {
+                    Entry::End { .. } => continue,
+                    Entry::Plain => (Commit { time_ms: append_time_ms, is_after_cut: false }, None),
+                    Entry::Native { transaction, step } => (commits[transaction], Some(step)),
+                    Entry::Kafka { transaction, producer } => {
+                        while ends.find(producer, offset).is_none() {
+                            let next = ends.page_for(offset) as usize;
+                            let from = if next == 0 { index } else { next };
+                            ends.add(offset, page(log, from, dice.usize(1..8)));
+                        }
+                        (commits[transaction], ends.find(producer, offset))
+                    }
+                };
+
+                let commit = step.and_then(|step| cut.commit_of(step));
+                let batch = Batch { append_time_ms, commit, ..Default::default() };
+                let is_complete = !is_last || !truth.is_after_cut;
+                let is_wanted = is_complete && truth.time_ms <= until_ms.unwrap_or(u64::MAX);
+                assert_eq!(selection.takes(&batch, step.is_some(), is_last, until_ms), is_wanted);
+            }
+        }
+        assert_eq!(selection.warning(), None);
+    }
+
+    proptest! {
+        #[test]
+        fn a_restore_takes_exactly_what_was_committed_before_the_cut_and_the_time(
+            seed in any::<u64>(),
+            is_last in any::<bool>(),
+            until_ms in prop::option::of(0..50_u64),
+        ) {
+            check_selection(seed, is_last, until_ms);
+        }
+    }
+
+    #[test]
+    fn missing_facts_leave_out_no_earlier_record_and_are_reported() {
+        let batch = |append_time_ms| Batch { append_time_ms, ..Default::default() };
+        let mut selection = Selection::default();
+        assert!(selection.takes(&batch(1), false, true, Some(5)));
+        assert_eq!(selection.warning(), None);
+
+        assert!(selection.takes(&batch(5), true, true, Some(5)));
+        assert!(selection.warning().unwrap().contains("does not record where transactions end"));
+        assert!(!selection.takes(&batch(6), true, true, Some(5)));
+        assert!(selection.warning().unwrap().contains("lacks the commit times"));
+    }
+}

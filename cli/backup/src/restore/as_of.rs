@@ -1,0 +1,181 @@
+//! The catalog of `--as-of`: that of the last backup before the time, which is the *base*, with the
+//! topics and partitions that the next backup adds.
+
+use super::parts::{Base, check_chain};
+use crate::SharedObserver;
+use crate::format::{Catalog, Header, LogId, Topic};
+use crate::inspect::inspect;
+use crate::location::{Location, on_thread};
+use anyhow::{Context as _, ensure};
+use std::collections::{BTreeSet, HashMap, HashSet};
+use weir_admin::words::listed;
+use weir_proto::v1;
+
+/// Returns the catalog to restore.
+pub(super) async fn catalog(
+    backups: &[Location],
+    time_ms: u64,
+    observer: &SharedObserver,
+) -> anyhow::Result<(Catalog, Base)> {
+    let mut base = None;
+    let mut next = None;
+    let mut previous = 0;
+    for (index, location) in backups.iter().enumerate() {
+        ensure!(
+            matches!(location, Location::S3 { .. }) || location.is_regular_file(),
+            "--as-of opens each backup twice, and {location} is not a file; name files or objects"
+        );
+        let opened = location.clone();
+        let (catalog, _) = on_thread(move |runtime| opened.open(runtime)).await?;
+        check_chain(previous, &catalog.header).with_context(|| location.unreadable())?;
+        let Header { id, started_ms, positions_ms, .. } = catalog.header;
+        previous = id;
+        if next.is_none() && started_ms.max(positions_ms) <= time_ms {
+            base = Some((index, catalog));
+        } else {
+            next.get_or_insert(catalog);
+        }
+    }
+
+    let (index, mut catalog) = base.context(
+        "no backup was taken before --as-of; name an earlier full backup, or use --until",
+    )?;
+    observer.note(format!("topics and positions are those of {}", backups[index]));
+    let Some(next) = next else {
+        observer.note("no backup follows --as-of, so the records end with that backup".to_owned());
+        return Ok((catalog, Base { index, added: HashSet::new() }));
+    };
+
+    let mut written = BTreeSet::new();
+    let ids: HashMap<_, _> = catalog.topics.iter().map(|topic| (&topic.name, topic.id)).collect();
+    if next.topics.iter().any(|topic| ids.get(&topic.name).is_some_and(|id| *id != topic.id)) {
+        let mut logs = inspect(&backups[index + 1]).await?.logs;
+        logs.retain(|_, log| log.times_ms.is_some_and(|(first_ms, _)| first_ms <= time_ms));
+        written.extend(logs.keys().map(|log| log.topic));
+    }
+
+    let (added, notes) = merge(&mut catalog, next, &written);
+    notes.into_iter().for_each(|text| observer.note(text));
+    Ok((catalog, Base { index, added }))
+}
+
+/// Adds to the base what the next backup adds. A topic that was created again replaces its namesake
+/// only if it is among those `written` before the time. Returns the added logs, and notes.
+fn merge(
+    base: &mut Catalog,
+    mut next: Catalog,
+    written: &BTreeSet<u64>,
+) -> (HashSet<LogId>, Vec<String>) {
+    let known: HashSet<LogId> = base.topics.iter().flat_map(Topic::logs).collect();
+    let mut new: HashMap<_, _> = next.topics.iter().map(|t| (t.name.clone(), t.clone())).collect();
+    let is_replaced = |old: &Topic| {
+        new.get(&old.name).is_some_and(|later| later.id != old.id && written.contains(&later.id))
+    };
+    let replaced = base.topics.iter().filter(|old| is_replaced(old)).map(|old| old.name.clone());
+    let replaced = Vec::from_iter(replaced);
+    base.retain(|old| !is_replaced(old));
+
+    let mut ended = Vec::new();
+    for old in &mut base.topics {
+        match new.remove(&old.name) {
+            Some(later) if later.id == old.id => {
+                old.spec.partitions = old.spec.partitions.max(later.spec.partitions);
+                old.schedule_partitions = old.schedule_partitions.max(later.schedule_partitions);
+            }
+            _ => ended.push(old.name.clone()),
+        }
+    }
+
+    let mut readers = BTreeSet::from_iter(next.subscriptions.iter().map(|s| s.name.clone()));
+    readers.extend(next.groups.iter().map(|group| group.name.clone()));
+    let groups = std::mem::take(&mut next.groups);
+    if !new.is_empty() && next.select(&Vec::from_iter(new.into_keys())).is_ok() {
+        base.topics.extend(next.topics);
+        add_missing(&mut base.subscriptions, next.subscriptions, |found| found.name.clone());
+        add_missing(&mut base.exchanges, next.exchanges, |found| found.name.clone());
+        add_missing(&mut base.bindings, next.bindings, |found| {
+            prost::Message::encode_to_vec(&found.binding)
+        });
+    }
+    let added =
+        base.topics.iter().flat_map(Topic::logs).filter(|log| !known.contains(log)).collect();
+    rewind_groups(base, groups, &added);
+
+    let restored = base.subscriptions.iter().map(|found| &found.name);
+    for name in restored.chain(base.groups.iter().map(|group| &group.name)) {
+        readers.remove(name);
+    }
+    let notes = [
+        ("topics that were created again before --as-of, and lack their earlier records", replaced),
+        ("topics that the next backup lacks, so their later records are missing", ended),
+        ("later subscriptions and groups, which are not restored", Vec::from_iter(readers)),
+    ];
+    let notes = notes.iter().filter(|(_, names)| !names.is_empty());
+    (added, notes.map(|(kind, names)| format!("{kind}: {}", listed(names))).collect())
+}
+
+fn add_missing<T, K: Ord>(objects: &mut Vec<T>, later: Vec<T>, key: impl Fn(&T) -> K) {
+    let known = BTreeSet::from_iter(objects.iter().map(&key));
+    objects.extend(later.into_iter().filter(|object| !known.contains(&key(object))));
+}
+
+/// Lets groups begin at the start of the added logs. Without an offset, they could skip to the end.
+fn rewind_groups(base: &mut Catalog, later: Vec<v1::Group>, added: &HashSet<LogId>) {
+    let ids: HashMap<_, _> = base.topics.iter().map(|topic| (&topic.name, topic.id)).collect();
+    for mut group in later {
+        group.topics.retain_mut(|v1::GroupTopic { name, offsets }| {
+            let Some(&topic) = ids.get(&*name) else { return false };
+            offsets.retain(|o| {
+                added.contains(&LogId { topic, is_schedule: false, partition: o.partition })
+            });
+            offsets.iter_mut().for_each(|committed| committed.offset = 0);
+            !offsets.is_empty()
+        });
+        if group.topics.is_empty() {
+            continue;
+        }
+
+        match base.groups.iter_mut().find(|known| known.name == group.name) {
+            Some(known) => known.topics.extend(group.topics),
+            None => base.groups.push(group),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_topics(topics: &[(&str, u64, u32)]) -> Catalog {
+        let topic = |&(name, id, partitions): &(&str, u64, u32)| {
+            let spec = v1::TopicSpec { partitions, ..Default::default() };
+            Topic { name: name.into(), id, spec, ..Default::default() }
+        };
+        Catalog { topics: topics.iter().map(topic).collect(), ..Default::default() }
+    }
+
+    #[test]
+    fn a_topic_yields_only_to_a_namesake_that_was_written_before_the_time() {
+        let mut base = with_topics(&[("n/early", 1, 1), ("n/late", 2, 1), ("n/gone", 3, 1)]);
+        let next = with_topics(&[("n/early", 4, 1), ("n/late", 5, 1), ("n/new", 6, 1)]);
+        let (_, notes) = merge(&mut base, next, &[4].into());
+
+        assert_eq!(Vec::from_iter(base.topics.iter().map(|topic| topic.id)), [2, 3, 4, 6]);
+        assert!(notes[0].ends_with(": n/early") && notes[1].ends_with(": n/late, n/gone"));
+    }
+
+    #[test]
+    fn a_group_keeps_its_earlier_offsets_and_reads_added_partitions_from_their_start() {
+        let offset = |partition, offset| v1::GroupOffset { partition, offset };
+        let read_to = |offsets: Vec<v1::GroupOffset>| {
+            let catalog = with_topics(&[("n/t", 1, offsets.len() as u32)]);
+            let topics = vec![v1::GroupTopic { name: "n/t".into(), offsets }];
+            Catalog { groups: vec![v1::Group { topics, ..Default::default() }], ..catalog }
+        };
+        let mut base = read_to(vec![offset(0, 3)]);
+        merge(&mut base, read_to(vec![offset(0, 9), offset(1, 9)]), &BTreeSet::new());
+
+        let offsets = base.groups[0].topics.iter().flat_map(|topic| topic.offsets.clone());
+        assert_eq!(Vec::from_iter(offsets), [offset(0, 3), offset(1, 0)]);
+    }
+}

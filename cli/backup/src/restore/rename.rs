@@ -1,0 +1,24 @@
+//! The catalog of `--as`: one topic under another name.
+
+use crate::format::Catalog;
+use anyhow::bail;
+use std::collections::BTreeSet;
+use weir_admin::words::listed;
+
+/// Renames the only topic. Its readers and bindings belong to the live topic, so they are removed.
+/// Returns a note that names them.
+pub(super) fn rename(catalog: &mut Catalog, name: String) -> anyhow::Result<Option<String>> {
+    let [topic] = &mut catalog.topics[..] else {
+        bail!("--as renames one topic, and --topic selects {}; name one", catalog.topics.len());
+    };
+    topic.name = name;
+
+    let mut removed = BTreeSet::new();
+    removed.extend(catalog.subscriptions.drain(..).map(|s| format!("subscription {}", s.name)));
+    removed.extend(catalog.groups.drain(..).map(|group| format!("group {}", group.name)));
+    removed.extend(catalog.bindings.drain(..).map(|b| format!("bindings of {}", b.binding.source)));
+    catalog.exchanges.clear();
+
+    let removed = Vec::from_iter(removed);
+    Ok((!removed.is_empty()).then(|| format!("--as does not restore: {}", listed(&removed))))
+}

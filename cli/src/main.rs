@@ -394,6 +394,7 @@ mod tests {
         "expires-in",
         "last",
         "until",
+        "as-of",
         "from",
         "records",
         "size",
@@ -411,7 +412,7 @@ mod tests {
     ];
 
     /// Arguments that are names. The values of the test that are not names are invalid for them.
-    const NAMES: &[&str] = &["name", "topic", "subscription", "snapshot", "to-snapshot"];
+    const NAMES: &[&str] = &["name", "topic", "subscription", "snapshot", "to-snapshot", "as"];
 
     fn commands(of: &clap::Command, path: &[String], out: &mut Vec<(Vec<String>, clap::Command)>) {
         let mut nested = of.get_subcommands().filter(|c| c.get_name() != "help").peekable();

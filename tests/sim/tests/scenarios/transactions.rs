@@ -8,6 +8,7 @@ use weir_core::limits::GroupLimits;
 use weir_core::machine::channel::{ChannelMessage, Content, Step, StepKind, Steps};
 use weir_core::machine::coordinator::transactions::records::{CheckPolicy, ProducerEpoch};
 use weir_core::machine::coordinator::transactions::requests::*;
+use weir_core::replica::decisions::TransactionEnds;
 use weir_core::replica::tail::Isolation;
 use weir_records::{Compression, Record, Stamp};
 
@@ -402,6 +403,51 @@ fn the_end_of_a_transaction_overtakes_batches_for_which_the_disk_has_no_space() 
         till.node.set_disk(DiskSpace::Available, u64::MAX, 0);
         till.wait(3_000);
         assert_eq!(till.values(Isolation::Committed).len(), 3 + usize::from(commits));
+    }
+}
+
+#[test]
+fn an_end_records_its_number_and_its_decision_time_whenever_it_arrives_from_level_11_on() {
+    const HALF: &str = "default/shop/order";
+    for level in [LEVEL_QUEUES, LEVEL_SAFEGUARDS] {
+        let mut till = Till::open(&with_coordinator(TopicSpec::default(), level)).started();
+        till.write("open");
+        let partition = till.node.partition;
+        let appends =
+            vec![Step { target: partition.0, batch: keyed("half", None), ..Default::default() }];
+        till.ask_about(HALF, TransactionCall::Prepare(Prepare { appends, ..Default::default() }));
+
+        // The end overtakes the batch, and arrives again from the coordinator's next term.
+        till.node.set_disk(DiskSpace::Full, 0, 0);
+        till.ask_about(HALF, TransactionCall::Decide(Decide { commits: Some(true), waits: false }));
+        till.end(true);
+        till.wait(3_000);
+        till.node.store.sync().unwrap();
+        till.node.restart(at(till.now_ms));
+        till.node.set_disk(DiskSpace::Available, u64::MAX, 0);
+        till.wait(3_000);
+
+        let last_step = till.call(TransactionCall::Flush(())).last_step;
+        let replica = till.node.replica();
+        let store = &*till.node.store;
+        let read = |index| {
+            TransactionEnds::read(
+                replica.log().tail(),
+                store,
+                partition,
+                0,
+                index,
+                replica.applied(),
+            )
+            .unwrap()
+        };
+        let pages = std::iter::successors(read(0), |page| read(page.next_index));
+        let ends = Vec::from_iter(pages.flat_map(|page| page.ends));
+        let [early, late] = ends[..] else { panic!("{ends:?}") };
+
+        let is_recorded = level == LEVEL_SAFEGUARDS;
+        assert_eq!((late.step, late.decided_ms), (last_step, early.decided_ms));
+        assert_eq!((early.step == last_step, early.decided_ms > 0), (is_recorded, is_recorded));
     }
 }
 

@@ -7,6 +7,7 @@ mod dead_letters;
 pub mod format;
 mod inspect;
 mod location;
+mod names;
 mod overwrite;
 mod restore;
 mod s3;

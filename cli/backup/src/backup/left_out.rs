@@ -3,10 +3,10 @@
 use super::log::Source;
 use crate::calls;
 use crate::format::{Catalog, LogId};
+use crate::names::{line, listed};
 use anyhow::ensure;
 use std::collections::{BTreeSet, HashSet};
 use std::time::{Duration, Instant};
-use weir_admin::words::listed;
 use weir_client::{Client, Error};
 use weir_proto::v1::security_client::SecurityClient;
 use weir_proto::{levels, v1};
@@ -75,11 +75,6 @@ async fn leaderless(client: &Client, needs_answer: bool) -> Result<BTreeSet<(Str
         }
     }
     Ok(found)
-}
-
-fn line(kind: &str, names: impl IntoIterator<Item = impl AsRef<str>>) -> Option<String> {
-    let names = Vec::from_iter(names);
-    (!names.is_empty()).then(|| format!("{kind}: {}", listed(&names)))
 }
 
 /// Names the objects of the kinds that no backup has.

@@ -6,9 +6,9 @@ use crate::SharedObserver;
 use crate::format::{Catalog, Header, LogId, Topic};
 use crate::inspect::inspect;
 use crate::location::{Location, on_thread};
+use crate::names::listed;
 use anyhow::{Context as _, ensure};
 use std::collections::{BTreeSet, HashMap, HashSet};
-use weir_admin::words::listed;
 use weir_proto::v1;
 
 /// Returns the catalog to restore.

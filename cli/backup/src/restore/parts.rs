@@ -4,13 +4,14 @@
 use crate::cut::{Selection, Transaction};
 use crate::format::{Batch, Header, Item, LogId, Mark, Position, Topic};
 use crate::location::{Input, Location};
+use crate::names::listed;
 use anyhow::{Context as _, bail};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
-use weir_admin::words::{counted, listed};
+use weir_admin::words::counted;
 use weir_proto::v1;
 
 /// Size of a request, unless one batch is larger.

@@ -1,6 +1,6 @@
 //! Verifies a backup and sums up its contents.
 
-use crate::format::{Catalog, Item, LogId};
+use crate::format::{Catalog, Item, LogId, Position};
 use crate::location::{Input, Location, on_thread};
 use anyhow::Context as _;
 use std::collections::BTreeMap;
@@ -18,13 +18,15 @@ pub struct Extent {
 }
 
 /// The contents of a complete backup.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Contents {
     /// Without the topics that were deleted during the backup.
     pub catalog: Catalog,
     pub logs: BTreeMap<LogId, Extent>,
     /// Number of unacknowledged offsets, by subscription.
     pub backlogs: BTreeMap<String, u64>,
+    /// Which scheduled messages were published or cancelled.
+    pub schedule_positions: BTreeMap<LogId, Position>,
     /// Size of the file.
     pub bytes: u64,
 }
@@ -42,6 +44,7 @@ pub async fn inspect(location: &Location) -> anyhow::Result<Contents> {
 fn sum_up(mut catalog: Catalog, mut input: Input) -> anyhow::Result<Contents> {
     let mut logs = BTreeMap::<LogId, Extent>::new();
     let mut backlogs = BTreeMap::<String, u64>::new();
+    let mut schedule_positions = BTreeMap::new();
     while let Some(item) = input.next_item()? {
         match item {
             Item::Start(mark) => logs.entry(mark.log).or_default().start = mark.offset,
@@ -61,6 +64,9 @@ fn sum_up(mut catalog: Catalog, mut input: Input) -> anyhow::Result<Contents> {
                 let backlog = backlogs.entry(saved.subscription).or_default();
                 *backlog = backlog.saturating_add(left);
             }
+            Item::Position(position) => {
+                schedule_positions.insert(position.log, position);
+            }
             Item::Deleted(id) => {
                 catalog.retain(|topic| topic.id != id);
                 logs.retain(|log, _| log.topic != id);
@@ -68,5 +74,5 @@ fn sum_up(mut catalog: Catalog, mut input: Input) -> anyhow::Result<Contents> {
             _ => {}
         }
     }
-    Ok(Contents { catalog, logs, backlogs, bytes: input.position() })
+    Ok(Contents { catalog, logs, backlogs, schedule_positions, bytes: input.position() })
 }

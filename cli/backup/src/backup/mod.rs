@@ -123,8 +123,11 @@ async fn write(
     catalog.groups =
         positions::groups(client, &catalog, &skipped_coordinators, is_supported, &observer).await?;
     catalog.retain(|_| true);
-    let positions =
+    let mut positions =
         positions::read(client, &cluster.metadata, &sources, is_supported, &observer).await?;
+    if let Some(previous) = &previous {
+        positions::keep_skipped_schedules(&mut positions, &catalog.header.skipped, previous);
+    }
     catalog.header.positions_ms = weir_proto::now_ms();
 
     // The messages of a transaction must be copied if its acknowledgements are.
@@ -445,7 +448,7 @@ mod tests {
             let topics = vec![Topic { spec, ..Default::default() }];
             let catalog = Catalog { header, topics, ..Default::default() };
             let logs = [(log, Extent { end: 1, ..Default::default() })].into();
-            let before = Contents { catalog, logs, backlogs: BTreeMap::new(), bytes: 0 };
+            let before = Contents { catalog, logs, ..Default::default() };
             check_tombstones(&before.catalog, &copied, Some(&before), &observer).is_ok()
         };
 

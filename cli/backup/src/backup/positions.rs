@@ -2,7 +2,7 @@
 
 use super::log::Source;
 use crate::format::{Catalog, LogId, POSITION_RANGES_MAX, Position};
-use crate::{SharedObserver, calls};
+use crate::{Contents, SharedObserver, calls};
 use anyhow::ensure;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -98,6 +98,22 @@ pub(super) async fn read(
         }
     }
     Ok(positions)
+}
+
+/// Gives skipped schedules their previous positions. From its beginning, a schedule would publish the
+/// messages that were cancelled or already published.
+pub(super) fn keep_skipped_schedules(
+    positions: &mut [Position],
+    skipped: &[LogId],
+    previous: &Contents,
+) {
+    for position in positions {
+        if let Some(earlier) = previous.schedule_positions.get(&position.log)
+            && skipped.contains(&position.log)
+        {
+            position.clone_from(earlier);
+        }
+    }
 }
 
 type Found = HashMap<LogId, Vec<v1::SavedPosition>>;
@@ -221,5 +237,20 @@ mod tests {
         assert_eq!(missing.map(|source| source.log), Some(sources[1].log));
         assert!(add_described(&mut found, &sources, Vec::new(), &Default::default()).is_none());
         assert!(add_described(&mut found, &sources, report(1), &metadata).is_none());
+    }
+
+    #[test]
+    fn only_a_skipped_schedule_keeps_its_previous_position() {
+        let logs = [0, 1].map(|partition| LogId { topic: 7, is_schedule: true, partition });
+        let position = |log, offset| Position {
+            log,
+            saved: v1::SavedPosition { offset, ..Default::default() },
+        };
+        let schedule_positions = logs.map(|log| (log, position(log, 3))).into();
+        let previous = Contents { schedule_positions, ..Default::default() };
+
+        let mut positions = [position(logs[0], 0), position(logs[1], 9)];
+        keep_skipped_schedules(&mut positions, &logs[..1], &previous);
+        assert_eq!(positions.map(|position| position.saved.offset), [3, 9]);
     }
 }

@@ -100,6 +100,10 @@ impl Cut {
         Self(vec![u64::MAX; self.0.len()])
     }
 
+    pub(crate) fn is_postponed(&self) -> bool {
+        self.0.first() == Some(&u64::MAX)
+    }
+
     pub(crate) fn commit_of(&self, step: Step) -> Option<Commit> {
         let last = *self.0.get(step.coordinator as usize)?;
         Some(Commit { time_ms: step.decided_ms, is_after_cut: step.number > last })

@@ -27,6 +27,8 @@ pub struct Contents {
     pub backlogs: BTreeMap<String, u64>,
     /// Which scheduled messages were published or cancelled.
     pub schedule_positions: BTreeMap<LogId, Position>,
+    /// Time by which all logs were read, ms since the epoch; 0 if it is not recorded.
+    pub ended_ms: u64,
     /// Size of the file.
     pub bytes: u64,
 }
@@ -74,5 +76,8 @@ fn sum_up(mut catalog: Catalog, mut input: Input) -> anyhow::Result<Contents> {
             _ => {}
         }
     }
-    Ok(Contents { catalog, logs, backlogs, schedule_positions, bytes: input.position() })
+
+    catalog.header.left_out.extend_from_slice(&input.trailer().left_out);
+    let ended_ms = input.trailer().ended_ms;
+    Ok(Contents { catalog, logs, backlogs, schedule_positions, ended_ms, bytes: input.position() })
 }

@@ -1,11 +1,11 @@
 //! Finds what a cluster has and its backup lacks.
 
-use super::log::Source;
+use super::log::{Copied, Source};
 use crate::calls;
 use crate::format::{Catalog, LogId};
 use crate::names::{line, listed};
 use anyhow::ensure;
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::{Duration, Instant};
 use weir_client::{Client, Error};
 use weir_proto::v1::security_client::SecurityClient;
@@ -75,6 +75,23 @@ async fn leaderless(client: &Client, needs_answer: bool) -> Result<BTreeSet<(Str
         }
     }
     Ok(found)
+}
+
+/// Names the logs whose copies lack records.
+pub(super) fn records(catalog: &Catalog, copied: &BTreeMap<LogId, Copied>) -> Vec<String> {
+    let names = |lacks_records: fn(&Copied) -> bool| {
+        let mut names = Vec::new();
+        for topic in &catalog.topics {
+            let logs = topic.logs().filter(|log| copied.get(log).is_some_and(lacks_records));
+            names.extend(logs.map(|log| topic.name_of(log)));
+        }
+        names
+    };
+
+    let mut lines = Vec::new();
+    let removed = "records that were published and removed during the backup";
+    lines.extend(line(removed, names(|log| log.has_gap)));
+    lines
 }
 
 /// Names the objects of the kinds that no backup has.

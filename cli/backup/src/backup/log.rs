@@ -6,7 +6,7 @@ use crate::cut::{Cut, KafkaEnds, Transaction};
 use crate::format::{Batch, Commit, Item, LogId, Mark, Writer};
 use crate::location::Output;
 use anyhow::{Context as _, ensure};
-use bytes::Bytes;
+use bytes::{BufMut as _, Bytes};
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use weir_client::{Client, Error};
@@ -62,6 +62,10 @@ pub(super) struct Copied {
     /// whether the last pass has found records removed, and a batch that follows the cut
     pub(super) met_removal: bool,
     pub(super) met_later_commit: bool,
+    /// whether records after the start were removed before they were copied
+    pub(super) has_gap: bool,
+    /// append time of the last copied batch
+    append_time_ms: Option<u64>,
     /// the copy is complete at this offset
     goal: u64,
 }
@@ -73,6 +77,29 @@ impl Copied {
         self.start = log.start_offset;
         self.end = self.end.max(log.start_offset);
         self.goal = log.high_watermark + log.held_back;
+    }
+
+    /// Returns true if a further pass keeps what was copied. A transaction after the cut may have
+    /// freed those records, and its results are not restored.
+    fn keeps_start(&self, log: &v1::ListOffsetsResponse, cut: &Cut) -> bool {
+        log.start_offset <= self.end || !cut.is_postponed()
+    }
+
+    /// Continues behind the removed records. If no batch follows them, it returns an empty one,
+    /// because a restore refuses a log whose batches do not reach its end.
+    fn resume(&mut self, id: LogId, log: &v1::ListOffsetsResponse) -> Option<(Batch, Bytes)> {
+        self.goal = log.high_watermark + log.held_back;
+        if log.start_offset <= self.end {
+            return None;
+        }
+
+        self.end = log.start_offset;
+        self.has_gap = true;
+        (self.end >= log.high_watermark).then(|| {
+            let data = emptied_batch();
+            let time_ms = self.append_time_ms.unwrap_or_else(weir_proto::now_ms);
+            (Batch::of(id, self.end - 1, 1, time_ms, &data), data)
+        })
     }
 
     /// Adds a response. Returns false if retention has overtaken the read.
@@ -88,9 +115,25 @@ impl Copied {
                 self.met_removal = true;
             }
             self.end = batch.base_offset + u64::from(batch.count);
+            self.append_time_ms = Some(batch.append_time_ms);
         }
         true
     }
+}
+
+/// A record batch with one offset and no record, as compaction leaves it.
+fn emptied_batch() -> Bytes {
+    let mut checked = vec![0; 6]; // attributes, last offset delta
+    checked.put_bytes(0xff, 30); // no timestamps, no producer
+    checked.put_u32(0); // records
+
+    let mut batch = vec![0; 8]; // base offset
+    batch.put_u32(9 + checked.len() as u32); // size of the rest
+    batch.put_u32(0); // leader epoch
+    batch.put_u8(2); // magic
+    batch.put_u32(crc32c::crc32c(&checked));
+    batch.extend(checked);
+    batch.into()
 }
 
 /// What a task passes to the writer.
@@ -194,9 +237,12 @@ impl Copier {
                 format!("waiting for an open transaction in partition {partition} of {topic}");
             self.pieces.send(Piece::Note(text)).await?;
         }
-        if source.copied.is_some() && log.start_offset <= copied.end {
-            // The start stays, because a transaction after the cut may have freed what was copied.
-            copied.goal = log.high_watermark + log.held_back;
+        if source.copied.is_some() && copied.keeps_start(&log, &self.cut) {
+            if let Some(filler) = copied.resume(source.log, &log) {
+                // The caller may hold a part of the budget, so waiting for more could block all copies.
+                let permit = self.budget.clone().acquire_many_owned(0).await?;
+                self.pieces.send(Piece::Batches(vec![filler], permit)).await?;
+            }
             return Ok(());
         }
         copied.restart(&log);
@@ -317,5 +363,24 @@ mod tests {
             ..Default::default()
         });
         assert_eq!((copied.start, copied.end, copied.goal), (25, 25, 60));
+    }
+
+    #[test]
+    fn a_trim_after_the_cut_keeps_what_was_copied_and_batches_reach_the_end() {
+        let trimmed = |start_offset, high_watermark| v1::ListOffsetsResponse {
+            start_offset,
+            high_watermark,
+            ..Default::default()
+        };
+        let cut = Cut(vec![1]);
+        let mut copied = Copied { start: 2, end: 5, ..Default::default() };
+        assert!(!copied.keeps_start(&trimmed(8, 9), &cut.postponed()));
+        assert!(copied.keeps_start(&trimmed(8, 9), &cut));
+
+        let filler = copied.resume(LogId::default(), &trimmed(8, 9));
+        assert!(filler.is_none(), "the next batch may begin before the start");
+        let (filler, data) = copied.resume(LogId::default(), &trimmed(9, 9)).unwrap();
+        assert_eq!((copied.start, copied.end, filler.end_offset()), (2, 9, 9));
+        assert!(copied.has_gap && weir_records::is_emptied(&data));
     }
 }

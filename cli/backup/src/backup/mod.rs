@@ -171,7 +171,12 @@ async fn write(
         position.clamp(log.start, log.end);
         writer.item(Item::Position(position), &[]).await?;
     }
-    let counts = writer.finish().await.context(UNWRITTEN)?;
+
+    let left_out = left_out::records(&catalog, &copied);
+    for text in &left_out {
+        observer.note(format!("not in the backup: {text}"));
+    }
+    let counts = writer.finish_with(weir_proto::now_ms(), left_out).await.context(UNWRITTEN)?;
     Ok(Summary {
         topics: catalog.topics.len() as u64,
         subscriptions: catalog.subscriptions.len() as u64,

@@ -33,7 +33,7 @@ pub enum Item {
     #[prost(uint64, tag = "9")]
     Deleted(u64),
     #[prost(message, tag = "10")]
-    Counts(Counts),
+    Trailer(Trailer),
     #[prost(message, tag = "11")]
     Exchange(Exchange),
     #[prost(message, tag = "12")]
@@ -282,15 +282,30 @@ impl Position {
     }
 }
 
-/// The last item: what the ones before it contain.
-#[derive(Clone, Copy, PartialEq, prost::Message)]
-pub struct Counts {
+/// The last item: the [`Counts`] of the items before it, and what is known only after the copy.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Trailer {
     #[prost(uint64, tag = "1")]
     pub items: u64,
     #[prost(uint64, tag = "2")]
     pub records: u64,
     /// Size of the batches.
     #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// Time by which all logs were read, ms since the epoch; 0 if it is not recorded.
+    #[prost(uint64, tag = "4")]
+    pub ended_ms: u64,
+    /// Continues [`Header::left_out`].
+    #[prost(string, repeated, tag = "5")]
+    pub left_out: Vec<String>,
+}
+
+/// What the items of a backup contain.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Counts {
+    pub items: u64,
+    pub records: u64,
+    /// Size of the batches.
     pub bytes: u64,
 }
 

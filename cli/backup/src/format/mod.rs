@@ -17,7 +17,7 @@
 //! The contents of all blocks together are a sequence of items, which may span blocks. An item is
 //! its size in 4 bytes, and the protobuf message [`Item`]. The bytes of a batch follow its item. The
 //! order is: one [`Header`]; the [`Catalog`]; for each log, interleaved with others, its start, its
-//! batches and its end; positions; one [`Counts`]. Nothing follows that. A new kind of item needs a
+//! batches and its end; positions; one [`Trailer`]. Nothing follows that. A new kind of item needs a
 //! new version, and so does a new field that readers must not ignore.
 //!
 //! Format 2 adds exchanges, bindings, queues and memory topics. A backup without any has format 1.

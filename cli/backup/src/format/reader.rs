@@ -1,6 +1,6 @@
 //! Reads and verifies a backup, which may come from anybody.
 
-use super::items::{Catalog, Counts, Envelope, Item};
+use super::items::{Catalog, Counts, Envelope, Item, Trailer};
 use super::{BLOCK_BYTES, FRAME_BYTES_MAX, ITEM_BYTES_MAX, MAGIC, VERSION_MAX};
 use bytes::Bytes;
 use prost::Message as _;
@@ -42,6 +42,7 @@ pub struct Reader<R> {
     /// bytes of the last batch that were not requested yet
     unread: usize,
     counts: Counts,
+    trailer: Trailer,
     has_ended: bool,
 }
 
@@ -58,6 +59,7 @@ impl<R: Read> Reader<R> {
             used: 0,
             unread: 0,
             counts: Counts::default(),
+            trailer: Trailer::default(),
             has_ended: false,
         };
         let magic = reader.read_frame(MAGIC.len());
@@ -114,8 +116,15 @@ impl<R: Read> Reader<R> {
         }
         let before = self.counts;
         match self.item()? {
-            Item::Counts(counts) if counts != before => Err(self.damaged("its counts are wrong")),
-            Item::Counts(_) => self.end().map(|()| None),
+            Item::Trailer(Trailer { items, records, bytes, .. })
+                if before != (Counts { items, records, bytes }) =>
+            {
+                Err(self.damaged("its counts are wrong"))
+            }
+            Item::Trailer(trailer) => {
+                self.trailer = trailer;
+                self.end().map(|()| None)
+            }
             Item::Header(_)
             | Item::Topic(_)
             | Item::Subscription(_)
@@ -130,6 +139,11 @@ impl<R: Read> Reader<R> {
     pub fn batch(&mut self) -> Result<Bytes, ReadError> {
         let bytes = std::mem::take(&mut self.unread);
         self.take(bytes).map(Bytes::from)
+    }
+
+    /// The last item. It is empty until the backup has ended.
+    pub(crate) fn trailer(&self) -> &Trailer {
+        &self.trailer
     }
 
     /// Number of bytes that were read from the input.

@@ -1,6 +1,6 @@
 //! Writes a backup. Several blocks are compressed at once.
 
-use super::items::{Catalog, Counts, Header, Item};
+use super::items::{Catalog, Counts, Header, Item, Trailer};
 use super::{BLOCK_BYTES, ITEM_BYTES_MAX, MAGIC};
 use std::collections::VecDeque;
 use std::io;
@@ -93,9 +93,20 @@ impl<'a, S: Sink> Writer<'a, S> {
     }
 
     /// Writes the counts and all remaining blocks. Returns the counts.
-    pub async fn finish(mut self) -> io::Result<Counts> {
+    pub async fn finish(self) -> io::Result<Counts> {
+        self.finish_with(0, Vec::new()).await
+    }
+
+    /// As [`Self::finish`], with the other fields of the [`Trailer`].
+    pub(crate) async fn finish_with(
+        mut self,
+        ended_ms: u64,
+        left_out: Vec<String>,
+    ) -> io::Result<Counts> {
         let counts = self.counts;
-        self.item(Item::Counts(counts), &[]).await?;
+        let Counts { items, records, bytes } = counts;
+        self.item(Item::Trailer(Trailer { items, records, bytes, ended_ms, left_out }), &[])
+            .await?;
         self.end_block(0).await?;
         Ok(counts)
     }

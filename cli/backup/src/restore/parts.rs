@@ -154,9 +154,6 @@ pub(super) fn read(
         };
         check_chain(previous, &header).with_context(|| location.unreadable())?;
         previous = header.id;
-        if index == last || parts.base == Some(index) {
-            left_out.extend(header.left_out);
-        }
 
         // A later backup has copied a topic anew if one in between has left it out.
         let continued = saved.iter().filter(|t| copies.contains(&(t.id, t.first_backup)));
@@ -164,6 +161,11 @@ pub(super) fn read(
         parts
             .read(&mut input, &continued.map(|topic| topic.id).collect())
             .with_context(|| location.unreadable())?;
+
+        if index == last || parts.base == Some(index) {
+            left_out.extend(header.left_out);
+            left_out.extend(input.trailer().left_out.iter().cloned());
+        }
     }
     parts.flush()?;
 

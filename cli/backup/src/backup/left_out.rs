@@ -43,7 +43,10 @@ pub(super) async fn skip_leaderless(
         listed(&Vec::from_iter(missing.iter().map(|(topic, number)| format!("{topic}/{number}"))))
     );
 
-    sources.iter_mut().for_each(|source| source.is_skipped = missing.contains(&key(source)));
+    for source in sources.iter_mut() {
+        source.is_skipped = missing.contains(&key(source));
+        source.may_end_early = may_skip;
+    }
     let skipped: BTreeSet<LogId> = sources.iter().filter(|s| s.is_skipped).map(|s| s.log).collect();
     let left_out = &mut catalog.header.left_out;
     for topic in &catalog.topics {
@@ -91,6 +94,8 @@ pub(super) fn records(catalog: &Catalog, copied: &BTreeMap<LogId, Copied>) -> Ve
     let mut lines = Vec::new();
     let removed = "records that were published and removed during the backup";
     lines.extend(line(removed, names(|log| log.has_gap)));
+    let held_back = "records behind an open transaction, including parts of other transactions";
+    lines.extend(line(held_back, names(|log| log.is_held_back)));
     lines
 }
 

@@ -8,6 +8,7 @@ use crate::location::Output;
 use anyhow::{Context as _, ensure};
 use bytes::{BufMut as _, Bytes};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use weir_client::{Client, Error};
 use weir_proto::v1;
@@ -17,6 +18,8 @@ use weir_proto::v1::log_client::LogClient;
 const FETCH_BYTES: u32 = 2 << 20;
 /// Limit of the responses that are requested and not written yet, in bytes. A larger one is alone.
 const BUFFERED_BYTES_MAX: u32 = 16 << 20;
+/// Time without a batch after which a copy checks whether an open transaction can still end.
+const STALLED_AFTER: Duration = Duration::from_secs(10);
 
 /// Context of an error of the output.
 pub(super) const UNWRITTEN: &str = "cannot write the backup";
@@ -32,6 +35,8 @@ pub(super) struct Source {
     pub(super) copied: Option<Copied>,
     /// whether it is left out, because it has no leader
     pub(super) is_skipped: bool,
+    /// whether its copy may end at a transaction that cannot end
+    pub(super) may_end_early: bool,
     /// limit of its topic; 0 for the default
     pub(super) batch_bytes_max: u32,
 }
@@ -64,6 +69,8 @@ pub(super) struct Copied {
     pub(super) met_later_commit: bool,
     /// whether records after the start were removed before they were copied
     pub(super) has_gap: bool,
+    /// whether the last pass has ended at an open transaction
+    pub(super) is_held_back: bool,
     /// append time of the last copied batch
     append_time_ms: Option<u64>,
     /// the copy is complete at this offset
@@ -192,13 +199,29 @@ impl Copier {
         }
 
         copied.met_removal = false;
+        copied.is_held_back = false;
         let mut ends = KafkaEnds::default();
         self.restart(source, &mut copied).await?;
+        let mut waiting_since = Instant::now();
         while copied.end < copied.goal {
             let bytes = source.batch_bytes_max.clamp(FETCH_BYTES, BUFFERED_BYTES_MAX);
             let permit = self.budget.clone().acquire_many_owned(bytes).await?;
             match self.read_batches(source, copied.end, &mut ends).await {
                 Ok((response, batches)) if copied.add(&response) => {
+                    if batches.is_empty() && waiting_since.elapsed() >= STALLED_AFTER {
+                        drop(permit);
+                        let next_cut = calls::await_transactions(&self.client);
+                        if stops_waiting(source.may_end_early, &self.cut, next_cut).await? {
+                            copied.is_held_back = true;
+                            break;
+                        }
+                        waiting_since = Instant::now();
+                        continue;
+                    }
+                    if !batches.is_empty() {
+                        waiting_since = Instant::now();
+                    }
+
                     let mut commits = batches.iter().filter_map(|(batch, _)| batch.commit);
                     copied.met_later_commit |= commits.any(|commit| commit.is_after_cut);
                     self.pieces.send(Piece::Batches(batches, permit)).await?;
@@ -318,6 +341,19 @@ impl Copier {
     }
 }
 
+/// Returns true if a stalled copy ends at its open transaction. While a further cut can be made, the
+/// coordinators work, and the transaction's timeout bounds the wait.
+async fn stops_waiting(
+    may_end_early: bool,
+    cut: &Cut,
+    next_cut: impl Future<Output = Result<Cut, Error>>,
+) -> anyhow::Result<bool> {
+    if may_end_early && cut.0.is_empty() {
+        return Ok(true);
+    }
+    Ok(super::available_cut(next_cut.await, may_end_early)?.is_none())
+}
+
 async fn write(
     piece: Piece,
     writer: &mut Writer<'_, Output>,
@@ -382,5 +418,18 @@ mod tests {
         let (filler, data) = copied.resume(LogId::default(), &trimmed(9, 9)).unwrap();
         assert_eq!((copied.start, copied.end, filler.end_offset()), (2, 9, 9));
         assert!(copied.has_gap && weir_records::is_emptied(&data));
+    }
+
+    #[tokio::test]
+    async fn a_copy_waits_for_a_transaction_only_while_the_coordinators_work() {
+        let cut = Cut(vec![1]);
+        let unavailable =
+            async || Err(Error::Deadline { after: calls::WITHIN, last: String::new() });
+
+        assert!(!stops_waiting(true, &cut, async { Ok(Cut(vec![2])) }).await.unwrap());
+        assert!(stops_waiting(true, &Cut::default(), async { unreachable!() }).await.unwrap());
+        assert!(stops_waiting(true, &cut, unavailable()).await.unwrap());
+        let error = stops_waiting(false, &cut, unavailable()).await.unwrap_err();
+        assert!(error.to_string().contains("--skip-unavailable"));
     }
 }

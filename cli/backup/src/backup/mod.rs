@@ -23,6 +23,8 @@ const DELETE_RETENTION_MS: u64 = weir_proto::limits::DELETE_RETENTION.default;
 /// Context of an error while the cut is made.
 const UNAWAITED: &str =
     "cannot wait for transactions (if a partition has no leader, use --skip-unavailable)";
+/// What a backup lacks if the cut cannot be made.
+const UNCUT: &str = "any part of a transaction that was under way, because a coordinator or a partition was unavailable";
 /// Passes over volatile logs before the cut. Each copies what was written during the previous one.
 const PASSES_BEFORE_CUT: usize = 2;
 
@@ -133,20 +135,19 @@ async fn write(
     // The messages of a transaction must be copied if its acknowledgements are.
     let awaited =
         if is_supported { calls::await_transactions(client).await } else { Ok(Cut::default()) };
-    let cut = match awaited {
-        Err(error @ Error::Deadline { .. }) if options.skips_unavailable => {
-            let text = format!("any part of a transaction that was under way: {error}");
-            catalog.header.left_out.push(text);
-            Cut::default()
-        }
-        awaited => awaited.context(UNAWAITED)?,
-    };
+    let cut = available_cut(awaited, options.skips_unavailable)?;
+    if cut.is_none() {
+        catalog.header.left_out.push(UNCUT.to_owned());
+    }
+    let cut = cut.unwrap_or_default();
     for text in &catalog.header.left_out {
         observer.note(format!("not in the backup: {text}"));
     }
 
     let mut writer = Writer::open(output, &catalog).await.context(UNWRITTEN)?;
-    let cut = copy_volatile(client, &catalog, &mut sources, cut, &mut writer, &observer).await?;
+    let had_cut = !cut.0.is_empty();
+    let cut =
+        copy_volatile(client, &catalog, &mut sources, cut, options, &mut writer, &observer).await?;
     let mut copied = BTreeMap::new();
     for sources in in_order(sources, &catalog) {
         copied.extend(Copier::copy(client, sources, &cut, &mut writer, &observer).await?);
@@ -172,7 +173,10 @@ async fn write(
         writer.item(Item::Position(position), &[]).await?;
     }
 
-    let left_out = left_out::records(&catalog, &copied);
+    let mut left_out = left_out::records(&catalog, &copied);
+    if had_cut && cut.0.is_empty() {
+        left_out.push(UNCUT.to_owned());
+    }
     for text in &left_out {
         observer.note(format!("not in the backup: {text}"));
     }
@@ -188,6 +192,14 @@ async fn write(
     })
 }
 
+/// Returns `None` if the wait for transactions has timed out, and the backup may go on without it.
+fn available_cut(awaited: Result<Cut, Error>, may_skip: bool) -> anyhow::Result<Option<Cut>> {
+    match awaited {
+        Err(Error::Deadline { .. }) if may_skip => Ok(None),
+        awaited => awaited.map(Some).context(UNAWAITED),
+    }
+}
+
 /// Copies compacted topics and queues, and returns a later cut. A transaction after the cut is not
 /// restored, but lets brokers remove the records that it supersedes or acknowledges. Few of them
 /// must therefore remain to be copied when the cut is made.
@@ -196,6 +208,7 @@ async fn copy_volatile(
     catalog: &Catalog,
     sources: &mut [Source],
     first_cut: Cut,
+    options: &BackupOptions,
     writer: &mut Writer<'_, Output>,
     observer: &SharedObserver,
 ) -> anyhow::Result<Cut> {
@@ -210,7 +223,8 @@ async fn copy_volatile(
     let mut cut = first_cut.postponed();
     for pass in 0..=PASSES_BEFORE_CUT {
         if pass == PASSES_BEFORE_CUT {
-            cut = calls::await_transactions(client).await.context(UNAWAITED)?;
+            let awaited = calls::await_transactions(client).await;
+            cut = available_cut(awaited, options.skips_unavailable)?.unwrap_or_default();
         }
         let logs = volatile.iter().map(|source| Source::clone(source)).collect();
         let copied = BTreeMap::from_iter(Copier::copy(client, logs, &cut, writer, observer).await?);
@@ -330,6 +344,7 @@ fn sources(
                     .map_or(0, |log| log.end),
                 copied: None,
                 is_skipped: false,
+                may_end_early: false,
                 batch_bytes_max: topic.spec.message_bytes_max.unwrap_or(0),
             });
         }

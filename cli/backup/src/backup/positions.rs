@@ -224,6 +224,7 @@ mod tests {
             from: 0,
             copied: None,
             is_skipped: false,
+            may_end_early: false,
             batch_bytes_max: 0,
         };
         let sources = [source(0), source(1)];

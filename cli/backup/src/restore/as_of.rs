@@ -1,15 +1,17 @@
-//! The catalog of `--as-of`: that of the last backup before the time, which is the *base*, with the
-//! topics and partitions that the next backup adds.
+//! The catalog of `--as-of`: that of the last backup that ended before the time, which is the *base*,
+//! with the topics and partitions that the next backup adds.
 
 use super::parts::{Base, check_chain};
 use crate::SharedObserver;
-use crate::format::{Catalog, Header, LogId, Topic};
-use crate::inspect::inspect;
+use crate::format::{Catalog, LogId, Topic};
+use crate::inspect::{Contents, inspect};
 use crate::location::{Location, on_thread};
-use crate::names::listed;
+use crate::names::{line, listed};
 use anyhow::{Context as _, ensure};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use weir_proto::v1;
+
+const NO_BASE: &str = "no backup was taken before --as-of and had ended by then; name an earlier full backup, or use --until";
 
 /// Returns the catalog to restore.
 pub(super) async fn catalog(
@@ -17,46 +19,72 @@ pub(super) async fn catalog(
     time_ms: u64,
     observer: &SharedObserver,
 ) -> anyhow::Result<(Catalog, Base)> {
-    let mut base = None;
-    let mut next = None;
+    let mut catalogs = Vec::new();
     let mut previous = 0;
-    for (index, location) in backups.iter().enumerate() {
+    for location in backups {
         ensure!(
             matches!(location, Location::S3 { .. }) || location.is_regular_file(),
-            "--as-of opens each backup twice, and {location} is not a file; name files or objects"
+            "--as-of opens each backup several times, and {location} is not a file; name files or objects"
         );
         let opened = location.clone();
         let (catalog, _) = on_thread(move |runtime| opened.open(runtime)).await?;
         check_chain(previous, &catalog.header).with_context(|| location.unreadable())?;
-        let Header { id, started_ms, positions_ms, .. } = catalog.header;
-        previous = id;
-        if next.is_none() && started_ms.max(positions_ms) <= time_ms {
-            base = Some((index, catalog));
-        } else {
-            next.get_or_insert(catalog);
-        }
+        previous = catalog.header.id;
+        catalogs.push(catalog);
     }
 
-    let (index, mut catalog) = base.context(
-        "no backup was taken before --as-of; name an earlier full backup, or use --until",
-    )?;
+    // An increment begins after its predecessor, so only one backup can have been running.
+    let begun = catalogs.iter().take_while(|found| found.header.started_ms <= time_ms).count();
+    let last_begun = begun.checked_sub(1).context(NO_BASE)?;
+    let mut contents = HashMap::new();
+    for (index, location) in backups.iter().enumerate().take(begun + 1).skip(last_begun) {
+        contents.insert(index, inspect(location).await?);
+    }
+    let was_running = ended_ms(&contents[&last_begun]) > time_ms;
+    let index = last_begun.checked_sub(usize::from(was_running)).context(NO_BASE)?;
+    if was_running
+        && let Some(later) = catalogs.get(begun)
+        && let Some(text) = changed_topics(&catalogs[last_begun], later)
+    {
+        observer.note(text);
+    }
+
+    let mut catalog = catalogs[index].clone();
     observer.note(format!("topics and positions are those of {}", backups[index]));
-    let Some(next) = next else {
+    let Some(next) = catalogs.get(index + 1).cloned() else {
         observer.note("no backup follows --as-of, so the records end with that backup".to_owned());
-        return Ok((catalog, Base { index, added: HashSet::new() }));
+        return Ok((catalog, Base { index, ..Default::default() }));
     };
 
-    let mut written = BTreeSet::new();
-    let ids: HashMap<_, _> = catalog.topics.iter().map(|topic| (&topic.name, topic.id)).collect();
-    if next.topics.iter().any(|topic| ids.get(&topic.name).is_some_and(|id| *id != topic.id)) {
-        let mut logs = inspect(&backups[index + 1]).await?.logs;
-        logs.retain(|_, log| log.times_ms.is_some_and(|(first_ms, _)| first_ms <= time_ms));
-        written.extend(logs.keys().map(|log| log.topic));
-    }
+    let logs = contents[&(index + 1)].logs.iter();
+    let written =
+        logs.filter(|(_, log)| log.times_ms.is_some_and(|(first_ms, _)| first_ms <= time_ms));
+    let written = written.map(|(id, _)| id.topic).collect();
 
     let (added, notes) = merge(&mut catalog, next, &written);
     notes.into_iter().for_each(|text| observer.note(text));
     Ok((catalog, Base { index, added }))
+}
+
+/// The time at which a backup ended. If it is not recorded, this is the latest time in the backup.
+fn ended_ms(contents: &Contents) -> u64 {
+    if contents.ended_ms > 0 {
+        return contents.ended_ms;
+    }
+
+    let appended = contents.logs.values().filter_map(|log| Some(log.times_ms?.1));
+    appended.fold(contents.catalog.header.positions_ms, u64::max)
+}
+
+/// Names the topics whose logs differ between the backup that ran at the time and the next one.
+fn changed_topics(running: &Catalog, later: &Catalog) -> Option<String> {
+    let [before, after] = [running, later].map(|catalog| {
+        BTreeSet::from_iter(catalog.topics.iter().map(|t| (&t.name, t.id, t.logs().count())))
+    });
+    let names = BTreeSet::from_iter(before.symmetric_difference(&after).map(|(name, ..)| *name));
+    let kind = "topics that were created, extended or deleted after the next backup began, so \
+                their later records may be missing";
+    line(kind, names)
 }
 
 /// Adds to the base what the next backup adds. A topic that was created again replaces its namesake

@@ -8,6 +8,8 @@ mod rename;
 mod rest;
 mod seal;
 mod subscriptions;
+#[cfg(test)]
+mod tests;
 
 use crate::calls::{self, has_reason, service};
 use crate::format::{Catalog, LogId, Subscription};

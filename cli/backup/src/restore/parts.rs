@@ -35,6 +35,7 @@ pub(super) struct Plan {
 }
 
 /// The backup whose positions `--as-of` restores.
+#[derive(Default)]
 pub(super) struct Base {
     /// its place among the backups
     pub(super) index: usize,

@@ -1,0 +1,108 @@
+//! What `--as-of` makes of backup files, without a cluster.
+
+use super::*;
+use crate::format::{Batch, Commit, Header, Item, Mark, Topic, Writer};
+use std::sync::Mutex;
+
+const TOPIC: u64 = 1;
+
+#[derive(Default)]
+struct Notes(Mutex<Vec<String>>);
+
+impl crate::Observer for Notes {
+    fn copied(&self, _: u64) {}
+    fn note(&self, text: String) {
+        self.0.lock().unwrap().push(text);
+    }
+}
+
+fn log(partition: u32) -> LogId {
+    LogId { topic: TOPIC, is_schedule: false, partition }
+}
+
+fn start(partition: u32, offset: u64) -> Item {
+    Item::Start(Mark { log: log(partition), offset })
+}
+
+fn end(partition: u32, offset: u64) -> Item {
+    Item::End(Mark { log: log(partition), offset })
+}
+
+fn record(partition: u32, base_offset: u64, commit: Option<Commit>) -> Item {
+    Item::Batch(Batch {
+        log: log(partition),
+        base_offset,
+        count: 1,
+        records: 1,
+        commit,
+        ..Default::default()
+    })
+}
+
+fn catalog(partitions: u32) -> Catalog {
+    let spec = v1::TopicSpec { partitions, replicas: 1, ..Default::default() };
+    let topics = vec![Topic { id: TOPIC, name: "n/t".into(), spec, ..Default::default() }];
+    Catalog { topics, ..Default::default() }
+}
+
+/// Restores backups that ran from 100 to 150 ms, from 200 to 250 ms, and so on.
+async fn restore_as_of(
+    time_ms: u64,
+    chain: &[(Catalog, Vec<Item>)],
+) -> anyhow::Result<(Outcome, Vec<Part>)> {
+    let folder = tempfile::tempdir()?;
+    let mut backups = Vec::new();
+    for (id, (mut catalog, items)) in (1..).zip(chain.iter().cloned()) {
+        catalog.header = Header { id, previous: id - 1, started_ms: id * 100, ..catalog.header };
+        let mut bytes = Vec::new();
+        let mut writer = Writer::open(&mut bytes, &catalog).await?;
+        for item in items {
+            writer.item(item, &[]).await?;
+        }
+        writer.finish_with(id * 100 + 50, vec![format!("trailer {id}")]).await?;
+
+        let path = folder.path().join(id.to_string());
+        std::fs::write(&path, bytes)?;
+        backups.push(Location::File(path));
+    }
+
+    let notes = Arc::new(Notes::default());
+    let observer: SharedObserver = notes.clone();
+    let (catalog, base) = as_of::catalog(&backups, time_ms, &observer).await?;
+    let plan = parts::Plan {
+        backups,
+        last: None,
+        topics: catalog.topics,
+        subscriptions: catalog.subscriptions.into_iter().map(|found| found.name).collect(),
+        until_ms: Some(time_ms),
+        base: Some(base),
+    };
+    let (sender, mut parts) = mpsc::channel(100);
+    let mut outcome = on_thread(move |runtime| parts::read(plan, runtime, sender)).await?;
+    outcome.notes.append(&mut notes.0.lock().unwrap());
+    Ok((outcome, std::iter::from_fn(|| parts.try_recv().ok()).collect()))
+}
+
+#[track_caller]
+fn assert_noted(outcome: &Outcome, text: &str) {
+    assert!(outcome.notes.iter().any(|note| note.contains(text)), "{:?}", outcome.notes);
+}
+
+#[tokio::test]
+async fn a_backup_that_was_running_at_the_time_removes_nothing() {
+    for mistake in [vec![start(0, 1), end(0, 1)], vec![Item::Deleted(TOPIC)]] {
+        let chain = [
+            (catalog(1), vec![record(0, 0, None), end(0, 1)]),
+            (catalog(1), mistake),
+            (Catalog::default(), Vec::new()),
+        ];
+        let (outcome, _) = restore_as_of(220, &chain).await.unwrap();
+        assert_eq!(outcome.offsets[&log(0)], 0..1);
+        assert!(outcome.deleted.is_empty());
+        assert_noted(&outcome, "may be missing: n/t");
+
+        let (outcome, _) = restore_as_of(250, &chain).await.unwrap();
+        assert!(outcome.offsets[&log(0)].is_empty() || outcome.deleted.contains(&TOPIC));
+        assert!(restore_as_of(120, &chain).await.is_err());
+    }
+}

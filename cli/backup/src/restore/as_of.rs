@@ -63,7 +63,8 @@ pub(super) async fn catalog(
 
     let (added, notes) = merge(&mut catalog, next, &written);
     notes.into_iter().for_each(|text| observer.note(text));
-    Ok((catalog, Base { index, added }))
+    let readers = readers(&catalog, &added);
+    Ok((catalog, Base { index, added, readers }))
 }
 
 /// The time at which a backup ended. If it is not recorded, this is the latest time in the backup.
@@ -142,6 +143,20 @@ fn merge(
     (added, notes.map(|(kind, names)| format!("{kind}: {}", listed(names))).collect())
 }
 
+/// Pairs the added partitions with the subscriptions that read them.
+fn readers(catalog: &Catalog, added: &HashSet<LogId>) -> BTreeSet<(LogId, String)> {
+    let mut readers = BTreeSet::new();
+    for topic in &catalog.topics {
+        for log in topic.logs().filter(|log| !log.is_schedule && added.contains(log)) {
+            let subscriptions = catalog.subscriptions.iter();
+            let reading =
+                subscriptions.filter(|s| weir_pattern::matches_topic(&s.spec.topic, &topic.name));
+            readers.extend(reading.map(|subscription| (log, subscription.name.clone())));
+        }
+    }
+    readers
+}
+
 fn add_missing<T, K: Ord>(objects: &mut Vec<T>, later: Vec<T>, key: impl Fn(&T) -> K) {
     let known = BTreeSet::from_iter(objects.iter().map(&key));
     objects.extend(later.into_iter().filter(|object| !known.contains(&key(object))));
@@ -164,9 +179,18 @@ fn rewind_groups(base: &mut Catalog, later: Vec<v1::Group>, added: &HashSet<LogI
         }
 
         match base.groups.iter_mut().find(|known| known.name == group.name) {
-            Some(known) => known.topics.extend(group.topics),
+            Some(known) => add_missing(&mut known.topics, group.topics, |topic| topic.name.clone()),
             None => base.groups.push(group),
         }
+    }
+
+    // The next backup has no offsets of a group that was deleted in between.
+    let topics: HashMap<_, _> = base.topics.iter().map(|topic| (&topic.name, topic)).collect();
+    for v1::GroupTopic { name, offsets } in base.groups.iter_mut().flat_map(|g| &mut g.topics) {
+        let Some(topic) = topics.get(&*name) else { continue };
+        let logs = topic.logs().filter(|log| !log.is_schedule && added.contains(log));
+        let starts = logs.map(|log| v1::GroupOffset { partition: log.partition, offset: 0 });
+        add_missing(offsets, starts.collect(), |committed| committed.partition);
     }
 }
 
@@ -200,10 +224,13 @@ mod tests {
             let topics = vec![v1::GroupTopic { name: "n/t".into(), offsets }];
             Catalog { groups: vec![v1::Group { topics, ..Default::default() }], ..catalog }
         };
-        let mut base = read_to(vec![offset(0, 3)]);
-        merge(&mut base, read_to(vec![offset(0, 9), offset(1, 9)]), &BTreeSet::new());
+        let without_group = with_topics(&[("n/t", 1, 2)]);
+        for next in [read_to(vec![offset(0, 9), offset(1, 9)]), without_group] {
+            let mut base = read_to(vec![offset(0, 3)]);
+            merge(&mut base, next, &BTreeSet::new());
 
-        let offsets = base.groups[0].topics.iter().flat_map(|topic| topic.offsets.clone());
-        assert_eq!(Vec::from_iter(offsets), [offset(0, 3), offset(1, 0)]);
+            let offsets = base.groups[0].topics.iter().flat_map(|topic| topic.offsets.clone());
+            assert_eq!(Vec::from_iter(offsets), [offset(0, 3), offset(1, 0)]);
+        }
     }
 }

@@ -41,6 +41,8 @@ pub(super) struct Base {
     pub(super) index: usize,
     /// the logs that the next backup adds
     pub(super) added: HashSet<LogId>,
+    /// the subscriptions of those logs, including those that the next backup lacks
+    pub(super) readers: BTreeSet<(LogId, String)>,
 }
 
 /// A request for one log, without its addressee.
@@ -92,6 +94,8 @@ struct Parts<'a> {
     current: usize,
     last: usize,
     subscriptions: HashSet<String>,
+    /// the subscriptions of added logs that have no position yet
+    unpositioned: BTreeSet<(LogId, String)>,
     selection: Selection,
     logs: HashMap<LogId, Log>,
     /// the request that is being filled
@@ -136,6 +140,7 @@ pub(super) fn read(
         current: 0,
         last,
         subscriptions,
+        unpositioned: base.as_ref().map(|base| base.readers.clone()).unwrap_or_default(),
         selection: Selection::default(),
         logs: topics.iter().flat_map(Topic::logs).map(log).collect(),
         open: None,
@@ -167,6 +172,12 @@ pub(super) fn read(
             left_out.extend(header.left_out);
             left_out.extend(input.trailer().left_out.iter().cloned());
         }
+    }
+    parts.flush()?;
+
+    for (log, subscription) in std::mem::take(&mut parts.unpositioned) {
+        let saved = v1::SavedPosition { subscription, ..Default::default() };
+        parts.position(Position { log, saved })?;
     }
     parts.flush()?;
 
@@ -324,6 +335,7 @@ impl Parts<'_> {
             // These acknowledgements may be later than the time.
             position.saved.offset = 0;
             position.saved.acked.clear();
+            self.unpositioned.remove(&(position.log, position.saved.subscription.clone()));
         }
         position.clamp(start, end);
         let bytes = size_of_val(&position.saved.acked[..]);

@@ -106,3 +106,17 @@ async fn a_backup_that_was_running_at_the_time_removes_nothing() {
         assert!(restore_as_of(120, &chain).await.is_err());
     }
 }
+
+#[tokio::test]
+async fn a_subscription_that_was_deleted_later_reads_an_added_partition_from_its_start() {
+    let mut base = catalog(1);
+    let spec = v1::SubscriptionSpec { topic: "n/t".into(), ..Default::default() };
+    base.subscriptions.push(Subscription { name: "n/s".into(), spec, queue: None });
+    let chain =
+        [(base, vec![end(0, 0)]), (catalog(2), vec![record(1, 0, None), end(0, 0), end(1, 1)])];
+
+    let (_, parts) = restore_as_of(170, &chain).await.unwrap();
+    let added = parts.iter().filter(|part| part.log == log(1));
+    let positions = added.flat_map(|part| &part.request.positions);
+    assert_eq!(Vec::from_iter(positions.map(|p| (&*p.subscription, p.offset))), [("n/s", 0)]);
+}

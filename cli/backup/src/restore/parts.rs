@@ -4,7 +4,7 @@
 use crate::cut::{Selection, Transaction};
 use crate::format::{Batch, Header, Item, LogId, Mark, Position, Topic};
 use crate::location::{Input, Location};
-use crate::names::listed;
+use crate::names::{line, listed};
 use anyhow::{Context as _, bail};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Range;
@@ -75,12 +75,14 @@ struct Log {
     end: u64,
     /// the end of the batches that were read, also of those that are left out
     read_end: u64,
-    /// whether one of them was appended after the time
+    /// whether one of them was appended after the time, or the log was copied after it
     is_past_time: bool,
     /// place of the backup that decides its start and its positions; later ones only add batches
     anchor: usize,
     /// place of a later backup before which retention has removed records that no backup has
     gap_before: Option<usize>,
+    /// whether its topic was deleted during a later backup, before the copy had reached the time
+    is_interrupted: bool,
     is_complete: bool,
 }
 
@@ -148,6 +150,7 @@ pub(super) fn read(
     };
 
     let mut previous = 0;
+    let mut is_past_time = false;
     let mut left_out = BTreeSet::new();
     let copies: BTreeSet<_> = topics.iter().map(|topic| (topic.id, topic.first_backup)).collect();
     for (index, location) in backups.iter().enumerate() {
@@ -168,7 +171,15 @@ pub(super) fn read(
             .read(&mut input, &continued.map(|topic| topic.id).collect())
             .with_context(|| location.unreadable())?;
 
-        if index == last || parts.base == Some(index) {
+        let is_near_time = !is_past_time && parts.base.is_some_and(|base| index >= base);
+        is_past_time = until_ms.is_some_and(|until_ms| header.started_ms > until_ms);
+        if is_past_time {
+            let skipped = BTreeSet::from_iter(header.skipped);
+            for (id, log) in &mut parts.logs {
+                log.is_past_time |= !skipped.contains(id);
+            }
+        }
+        if index == last || is_near_time {
             left_out.extend(header.left_out);
             left_out.extend(input.trailer().left_out.iter().cloned());
         }
@@ -191,6 +202,9 @@ pub(super) fn read(
         ));
     }
     outcome.notes.extend(gap_note(&topics, &logs));
+    let interrupted = topics.iter().filter(|topic| topic.logs().any(|id| logs[&id].is_interrupted));
+    let kind = "topics that were deleted during a later backup, so their records may be missing";
+    outcome.notes.extend(line(kind, interrupted.map(|topic| &topic.name)));
     outcome.offsets = logs.into_iter().map(|(id, log)| (id, log.start..log.end)).collect();
     Ok(outcome)
 }
@@ -237,8 +251,11 @@ impl Parts<'_> {
         if self.is_anchor_of(LogId { topic, ..Default::default() }) {
             self.outcome.deleted.insert(topic);
         }
-        let logs = self.logs.iter_mut().filter(|(id, _)| id.topic == topic);
-        logs.for_each(|(_, log)| log.is_complete = true);
+        let is_restored = self.base.is_some() && !self.outcome.deleted.contains(&topic);
+        for (_, log) in self.logs.iter_mut().filter(|(id, _)| id.topic == topic) {
+            log.is_complete = true;
+            log.is_interrupted = is_restored && !log.is_past_time;
+        }
     }
 
     fn start(&mut self, Mark { log, offset }: Mark) {
@@ -246,7 +263,7 @@ impl Parts<'_> {
         if self.current <= log.anchor {
             log.stated_start = log.stated_start.max(offset);
         }
-        let follows_base = self.base.is_some_and(|base| self.current == base + 1);
+        let follows_base = self.base.is_some_and(|base| self.current > base);
         if follows_base && offset > log.read_end && !log.is_past_time {
             log.gap_before = Some(self.current);
         }

@@ -120,3 +120,27 @@ async fn a_subscription_that_was_deleted_later_reads_an_added_partition_from_its
     let positions = added.flat_map(|part| &part.request.positions);
     assert_eq!(Vec::from_iter(positions.map(|p| (&*p.subscription, p.offset))), [("n/s", 0)]);
 }
+
+#[tokio::test]
+async fn a_topic_that_was_deleted_during_the_next_backup_is_named() {
+    let chain = [(catalog(1), vec![end(0, 0)]), (catalog(1), vec![Item::Deleted(TOPIC)])];
+    let (outcome, _) = restore_as_of(170, &chain).await.unwrap();
+    assert_noted(&outcome, "during a later backup, so their records may be missing: n/t");
+}
+
+#[tokio::test]
+async fn a_partition_that_the_next_backup_skipped_is_named_with_its_gap() {
+    let mut next = catalog(2);
+    next.header.skipped.push(log(1));
+    next.header.left_out.push("no leader".into());
+    let chain = [
+        (catalog(2), vec![end(0, 0), end(1, 0)]),
+        (next, vec![end(0, 0), end(1, 0)]),
+        (catalog(2), vec![start(0, 5), start(1, 5), end(0, 5), end(1, 5)]),
+    ];
+
+    let (outcome, _) = restore_as_of(170, &chain).await.unwrap();
+    for text in ["no leader", "trailer 2", "are missing in n/t/1"] {
+        assert_noted(&outcome, text);
+    }
+}

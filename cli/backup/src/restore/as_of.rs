@@ -64,7 +64,13 @@ pub(super) async fn catalog(
     let (added, notes) = merge(&mut catalog, next, &written);
     notes.into_iter().for_each(|text| observer.note(text));
     let readers = readers(&catalog, &added);
-    Ok((catalog, Base { index, added, readers }))
+
+    // Only a backup that was read to its end shows which topics were deleted during it.
+    for (index, contents) in contents {
+        catalogs[index] = contents.catalog;
+    }
+    let last_backups = last_backups(&catalogs, index);
+    Ok((catalog, Base { index, added, readers, last_backups }))
 }
 
 /// The time at which a backup ended. If it is not recorded, this is the latest time in the backup.
@@ -141,6 +147,18 @@ fn merge(
     ];
     let notes = notes.iter().filter(|(_, names)| !names.is_empty());
     (added, notes.map(|(kind, names)| format!("{kind}: {}", listed(names))).collect())
+}
+
+/// Finds the topics whose copies end with the base or a later backup, although another follows.
+fn last_backups(catalogs: &[Catalog], base: usize) -> HashMap<u64, usize> {
+    let mut last_backups = HashMap::new();
+    for (index, pair) in catalogs.windows(2).enumerate().skip(base) {
+        let continued = BTreeSet::from_iter(pair[1].topics.iter().map(|topic| topic.id));
+        for topic in pair[0].topics.iter().filter(|topic| !continued.contains(&topic.id)) {
+            last_backups.entry(topic.id).or_insert(index);
+        }
+    }
+    last_backups
 }
 
 /// Pairs the added partitions with the subscriptions that read them.

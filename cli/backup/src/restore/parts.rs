@@ -43,6 +43,8 @@ pub(super) struct Base {
     pub(super) added: HashSet<LogId>,
     /// the subscriptions of those logs, including those that the next backup lacks
     pub(super) readers: BTreeSet<(LogId, String)>,
+    /// by topic, the place of the backup whose successor does not continue the topic
+    pub(super) last_backups: HashMap<u64, usize>,
 }
 
 /// A request for one log, without its addressee.
@@ -79,6 +81,8 @@ struct Log {
     is_past_time: bool,
     /// place of the backup that decides its start and its positions; later ones only add batches
     anchor: usize,
+    /// place of the last backup that has a complete copy of its topic
+    last: usize,
     /// place of a later backup before which retention has removed records that no backup has
     gap_before: Option<usize>,
     /// whether its topic was deleted during a later backup, before the copy had reached the time
@@ -91,10 +95,9 @@ struct Parts<'a> {
     sender: mpsc::Sender<Part>,
     budget: Arc<Semaphore>,
     until_ms: Option<u64>,
-    /// places among the backups: of the base of `--as-of`, of the one that is read, and of the last
+    /// places among the backups: of the base of `--as-of`, and of the one that is read
     base: Option<usize>,
     current: usize,
-    last: usize,
     subscriptions: HashSet<String>,
     /// the subscriptions of added logs that have no position yet
     unpositioned: BTreeSet<(LogId, String)>,
@@ -129,9 +132,17 @@ pub(super) fn read(
 ) -> anyhow::Result<Outcome> {
     let Plan { backups, last: mut opened, topics, subscriptions, until_ms, base } = plan;
     let last = backups.len() - 1;
-    let log = |id| {
+    let log = |id: LogId| {
         let anchor = base.as_ref().map(|base| base.index + usize::from(base.added.contains(&id)));
-        (id, Log { anchor: anchor.unwrap_or(last), ..Default::default() })
+        let ended = base.as_ref().and_then(|base| base.last_backups.get(&id.topic).copied());
+        (
+            id,
+            Log {
+                anchor: anchor.unwrap_or(last),
+                last: ended.unwrap_or(last),
+                ..Default::default()
+            },
+        )
     };
     let mut parts = Parts {
         runtime,
@@ -140,7 +151,6 @@ pub(super) fn read(
         until_ms,
         base: base.as_ref().map(|base| base.index),
         current: 0,
-        last,
         subscriptions,
         unpositioned: base.as_ref().map(|base| base.readers.clone()).unwrap_or_default(),
         selection: Selection::default(),
@@ -254,7 +264,7 @@ impl Parts<'_> {
         let is_restored = self.base.is_some() && !self.outcome.deleted.contains(&topic);
         for (_, log) in self.logs.iter_mut().filter(|(id, _)| id.topic == topic) {
             log.is_complete = true;
-            log.is_interrupted = is_restored && !log.is_past_time;
+            log.is_interrupted |= is_restored && !log.is_past_time;
         }
     }
 
@@ -293,7 +303,12 @@ impl Parts<'_> {
 
         let data = input.batch()?;
         let is_transactional = Transaction::of(batch, &data).is_some();
-        if !self.selection.takes(batch, is_transactional, self.current == self.last, until_ms) {
+        if self.current > log.last && (is_transactional || batch.commit.is_some()) {
+            // The topic was deleted during this backup, which may lack the transaction's other batches.
+            log.is_interrupted |= !log.is_past_time;
+            return Ok(());
+        }
+        if !self.selection.takes(batch, is_transactional, self.current == log.last, until_ms) {
             return Ok(());
         }
 

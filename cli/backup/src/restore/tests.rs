@@ -144,3 +144,19 @@ async fn a_partition_that_the_next_backup_skipped_is_named_with_its_gap() {
         assert_noted(&outcome, text);
     }
 }
+
+#[tokio::test]
+async fn a_topic_that_the_next_backup_does_not_continue_has_no_part_of_a_transaction() {
+    let commit = |is_after_cut| Some(Commit { time_ms: 120, is_after_cut });
+    let base = (catalog(3), vec![record(0, 0, commit(true)), end(0, 1), end(1, 0), end(2, 0)]);
+    let part = |partition| record(partition, 0, commit(false));
+
+    for (next, records) in [
+        ((Catalog::default(), Vec::new()), 0),
+        ((catalog(3), vec![part(1), Item::Deleted(TOPIC)]), 0),
+        ((catalog(3), vec![part(1), part(2), end(0, 1), end(1, 1), end(2, 1)]), 3),
+    ] {
+        let (outcome, _) = restore_as_of(170, &[base.clone(), next]).await.unwrap();
+        assert_eq!(outcome.records, records);
+    }
+}

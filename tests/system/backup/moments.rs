@@ -31,6 +31,7 @@ fn kafka_transaction(address: &str, id: &str, topic: &str) -> (Spawned, std::io:
     let (input, lines) = std::io::pipe().unwrap();
     let mut kcat = Command::new("kcat");
     kcat.args(["-P", "-q", "-K:", "-b", address, "-t", topic, "-X"]);
+    kcat.args(["transaction.timeout.ms=300000", "-X"]);
     (Spawned::new(kcat.arg(format!("transactional.id={id}")).stdin(input)), lines)
 }
 
@@ -253,4 +254,86 @@ async fn a_topic_is_restored_beside_the_live_one_whose_readers_stay_as_they_are(
     assert_eq!(values(&client, "copy", 1).await, ["0", "1", "2", "3", "4", "5"]);
     assert_eq!(bounds(&client, "t", 0).await, (0, 7));
     assert_eq!(backlog(&client, "s", &["t"]).await, 4);
+}
+
+/// Holds back the end of a topic until the result is dropped.
+async fn open_transaction(
+    cluster: &Cluster,
+    client: &Client,
+    topic: &str,
+) -> (Spawned, std::io::PipeWriter) {
+    let (producer, mut lines) =
+        kafka_transaction(&cluster.addresses("kafka").join(","), "open", topic);
+    lines.write_all("key:open\n".repeat(2_000).as_bytes()).unwrap();
+    let log = async || weir_client::consumer::offsets(client, topic, 0, None).await;
+    eventually("records are held back", async || log().await.is_ok_and(|log| log.held_back > 100))
+        .await;
+    (producer, lines)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_queue_that_is_trimmed_after_the_cut_keeps_its_copied_messages() {
+    let (from, source) = launch(Cluster::builder().brokers(1).kafka());
+    make_topic(&source, "t", 1, 1).await;
+    let queue = v1::TopicSpec {
+        partitions: 1,
+        replicas: 1,
+        until_acknowledged: true,
+        ..Default::default()
+    };
+    make_topic_of(&source, "queue", queue).await;
+    make_subscription(&source, "worker", "queue", v1::SubscriptionMode::Shared).await;
+    good(&from, &["publish", "queue"], "input\n");
+
+    // The last pass over a dead-letter topic follows the copy of `t`, which waits for a transaction.
+    let shared = spec("t", v1::SubscriptionMode::Shared);
+    let feeding = v1::SubscriptionSpec { dead_letter_topic: "queue".into(), ..shared };
+    subscribe(&source, "s", feeding).await.unwrap();
+    let (_producer, lines) = open_transaction(&from, &source, "t").await;
+    let full = file(&from, "full");
+    let mut backup = Spawned::new(from.weir().args(["backup", &full]).stderr(Stdio::piped()));
+    let mut said = BufReader::new(backup.stderr.take().unwrap()).lines().map(Result::unwrap);
+    assert!(said.any(|note| note.contains("waiting for an open transaction")));
+
+    good(&from, &["publish", "queue"], "1\n2\n");
+    good(&from, &["subscription", "purge", "worker", "--yes"], "");
+    let mut log = LogClient::new(source.any_broker().await.unwrap());
+    let removal =
+        v1::DeleteRecordsRequest { topic: "queue".into(), before_offset: 3, ..Default::default() };
+    eventually("the queue is trimmed", async || log.delete_records(removal.clone()).await).await;
+    drop(lines);
+    assert!(backup.output().status.success());
+
+    let (to, copy) = empty(1);
+    let said = notes(&to, &["restore", &full]);
+    assert!(said.contains("removed during the backup: default/queue/0"), "{said}");
+    assert_eq!(bounds(&copy, "queue", 0).await, (0, 3));
+    assert_eq!(pull_at_least(&copy, "worker", 1).await, [0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_without_a_cut_ends_at_an_open_transaction_and_names_its_partition() {
+    let (from, source) = launch(Cluster::builder().brokers(3).kafka());
+    make_topic(&source, "t", 1, 3).await;
+    make_topic(&source, "single", 1, 1).await;
+    good(&from, &["publish", "t"], "before\n");
+    let mut half = HalfMessage::new("order");
+    half.publish("single", record("key", "half".into()));
+    source.producer_group("shop").prepare(half).await.unwrap();
+    let _open = open_transaction(&from, &source, "t").await;
+
+    let full = file(&from, "full");
+    from.kill_and(&leader(&source, "single").await.1, || {
+        // A commit that cannot reach its partition prevents the cut.
+        let client = source.clone();
+        let commit =
+            tokio::spawn(async move { client.producer_group("shop").commit("order").await });
+        good(&from, &["backup", &full, "--skip-unavailable"], "");
+        commit.abort();
+    });
+
+    let (to, copy) = empty(1);
+    let said = notes(&to, &["restore", &full, "--replicas", "1"]);
+    assert!(said.contains("parts of other transactions: default/t/0"), "{said}");
+    assert_eq!(values(&copy, "t", 1).await, ["before"]);
 }

@@ -31,6 +31,7 @@ declare -A suites=(
   [engine]="-p weir-engine --lib"
   [gateway]="--workspace --test broker" # the features of the ordinary tests
   [queues]="-p weir-queues --lib"
+  [backup]="-p weir-backup --lib"
   [client]="-p weir-client --lib"
   [store]="--workspace --test store"
 )
@@ -41,6 +42,7 @@ all_tests() {
     broker/gateway/*) echo gateway/gateway:: ;;
     broker/listeners/*) echo queues/. gateway/amqp:: ;;
     broker/store/*) echo store/. ;;
+    cli/backup/*) echo backup/. ;;
     clients/rust/*) echo client/follow:: ;;
     *) echo core/. scenarios/. compaction/. seeds/. ;;
   esac
@@ -265,7 +267,7 @@ mutate "transaction: an older offset replaces a newer one" core/coordinator:: $c
 mutate "transaction: its author is stored below level 11" scenarios/transactions:: $core/node/transactions.rs 'call.remove_author();' 'let _ = &mut call;'
 mutate "transaction: a lost grant aborts the next transaction" core/transactions:: $txn/leader/kafka.rs 'self.table.head(name) == Some(&open)' 'true'
 mutate "transaction: a half message forgets its author" core/transactions:: $txn/leader/halves.rs 'author: half.author,' 'author: None,'
-mutate "transaction: an early end confirms the batch before it" scenarios/transactions:: $core/replica/participant.rs 'Step { number, ..step }' 'Step { number: number.max(step.number), ..step }'
+mutate "transaction: an early end confirms the batch before it" scenarios/transactions:: $core/replica/participant.rs 'Step { number, overtaking_number, ..step }' 'Step { number: number.max(step.number), ..step }'
 mutate "transaction: aborted batches are forgotten before all replicas have emptied them" compaction/transactions:: $core/node/cleaner.rs 'reached.min()' 'reached.max()'
 mutate "transaction: its entries are not synced with quorumMemory" scenarios/transactions:: $core/replica/mod.rs 'entries.iter().any(is_of_transaction)' 'entries.iter().take(0).any(is_of_transaction)'
 mutate "transaction: an aborted record supersedes a committed one" scenarios/transactions:: $core/compaction/pass.rs 'if self.is_aborted(entry, &context) {' 'if false {'
@@ -398,6 +400,12 @@ mutate "store: payload files are written before their feature level" store/only_
 mutate "store: blobs are moved whatever space is free" store/blobs_are_moved_in_steps $store/rocks/rewrite.rs 'if part > self.live_bytes_max { u64::MAX } else { part }' 'part.max(u64::MAX - self.live_bytes_max)'
 mutate "store: a compaction meets a damaged blob" store/a_damaged_blob $store/rocks/rewrite.rs 'if file.has_flaws()' 'if files.is_empty() && file.has_flaws()'
 mutate "store: the rows of a deleted replica wait for more garbage" store/a_deleted_replica_frees $store/rocks/garbage.rs 'now.deleted_replicas > last.deleted_replicas' 'now.deleted_replicas < last.deleted_replicas'
+
+cut=cli/backup/src/cut.rs
+mutate "backup: the last step before the cut is left out" backup/cut:: $cut 'step.number > last' 'step.number >= last'
+mutate "backup: a batch belongs to the end before it" backup/cut:: $cut '(producer, offset + 1)' '(producer, offset)'
+mutate "restore: a transaction counts from its append times" backup/cut:: $cut 'committed_ms.unwrap_or(batch.append_time_ms)' 'batch.append_time_ms'
+mutate "restore: an increment does not complete a transaction" backup/cut:: $cut 'if is_last && batch.commit' 'if batch.commit'
 
 # A test that also fails without a mutation has proved nothing.
 for suite in "${!killers[@]}"; do

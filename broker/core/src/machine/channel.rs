@@ -159,6 +159,26 @@ pub struct Settled {
     pub offsets: BTreeMap<u64, u64>,
 }
 
+/// The offsets of a source from `start` on.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct SourceTail {
+    /// The source.
+    #[prost(message, required, tag = "1")]
+    pub source: Source,
+    /// The first offset.
+    #[prost(uint64, tag = "2")]
+    pub start: u64,
+}
+
+/// Stamps that brokers use again for other messages after an accepted loss of data: these origins,
+/// and the sequences of all their own producers.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct ReusedStamps {
+    /// The origins.
+    #[prost(message, repeated, tag = "1")]
+    pub origins: Vec<SourceTail>,
+}
+
 /// A message between the leaders of two groups, mostly a coordinator and a participant. It may be
 /// lost.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -196,6 +216,11 @@ impl Taken {
     /// Number of the last step from a coordinator; 0 before the first.
     pub fn last(&self, source: u32) -> u64 {
         self.by_source.get(&source).copied().unwrap_or(0)
+    }
+
+    /// Highest number of a step from any coordinator.
+    pub(crate) fn highest(&self) -> u64 {
+        self.by_source.values().copied().max().unwrap_or(0)
     }
 
     pub(crate) fn record(&mut self, source: u32, number: u64) {

@@ -2,7 +2,8 @@
 
 use super::security::{Security, StoredSecurity};
 use super::state::{
-    Assignment, Broker, Expired, MetadataState, Restores, Routes, StoredRoutes, Subscription, Topic,
+    AcceptedLoss, Assignment, Broker, Expired, MetadataState, Restores, Routes, StoredRoutes,
+    Subscription, Topic,
 };
 use imbl::OrdMap;
 use std::collections::BTreeMap;
@@ -43,6 +44,8 @@ struct Stored {
     routes: Option<StoredRoutes>,
     #[prost(btree_map = "uint64, uint64", tag = "71")]
     deleted_ranges: BTreeMap<u64, u64>,
+    #[prost(message, repeated, tag = "80")]
+    losses: Vec<AcceptedLoss>,
 }
 
 impl MetadataState {
@@ -65,6 +68,7 @@ impl MetadataState {
             deleted_ranges: stored.deleted_ranges.into(),
             expired: stored.expired.into(),
             first_term: stored.first_term,
+            losses: stored.losses,
             restores: stored.restores.unwrap_or_default(),
             routes: stored.routes.unwrap_or_default().into(),
             feature_level: stored.feature_level,
@@ -90,6 +94,7 @@ impl MetadataState {
             deleted_ranges: entries(&self.deleted_ranges),
             expired: entries(&self.expired),
             first_term: self.first_term,
+            losses: self.losses.clone(),
             restores: Some(self.restores).filter(|ids| *ids != Restores::default()),
             routes: (self.routes != Routes::default()).then(|| (&self.routes).into()),
             feature_level: self.feature_level,

@@ -12,6 +12,7 @@
 //! | `queues.rs`, `exchanges.rs` | the effects of the commands of queue protocols |
 //! | `closing.rs` | deletions whose conditions only the leaders of partitions can check |
 //! | `memory.rs` | what happens to memory topics when their broker is gone |
+//! | `loss.rs` | the brokers and counters after an accepted loss of data |
 //! | `routing.rs` | the topics to which an exchange passes a message |
 //! | `coordinators.rs` | the Raft groups that coordinate consumer groups |
 //! | `restore.rs` | the staged topics of a restore, and its commit |
@@ -34,6 +35,7 @@ mod expiry;
 pub mod index;
 mod legacy;
 mod levels;
+mod loss;
 mod machine;
 mod memory;
 mod moves;

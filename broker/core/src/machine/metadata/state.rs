@@ -6,6 +6,7 @@ mod assignment;
 mod backlog;
 mod cleanup;
 mod closing;
+mod loss;
 mod queue;
 mod routes;
 pub(super) mod specs;
@@ -16,6 +17,7 @@ pub use assignment::{Assignment, ReplicaRecord};
 pub use backlog::{BacklogQuota, Expired};
 pub use cleanup::{Cleanup, CleanupPolicy, DELETE_RETENTION_MS_DEFAULT, DIRTY_PERCENT_DEFAULT};
 pub use closing::{Closing, Conditions, Obstacle};
+pub use loss::AcceptedLoss;
 pub use queue::{DeadLetterExchange, Owner, Queue};
 pub(crate) use routes::StoredRoutes;
 pub use routes::{
@@ -282,6 +284,8 @@ pub struct MetadataState {
     pub restores: Restores,
     /// Exchanges and bindings; feature level 10.
     pub routes: Routes,
+    /// Accepted losses of data, the oldest first; feature level 11.
+    pub losses: Vec<AcceptedLoss>,
 }
 
 impl MetadataState {

@@ -14,7 +14,7 @@ use crate::features::{
     FeatureLevel, LEVEL_ADMINISTRATION, LEVEL_BASE, LEVEL_KAFKA, LEVEL_REACH, LEVEL_RESTORE,
     LEVEL_SAFEGUARDS, LEVEL_TRANSACTIONS, UnknownRecord,
 };
-use crate::machine::channel::{Settled, TakenStep};
+use crate::machine::channel::{ReusedStamps, Settled, TakenStep};
 use bytes::Bytes;
 use prost::Message as _;
 use raft::eraftpb::{Entry, EntryType};
@@ -381,6 +381,9 @@ pub struct Control {
     /// Remembers the time of this record for what its step makes visible; feature level 11.
     #[prost(bool, tag = "73")]
     pub dates_visibility: bool,
+    /// Forgets stamps after an accepted loss of data; feature level 11.
+    #[prost(message, optional, boxed, tag = "74")]
+    pub forget_stamps: Option<Box<ReusedStamps>>,
     /// Feature level of the record; omitted for the first one.
     #[prost(uint32, tag = "15")]
     pub level: u32,
@@ -402,6 +405,7 @@ impl Control {
             step,
             settled,
             dates_visibility,
+            forget_stamps,
             level,
         } = self;
         let compaction =
@@ -411,6 +415,7 @@ impl Control {
             cursors.iter().map(CursorUpdate::required_level).chain(compaction).chain(forgetting);
         let levels = levels.chain((*forget_aborted_before > 0).then_some(LEVEL_SAFEGUARDS));
         let levels = levels.chain(dates_visibility.then_some(LEVEL_SAFEGUARDS));
+        let levels = levels.chain(forget_stamps.as_ref().map(|_| LEVEL_SAFEGUARDS));
         let restore = (*skip > 0 || seal.is_some()).then_some(LEVEL_RESTORE);
         let transactions = (reserve.is_some() || step.is_some() || settled.is_some())
             .then_some(LEVEL_TRANSACTIONS);

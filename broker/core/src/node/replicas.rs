@@ -283,6 +283,7 @@ impl Node {
         }
         let spec = self.meta.topic(TopicId(assignment.topic)).map(|topic| &topic.spec);
         self.cleaner.configure(id, spec.is_some_and(|spec| spec.compaction().is_some()));
+        group.set_kept_term(self.meta.kept_term(id));
         group.sets_append_time = spec.is_some_and(|spec| spec.log_append_time);
         (group.ack_on_write, group.retention_bytes) = spec
             .map(|spec| (spec.quorum_memory && !self.is_outdated, spec.retention_bytes))

@@ -29,12 +29,29 @@ impl Replica {
     /// election, raft-rs reads the entries that the checkpoint has replaced, and panics.
     pub(super) fn may_campaign(&self) -> bool {
         self.installed.is_none_or(|index| index <= self.raft.raft.raft_log.applied)
+            && !self.lacks_kept_entries()
+    }
+
+    /// Keeps this replica from leading until it has the copy that was kept after an accepted loss.
+    pub(crate) fn set_kept_term(&mut self, term: u64) {
+        self.election.kept_term = term;
+    }
+
+    fn lacks_kept_entries(&self) -> bool {
+        let kept = self.election.kept_term;
+        kept > 0 && self.raft.raft.raft_log.term(self.last_index()).unwrap_or(0) < kept
     }
 
     /// Returns true if a tick counts for Raft's timeouts. Each further term without a leader
     /// doubles them. An election needs a sync at the candidate and then one at a voter; if these
     /// take longer than a fixed timeout, every candidate gives up before its votes arrive.
     pub(super) fn counts_tick(&mut self) -> bool {
+        if self.lacks_kept_entries() {
+            self.raft.raft.election_elapsed += 1; // it votes once a silent leader's lease has ended
+            return false;
+        }
+        self.election.kept_term = 0;
+
         let term = self.term();
         let has_leader = self.leader().is_some();
         let election = &mut self.election;

@@ -24,6 +24,8 @@ pub(super) struct Election {
     pub(super) leaderless_terms: u32,
     /// Ticks since the last one that counted for the election timeout.
     pub(super) skipped_ticks: u32,
+    /// The log must reach this term before the replica may lead; 0 once it has.
+    pub(super) kept_term: u64,
 }
 
 /// Quiescence of one replica.

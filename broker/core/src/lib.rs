@@ -4,6 +4,7 @@
 
 pub mod batch;
 pub mod compaction;
+pub mod data_loss;
 pub mod delivery;
 pub mod effects;
 pub mod entry;

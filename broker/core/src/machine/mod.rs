@@ -5,6 +5,7 @@ pub mod channel;
 pub mod coordinator;
 mod interface;
 mod kind;
+pub(crate) mod loss;
 pub mod metadata;
 pub mod partition;
 

@@ -16,6 +16,7 @@
 //! | `assignors.rs` | how the partitions of such a group are divided |
 //! | `consumer_protocol.rs` | the topics in a classic consumer's metadata and assignment |
 //! | `pending.rs` | offsets that wait for the decision of a transaction |
+//! | `loss.rs` | its records after an accepted loss of data |
 //! | `transactions/` | the transactions that this coordinator decides |
 
 mod assignors;
@@ -24,6 +25,7 @@ mod consumer;
 pub mod consumer_protocol;
 mod deadlines;
 pub mod leader;
+mod loss;
 mod pending;
 pub mod records;
 pub mod requests;

@@ -123,6 +123,12 @@ impl Cursor {
         self.acked.remove_range(..self.position);
     }
 
+    /// Takes back the acknowledgements from `start` on.
+    pub(super) fn unack_from(&mut self, start: u64) {
+        self.position = self.position.min(start);
+        self.acked.remove_range(start..);
+    }
+
     /// The first offset from `offset` on that is not acknowledged. The cost grows with the
     /// logarithm of the number of acknowledged offsets in between.
     pub fn next_unacked(&self, offset: u64) -> u64 {

@@ -12,7 +12,10 @@ pub mod visibility;
 use crate::batch::{BatchHeader, ProducerStamp};
 use crate::entry::{CompactionLimits, Control, Cut, EntryContext, EntryKind, entry_bytes};
 use crate::features::{FeatureLevel, LEVEL_REACH, LEVEL_TRANSACTIONS, UnknownRecord};
+use crate::ids::RaftGroupId;
 use crate::machine::StateMachine;
+use crate::machine::channel::{ReusedStamps, Source, SourceTail};
+use crate::machine::loss::Remains;
 use crate::machine::partition::cursor::{CursorRecord, Cursors, OffsetRange};
 use crate::machine::partition::origins::{Origins, SourceRecord};
 use crate::machine::partition::producer::{ProducerRecord, ProducerTable};
@@ -41,6 +44,8 @@ pub struct PartitionState {
     pub transactions: PartitionTransactions,
     /// When records behind open transactions became visible.
     pub visible_times: VisibleTimes,
+    /// All replicas have emptied the aborted batches before this offset; feature level 11.
+    pub emptied_offset: u64,
     /// Highest feature level of the records applied; 0 for the first level.
     pub level: u32,
 }
@@ -78,6 +83,8 @@ struct Encoded {
     origins: Vec<SourceRecord>,
     #[prost(message, repeated, tag = "72")]
     visible_times: Vec<RevealedSpan>,
+    #[prost(uint64, tag = "73")]
+    emptied_offset: u64,
     #[prost(uint32, tag = "15")]
     level: u32,
 }
@@ -116,6 +123,10 @@ impl StateMachine for PartitionState {
                     self.visible_times.reveal(offsets, context.append_time_ms, self.cut.offset);
                 }
                 control.settled.iter().for_each(|settled| self.producers.origins.settle(settled));
+                if let Some(reused) = &control.forget_stamps {
+                    self.producers.forget_reused(reused);
+                }
+                self.emptied_offset = self.emptied_offset.max(control.forget_aborted_before);
                 let cleaned = self.compaction.tombstones.offset.max(control.forget_aborted_before);
                 self.transactions.forget_aborted(self.cut.offset, cleaned);
             }
@@ -139,6 +150,7 @@ impl StateMachine for PartitionState {
             sealed_by: self.sealed_by,
             transactions: self.transactions.to_stored(),
             visible_times: self.visible_times.0.to_vec(),
+            emptied_offset: self.emptied_offset,
             level: self.level,
         };
         encoded.encode_to_vec().into()
@@ -160,6 +172,7 @@ impl StateMachine for PartitionState {
             compaction: encoded.compaction.unwrap_or_default(),
             sealed_by: encoded.sealed_by,
             visible_times: VisibleTimes(encoded.visible_times.into()),
+            emptied_offset: encoded.emptied_offset,
             level: encoded.level,
         })
     }
@@ -185,6 +198,23 @@ impl PartitionState {
             open_from: self.transactions.first_open_of(id),
         };
         self.producers.last_of_clients().map(producer).collect()
+    }
+
+    /// Returns the records with which the partition continues after an accepted loss of data. They
+    /// abort open transactions, and forget the stamps that other partitions are going to use again.
+    pub(crate) fn after_loss(&self, id: RaftGroupId, remains: &Remains) -> Vec<Control> {
+        let abort = |producer| {
+            let step = remains.abort(id, "", producer, &self.transactions.taken)?;
+            Some(Control { step: Some(step.into()), dates_visibility: true, ..Default::default() })
+        };
+        let mut records = Vec::from_iter(self.transactions.enlisted().filter_map(abort));
+
+        let tail =
+            |&source: &Source| Some(SourceTail { source, start: remains.reused_from(&source)? });
+        let origins = self.producers.origins.sources().filter_map(tail).collect();
+        let forget_stamps = Some(ReusedStamps { origins }.into());
+        records.push(Control { forget_stamps, ..Default::default() });
+        records
     }
 
     /// Moves the start of the log. It never moves back, nor past the end that the log had when the

@@ -9,7 +9,7 @@ use super::cursor::{Cursor, CursorRecord, OffsetRange};
 use crate::batch::{OWN_PRODUCERS, ProducerStamp, own_producer};
 use crate::features::{FeatureLevel, LEVEL_TRANSACTIONS};
 use crate::hash::mix;
-use crate::machine::channel::{Settled, Source};
+use crate::machine::channel::{Settled, Source, SourceTail};
 use std::collections::BTreeMap;
 
 /// Limit of the sources in a partition. The one with the oldest last batch is forgotten first.
@@ -119,6 +119,16 @@ impl Origins {
     pub(crate) fn settle(&mut self, Settled { source, offsets }: &Settled) {
         if let Some((_, refused)) = self.0.get_mut(source) {
             offsets.iter().for_each(|(&start, &end)| refused.ack(OffsetRange { start, end }));
+        }
+    }
+
+    pub(super) fn sources(&self) -> impl Iterator<Item = &Source> {
+        self.0.keys()
+    }
+
+    pub(super) fn forget(&mut self, SourceTail { source, start }: &SourceTail) {
+        if let Some((_, refused)) = self.0.get_mut(source) {
+            refused.unack_from(*start);
         }
     }
 

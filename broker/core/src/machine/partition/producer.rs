@@ -3,6 +3,7 @@
 //! indexes.
 
 use crate::batch::{OWN_PRODUCERS, ProducerStamp};
+use crate::machine::channel::ReusedStamps;
 use crate::machine::partition::message_ids::MessageIds;
 use crate::machine::partition::origins::{Origin, Origins};
 use std::collections::{BTreeMap, VecDeque};
@@ -201,6 +202,13 @@ impl ProducerTable {
         while let Some(oldest) = self.by_age[0].first_entry().filter(|e| *e.key() < offset) {
             self.producers.remove(&oldest.remove());
         }
+    }
+
+    /// Forgets stamps, so that new batches with them are not taken for duplicates.
+    pub(super) fn forget_reused(&mut self, reused: &ReusedStamps) {
+        reused.origins.iter().for_each(|tail| self.origins.forget(tail));
+        self.producers.retain(|id, _| *id < OWN_PRODUCERS);
+        self.by_age[class(OWN_PRODUCERS).0].clear();
     }
 
     /// Converts the table to records of a checkpoint.

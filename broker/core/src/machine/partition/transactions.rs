@@ -126,6 +126,11 @@ impl PartitionTransactions {
         self.enlisted.get(&producer).is_some_and(|enlisted| enlisted.epoch == u32::from(epoch))
     }
 
+    /// Ids of the producers whose transactions have not ended here.
+    pub(super) fn enlisted(&self) -> impl Iterator<Item = u64> {
+        self.enlisted.keys().copied()
+    }
+
     /// Returns true if a step would end the transaction of a producer, or a reservation.
     pub(crate) fn is_ended_by(&self, source: u32, step: &Step) -> bool {
         match step.kind() {

@@ -11,11 +11,13 @@
 //! | `leader/native.rs`, `leader/kafka.rs`, `leader/halves.rs` | the three kinds of transactions |
 //! | `idle.rs` | which ids are forgotten when a namespace needs space |
 //! | `links.rs` | when steps are sent, and sent again |
+//! | `loss.rs` | how producers are fenced after an accepted loss of data |
 
 pub mod errand;
 mod idle;
 pub(crate) mod leader;
 mod links;
+mod loss;
 pub mod records;
 pub mod requests;
 mod table;

@@ -21,6 +21,7 @@ mod clients;
 mod compaction;
 mod creations;
 mod damage;
+mod data_loss;
 mod faults;
 mod groups;
 mod host;

@@ -4,6 +4,7 @@
 mod catch_up;
 mod checkpoints;
 mod damage;
+mod data_loss;
 mod disks;
 mod elections;
 mod memory;

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
 use weir_backup::{Location, Observer, SharedObserver};
 use weir_core::ids::METADATA_GROUP;
+use weir_core::machine::metadata::index::Metadata;
 
 /// What every export may get wrong, because no majority confirms its logs.
 const UNCONFIRMED: &str = "records that only other brokers had stored are missing, and the last \
@@ -53,6 +54,7 @@ pub fn run(Export { data, file }: &Export) -> anyhow::Result<()> {
     let machine = copies.replay(METADATA_GROUP, "the metadata")?;
     let meta = machine.as_ref().and_then(|machine| machine.metadata());
     let meta = meta.context("no folder has the metadata of a cluster, so no topic is known")?;
+    let meta = &Metadata::from(meta.as_ref().clone());
     let catalog = catalog::of(meta, &copies, &*notes)?;
 
     let counts = crate::runtime()?.block_on(async {

@@ -8,15 +8,16 @@ use weir_backup::format::{
 use weir_backup::{Observer, Output};
 use weir_core::batch::{self, BatchHeader};
 use weir_core::entry::{EntryContext, EntryKind};
-use weir_core::ids::RaftGroupId;
-use weir_core::machine::metadata::state::{MetadataState, Subscription, Topic};
+use weir_core::ids::{RaftGroupId, TopicId};
+use weir_core::machine::metadata::index::Metadata;
+use weir_core::machine::metadata::state::{Subscription, Topic};
 use weir_core::machine::partition::PartitionState;
 use weir_core::machine::partition::cursor::Cursor;
 use weir_proto::v1;
 
 /// The sources of the logs.
 pub(super) struct Logs<'a> {
-    pub(super) meta: &'a MetadataState,
+    pub(super) meta: &'a Metadata,
     pub(super) copies: &'a Copies,
     pub(super) notes: &'a dyn Observer,
 }
@@ -151,9 +152,12 @@ impl Logs<'_> {
     /// Returns a position for each subscription that reads a log. One without a cursor is at the start.
     fn positions(&self, log: &Log<'_>, state: Option<&PartitionState>) -> Vec<Position> {
         let topic = log.stored_in;
-        let readers = self.meta.subscriptions.values().filter(|of| match log.id.is_schedule {
-            true => of.name == topic.name,
-            false => of.spec.reads(topic) && !self.meta.is_internal(&of.name),
+        let readers = self.meta.subscriptions_of(TopicId(topic.id));
+        let readers = readers.filter_map(|id| self.meta.subscription_by_id(id)).filter(|of| {
+            match log.id.is_schedule {
+                true => of.name == topic.name,
+                false => !self.meta.is_internal(&of.name),
+            }
         });
 
         let position = |reader: &Subscription| {

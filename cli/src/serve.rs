@@ -185,6 +185,8 @@ fn config(serve: &Serve, list: &[Addresses], at: usize) -> Config {
         cluster_id: String::new(),
         connections_max: config::CONNECTIONS_MAX,
         accept_loss: serve.accept_loss,
+        accept_data_loss: None,
+        absent_brokers: Vec::new(),
         rack: String::new(),
         settings: settings::path(serve),
         feature_level_max: config::FEATURE_LEVEL_MAX,

@@ -21,6 +21,7 @@ fn the_generated_code_is_current() {
     );
     foreign("pubsub", "google.pubsub.v1");
     foreign("rocketmq", "apache.rocketmq.v2");
+    check("../broker/peer".as_ref(), &["peer.proto"], "weir.peer", configure());
 }
 
 /// Checks the servers of a listener for the API of another system. They are generated here, because

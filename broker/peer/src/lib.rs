@@ -1,6 +1,7 @@
 //! Communication between brokers: cluster formation, Raft messages, and requests that one broker
 //! passes on to another.
 
+pub mod data_loss;
 pub mod dial;
 pub mod formation;
 pub mod forwarding;
@@ -9,3 +10,9 @@ pub mod peers;
 pub mod remote;
 pub mod service;
 mod unread;
+
+/// Code that is generated from `proto/peer.proto`.
+#[allow(clippy::all)]
+#[rustfmt::skip]
+#[path = "gen/weir.peer.rs"]
+pub mod generated;

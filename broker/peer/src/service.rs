@@ -103,12 +103,27 @@ impl PeerService {
             );
             return Err(Error::new(ErrorKind::NotAPeer, text));
         }
+        if hello.to_broker_id != identity.broker_id && self.is_fenced(&hello) {
+            let text = format!("broker {} is not a member of the cluster", hello.broker_id);
+            return Err(Error::new(ErrorKind::Removed, text));
+        }
         if hello.to_broker_id != identity.broker_id {
             // otherwise a broker on an empty disk could answer and vote as the one that it replaced
             let text = format!("this is broker {}, not {}", identity.broker_id, hello.to_broker_id);
             return Err(Error::new(ErrorKind::OtherBroker, text));
         }
         Ok(BrokerId(hello.broker_id))
+    }
+
+    /// Returns true for a caller from before an accepted loss of data that is no member any more.
+    /// It may form a majority with others of its kind, so it is told even if it calls a predecessor
+    /// of this broker.
+    fn is_fenced(&self, hello: &v1::PeerHello) -> bool {
+        let Some(context) = self.context.get() else { return false };
+        let meta = context.view.metadata();
+        let newest_id = hello.broker_id.max(hello.to_broker_id);
+        meta.losses.last().is_some_and(|loss| newest_id <= loss.last_id)
+            && meta.broker(BrokerId(hello.broker_id)).is_none()
     }
 
     /// Returns the name of the member that forwards a client's call on a connection. Fails with
@@ -121,7 +136,7 @@ impl PeerService {
         })?;
         let meta = context.view.metadata();
         let member = meta.broker(from).filter(|b| b.phase() != Phase::Lost).ok_or_else(outdated)?;
-        Caller(on.clone()).check_name(context, &member.name)?;
+        Caller(on.clone()).check_name(&context.metrics, &member.name)?;
         Ok(member.name.as_str().into())
     }
 
@@ -139,10 +154,10 @@ impl PeerService {
 }
 
 /// The connection of a call.
-struct Caller(Arc<Origin>);
+pub(crate) struct Caller(Arc<Origin>);
 
 impl Caller {
-    fn of<T>(request: &Request<T>) -> Result<Self, Status> {
+    pub(crate) fn of<T>(request: &Request<T>) -> Result<Self, Status> {
         let connection = request.extensions().get::<Arc<Connection>>();
         let unknown = || Error::new(ErrorKind::NotAPeer, "the call has no connection");
         connection.map(|connection| Self(connection.origin.clone())).ok_or_else(unknown).or_status()
@@ -150,7 +165,7 @@ impl Caller {
 
     /// Refuses a caller whose certificate is not that of the broker `name`. The port decides
     /// whether callers need a certificate.
-    fn check_name(&self, engine: &Engine, name: &str) -> Result<(), Error> {
+    pub(crate) fn check_name(&self, metrics: &Metrics, name: &str) -> Result<(), Error> {
         let Channel::Internal(Some(principal)) = &self.0.channel else { return Ok(()) };
         if principal.name.strip_prefix("broker:") == Some(name) {
             return Ok(());
@@ -158,7 +173,7 @@ impl Caller {
         let reason = format!("{principal} cannot act as broker {name}");
         let error = Error::new(ErrorKind::NotAPeer, reason.clone());
         let event = Event::new(Kind::Peer, Outcome::Deny).at(&self.0);
-        engine.metrics.audit.record(Event { principal: principal.to_string(), reason, ..event });
+        metrics.audit.record(Event { principal: principal.to_string(), reason, ..event });
         Err(error)
     }
 }
@@ -169,7 +184,7 @@ async fn check_member(context: &PeerContext, caller: &Caller, from: BrokerId) ->
     // ids only grow: a missing one up to the newest was removed; a higher one may have joined since
     let refused = match meta.broker(from) {
         Some(broker) => {
-            caller.check_name(context, &broker.name)?;
+            caller.check_name(&context.metrics, &broker.name)?;
             (broker.phase() == Phase::Lost).then_some(ErrorKind::Removed)
         }
         // a broker without metadata must accept its leader
@@ -285,7 +300,7 @@ impl Peer for PeerService {
         if is_passed_on {
             self.called_by(&caller, request.passed_on.take()).await?;
         } else {
-            caller.check_name(context, &request.name).or_status()?;
+            caller.check_name(&context.metrics, &request.name).or_status()?;
         }
         let cluster_id = self.formation.identity().cluster_id;
         if request.cluster_id != cluster_id {

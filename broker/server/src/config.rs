@@ -92,6 +92,15 @@ pub struct Config {
     /// the failed start; the option has no effect on any other loss.
     #[arg(long, env = "WEIR_ACCEPT_LOSS", value_name = "WRITE", value_parser = lost_write)]
     pub accept_loss: Option<u64>,
+    /// Continue from the newest remaining copies after a majority is lost for good. Start all
+    /// remaining brokers with the same ID, such as outage-1. Each ID acts once; remove it afterwards.
+    #[arg(long, env = "WEIR_ACCEPT_DATA_LOSS", value_name = "ID", value_parser = loss_id)]
+    pub accept_data_loss: Option<String>,
+    /// Names of the stopped brokers for which --accept-data-loss does not wait. Their data is never
+    /// used again.
+    #[arg(long, env = "WEIR_ABSENT_BROKERS", value_name = "NAMES", value_delimiter = ',')]
+    #[arg(value_parser = names::part)]
+    pub absent_brokers: Vec<String>,
     /// Failure domain, such as a zone. Default: the one that an administrator has set, if any.
     #[arg(long, env = "WEIR_RACK", default_value = "", value_parser = rack)]
     pub rack: String,
@@ -207,6 +216,14 @@ fn rack(text: &str) -> Result<String, String> {
     declare::rack(text.to_owned()).map_err(|_| {
         format!("use the name of a failure domain, at most {RACK_CHARS_MAX} characters on one line")
     })
+}
+
+/// The id becomes part of a file's name.
+fn loss_id(text: &str) -> Result<String, String> {
+    if names::is_label(text) {
+        return Ok(text.to_owned());
+    }
+    Err("use at most 63 lower-case letters, digits and hyphens, such as outage-1".to_owned())
 }
 
 fn lost_write(text: &str) -> Result<u64, String> {

@@ -174,7 +174,7 @@ pub fn cluster_id(data: &Path) -> String {
     read(data, CLUSTER).ok().flatten().unwrap_or_default()
 }
 
-fn write_synced(path: &Path, text: &str) -> std::io::Result<()> {
+pub(crate) fn write_synced(path: &Path, text: &str) -> std::io::Result<()> {
     let new = path.with_extension("new");
     let _ = std::fs::remove_file(&new); // a named pipe there would block
     std::fs::write(&new, format!("{text}\n"))?;

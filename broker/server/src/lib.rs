@@ -5,6 +5,7 @@
 
 pub mod config;
 pub mod data_dir;
+mod data_loss;
 mod database_garbage;
 pub mod disk_space;
 pub mod export;
@@ -26,6 +27,7 @@ pub use weir_stderr::{outln, output};
 use anyhow::Context as _;
 use config::Config;
 use data_dir::CanReplace;
+use data_loss::DataLoss;
 use disk_space::DiskReserve;
 use futures::future::BoxFuture;
 use listen::Ports;
@@ -146,7 +148,9 @@ async fn open_and_serve(config: Config, budget: Budget) -> anyhow::Result<Runnin
     let for_peers = Arc::new(OnceLock::new());
     report_recovery(&store, rebuilt, &metrics);
     let service = PeerService { formation: formation.clone(), context: for_peers.clone() };
-    ports.serve_peers(&config, service, &metrics, &budget);
+    let data_loss = DataLoss::open(&config, store.clone(), formation.clone(), metrics.clone())?;
+    ports.serve_peers(&config, service, data_loss.service(for_peers.clone()), &metrics, &budget);
+    data_loss.accept(&config).await?;
     let (identity, known) = formation.establish().await?;
     let broker = BrokerId(identity.broker_id);
     data_dir::record_cluster_id(&config.data, &identity.cluster_id)

@@ -19,6 +19,7 @@ use weir_http::HttpServer;
 use weir_http::api::ApiServer;
 use weir_kafka::KafkaServer;
 use weir_net::{Callers, Limits, Listener, Port, Socket, Transport};
+use weir_peer::data_loss::DataLossService;
 use weir_peer::service::PeerService;
 use weir_proto::inproc::{self, Registration};
 use weir_proto::v1;
@@ -125,10 +126,11 @@ impl Ports {
         &self,
         config: &Config,
         service: PeerService,
+        data_loss: DataLossService,
         metrics: &Arc<Metrics>,
         budget: &Budget,
     ) {
-        let own = service.routes(metrics, budget);
+        let own = data_loss.add_to(service.routes(metrics, budget), budget);
         let routes = self
             .servers
             .forwarded

@@ -153,7 +153,7 @@ fn read_own(store: &RocksStore, cluster_id: &str, broker: Option<BrokerId>, repo
             identity = Identity::decode(&*value).unwrap_or_default();
         } else if let Some((broker, _)) = incarnations::decode(&key, &value) {
             known.insert(broker);
-        } else if !payloads::is_row(&key, &value) {
+        } else if !payloads::is_row(&key, &value) && !crate::data_loss::is_row(&key, &value) {
             report.add(format_args!("the value '{}' is damaged", key.escape_ascii()), Remedy::Mark);
         }
     }

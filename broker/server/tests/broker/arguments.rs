@@ -23,6 +23,8 @@ fn each_invalid_value_of_an_option_is_refused_with_the_valid_ones() {
     let path = [&text[1..], &[LONG, BINARY]].concat();
     let taken = [
         ("--name", NAMES),
+        ("--accept-data-loss", &NAMES[1..]),
+        ("--absent-brokers", NAMES),
         ("--data", &path),
         ("--settings", &path),
         ("--variables", &path),

@@ -74,8 +74,12 @@ fn restart(names: &Names, seen: &Seen, repair: &mut Repair) {
     let name = &pod.name;
     let responds = |s: &ClusterSnapshot| s.answered.iter().any(|id| s.name(*id) == Some(name));
     let is_down = !pod.ready && !seen.snapshot.as_deref().is_some_and(responds);
-    let checked = check_others(names, seen, name)
-        .and_then(|()| if is_down { Ok(()) } else { check_stop(names, seen, name) });
+    let checked = if seen.serves(name) {
+        check_stop(names, seen, name)
+    } else {
+        check_others(names, seen, name)
+            .and_then(|()| if is_down { Ok(()) } else { check_give_up(names, seen, name) })
+    };
     match checked {
         Ok(()) => {
             repair.restart = Some(pod.clone());

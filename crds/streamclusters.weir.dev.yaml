@@ -46,6 +46,30 @@ spec:
           spec:
             description: A cluster of brokers that hold topics.
             properties:
+              acceptDataLoss:
+                description: |-
+                  Lets the brokers continue from the newest remaining copies after a majority is lost for good.
+                  Acknowledged records may be lost. Set it during a hibernation, and remove it afterwards.
+                nullable: true
+                properties:
+                  absentBrokers:
+                    description: |-
+                      Brokers whose pods cannot start, such as `default-broker-2`. The others do not wait for
+                      them, and their data is never used again. Brokers with empty volumes need not be listed.
+                    items:
+                      maxLength: 63
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                    maxItems: 100
+                    type: array
+                  id:
+                    description: Names this loss, such as `outage-1`. Each id acts once.
+                    maxLength: 63
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                required:
+                - id
+                type: object
               allowedNamespaces:
                 default: []
                 description: |-
@@ -1353,7 +1377,8 @@ spec:
                   These exist only while they are true: `Reconciling`: the spec is not carried out yet.
                   `Stalled`: that needs an administrator. `Colocated`: a majority of the brokers shares a node
                   or a zone. `MemoryUnlimited`: the brokers have no memory limit. `TemplateIgnored`:
-                  `spec.template` has fields that it cannot change.
+                  `spec.template` has fields that it cannot change. `AcceptsDataLoss`: `spec.acceptDataLoss`
+                  is set.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:

@@ -18,6 +18,8 @@ cluster:
     replaceLostVolumes: {}
   # Stop all brokers, and keep their volumes and Services.
   hibernated: false
+  # Continue after a majority is lost for good, such as {id: outage-1}. Acknowledged records may be lost. Remove it afterwards.
+  acceptDataLoss: {}
   # Namespaces whose Topics may use the cluster, besides its own; "*" for all.
   allowedNamespaces: ["*"]
   # Further APIs on the gRPC port 7420: pubsub (Google Pub/Sub) and rocketmq (RocketMQ 5). Cannot be combined with security.listeners.

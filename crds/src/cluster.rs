@@ -174,6 +174,10 @@ pub struct StreamClusterSpec {
     /// when this is false again. Default: false.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hibernated: Option<bool>,
+    /// Lets the brokers continue from the newest remaining copies after a majority is lost for good.
+    /// Acknowledged records may be lost. Set it during a hibernation, and remove it afterwards.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub accept_data_loss: Option<AcceptDataLoss>,
     /// Log filter of the brokers, such as `info` or `info,weir_core=debug`. The levels are `off`,
     /// `error`, `warn`, `info`, `debug` and `trace`.
     #[serde(default = "info")]
@@ -203,6 +207,23 @@ impl StreamCluster {
     pub fn audience(&self) -> String {
         format!("weir.dev/{}/{}", self.namespace().unwrap_or_default(), self.name_any())
     }
+}
+
+/// A DNS label, such as the id of a loss or the name of a broker.
+const LABEL_PATTERN: &str = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$";
+
+/// A loss of data that an administrator accepts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct AcceptDataLoss {
+    /// Names this loss, such as `outage-1`. Each id acts once.
+    #[schemars(length(max = 63), regex(pattern = LABEL_PATTERN))]
+    pub id: String,
+    /// Brokers whose pods cannot start, such as `default-broker-2`. The others do not wait for
+    /// them, and their data is never used again. Brokers with empty volumes need not be listed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 100), inner(length(max = 63), regex(pattern = LABEL_PATTERN)))]
+    pub absent_brokers: Vec<String>,
 }
 
 /// Format of a log.
@@ -360,7 +381,8 @@ pub struct StreamClusterStatus {
     /// These exist only while they are true: `Reconciling`: the spec is not carried out yet.
     /// `Stalled`: that needs an administrator. `Colocated`: a majority of the brokers shares a node
     /// or a zone. `MemoryUnlimited`: the brokers have no memory limit. `TemplateIgnored`:
-    /// `spec.template` has fields that it cannot change.
+    /// `spec.template` has fields that it cannot change. `AcceptsDataLoss`: `spec.acceptDataLoss`
+    /// is set.
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,

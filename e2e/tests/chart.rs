@@ -65,10 +65,12 @@ fn hibernation_lost_volumes_and_deletion_protection_are_rendered_only_if_they_ar
         assert_eq!(cluster(&text)["storage"], json!({"size": "10Gi"}));
         assert!(documents(&text, "ValidatingAdmissionPolicy").is_empty());
     }
-    let all = "cluster.hibernated=true,cluster.storage.replaceLostVolumes.after=30m,\
+    let all = "cluster.hibernated=true,cluster.acceptDataLoss.id=outage-1,\
+        cluster.storage.replaceLostVolumes.after=30m,\
         deletionProtection=true,watchNamespaces={shop}";
     for text in rendered(all, &[]) {
         assert_eq!(cluster(&text)["hibernated"], true);
+        assert_eq!(cluster(&text)["acceptDataLoss"]["id"], "outage-1");
         assert_eq!(cluster(&text)["storage"]["replaceLostVolumes"]["after"], "30m");
         let binding = documents(&text, "ValidatingAdmissionPolicyBinding").remove(0);
         let selector = &binding["spec"]["matchResources"]["namespaceSelector"];

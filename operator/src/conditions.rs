@@ -14,6 +14,7 @@ pub const KINDS: &[&str] = &[
     "Stalled",
     "Colocated",
     "MemoryUnlimited",
+    "AcceptsDataLoss",
     "TemplateIgnored",
     "TokensVerifiable",
     "UpgradeFinalized",

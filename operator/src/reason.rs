@@ -144,6 +144,10 @@ reasons! {
     SharedZone => "Colocated",
     /// The containers of the brokers have no memory limit.
     NoMemoryLimit => "MemoryUnlimited",
+    /// `spec.acceptDataLoss` is set, and some partitions have no leader.
+    DataLossPending => "AcceptsDataLoss",
+    /// `spec.acceptDataLoss` is set, and is not needed any more.
+    RemoveAcceptDataLoss => "AcceptsDataLoss",
     /// `spec.template` sets a field on which the operator relies.
     ProtectedField => "TemplateIgnored",
     /// `spec.paused` is true.

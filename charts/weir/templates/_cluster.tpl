@@ -21,6 +21,9 @@ storage:
 {{- if .Values.cluster.hibernated }}
 hibernated: true
 {{- end }}
+{{- with .Values.cluster.acceptDataLoss }}
+acceptDataLoss: {{- toYaml . | nindent 2 }}
+{{- end }}
 allowedNamespaces: {{- toYaml .Values.cluster.allowedNamespaces | nindent 2 }}
 {{- with include "weir.listeners" . }}
 listeners: {{- . | nindent 2 }}

@@ -1,6 +1,7 @@
 //! Builds the objects that a StreamCluster owns from its spec and the plan. All functions are pure
 //! and cannot fail.
 
+use super::data_loss;
 pub(super) use super::names::metadata;
 use super::names::{
     ADMIN_PORT, CLIENT_PORT, CLUSTER_LABEL, CONTAINER, FILES_VOLUME, METRICS_PORT, Names,
@@ -343,6 +344,7 @@ fn environment(cluster: &StreamCluster) -> Vec<EnvVar> {
         value: Some("json".to_owned()),
         value_from: None,
     }));
+    all.extend(data_loss::variables(&cluster.spec));
     all
 }
 

@@ -6,6 +6,7 @@ mod calls;
 mod cause;
 pub mod claims;
 mod config;
+mod data_loss;
 mod error;
 pub mod hibernation;
 pub mod kstatus;

@@ -10,7 +10,7 @@ use super::repair::{self, Repair};
 use super::seen::{PodSeen, Seen};
 use super::status::{colocated, members, memory_unlimited, moves, rebuilt, rolled_back};
 use super::storage::{self, SetStep};
-use super::{cause, hibernation, lost, upgrade};
+use super::{cause, data_loss, hibernation, lost, upgrade};
 use crate::brokers::ClusterSnapshot;
 use crate::conditions::{ConditionUpdate, last_known};
 use crate::reason::{Blocked, Reason};
@@ -193,6 +193,7 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     cause.iter().for_each(|cause| explain(&mut conditions, cause));
     conditions.extend(colocated(seen, pods, &before.conditions));
     conditions.extend(memory_unlimited(seen));
+    conditions.extend(data_loss::condition(spec, health.formed && health.leaderless == 0));
     conditions.extend(rolled_back(seen, &before.conditions));
     let (finalizes_upgrade, finalized) = upgrade::plan(cluster, seen, &conditions, now);
     conditions.extend(finalized);

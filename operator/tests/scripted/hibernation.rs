@@ -187,3 +187,29 @@ async fn a_topic_that_the_deleted_resource_does_not_own_is_kept() {
     declared.wake().await;
     assert_eq!(declared.world.brokers.state().topics.len(), 1);
 }
+
+#[tokio::test]
+async fn an_accepted_loss_reaches_the_pods_and_is_reported_until_it_is_removed() {
+    let world = stoppable().await;
+    let state = || crate::outages::state(&world.server, CLUSTER, "AcceptsDataLoss");
+    let variables = || {
+        let set = world.server.get(SET).unwrap();
+        let all = set["spec"]["template"]["spec"]["containers"][0]["env"].as_array().unwrap();
+        let value = |name| Some(all.iter().find(|own| own["name"] == name)?["value"].clone());
+        json!([value("WEIR_ACCEPT_DATA_LOSS"), value("WEIR_ABSENT_BROKERS")])
+    };
+
+    world.server.change_spec(CLUSTER, "hibernated", json!(true));
+    let request = json!({"id": "outage-1", "absentBrokers": ["b-1", "b-2"]});
+    world.server.change_spec(CLUSTER, "acceptDataLoss", request);
+    run(&world, 8).await;
+    assert_eq!((&*state(), variables()), ("True DataLossPending", json!(["outage-1", "b-1,b-2"])));
+
+    world.server.change_spec(CLUSTER, "hibernated", json!(false));
+    world.until_settled(3, &mut |_| 0).await;
+    assert_eq!(state(), "True RemoveAcceptDataLoss");
+
+    world.server.change_spec(CLUSTER, "acceptDataLoss", Value::Null);
+    run(&world, 2).await;
+    assert_eq!((&*state(), variables()), ("", json!([null, null])));
+}

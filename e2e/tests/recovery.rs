@@ -45,6 +45,49 @@ async fn await_event(k: &Kubernetes, reason: &str, words: &str) -> anyhow::Resul
     k.until_ok(&format!("the event {reason}"), LONG, has_event).await.map(drop)
 }
 
+/// Runs the commands of the page on lost majorities that contain `words`, and returns their output.
+async fn run_as_printed(words: &str) -> anyhow::Result<String> {
+    let page = std::fs::read_to_string(repository().join("docs/operations/rescue.md"))?;
+    let block = page
+        .split("```")
+        .find(|block| block.starts_with("sh") && block.contains(words))
+        .context("commands")?;
+    let script = block.trim_start_matches("sh").replace("IMAGE", &std::env::var("WEIR_IMAGE")?);
+    let folder = tempfile::tempdir()?;
+    let programs = [tool(""), weir_harness::programs()].map(|path| path.display().to_string());
+    let path = format!("{}:{}", programs.join(":"), std::env::var("PATH")?);
+    let mut bash = tokio::process::Command::new("bash");
+    let output =
+        bash.args(["-ec", &script]).env("PATH", path).current_dir(&folder).output().await?;
+
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+#[tokio::test]
+#[ignore = "needs Kubernetes: make e2e-recovery"]
+async fn accepting_the_loss_of_two_volumes_works_as_the_manual_prints_it() -> anyhow::Result<()> {
+    let k = installed().await?;
+    k.apply(&topic("kept", "partitions: 1, replicas: 3")).await?;
+    k.topic_ready("kept").await?;
+    k.run("fill-kept", &["bench", "produce", "--topic=weir/kept", "--records=1000"]).await?;
+
+    run_as_printed("=Hibernated").await?;
+    kubectl(&k, "delete pvc data-default-broker-1 data-default-broker-2").await?;
+    let ends = run_as_printed("=RemoveAcceptDataLoss").await?;
+    let end = "weir/kept partition 0 continues from default-broker-0 at offset 1000";
+    ensure!(ends.contains(end), "{ends}");
+
+    run_as_printed(r#""acceptDataLoss": null"#).await?;
+    k.settled(3, LONG).await?;
+    let conditions = k.cluster().await?.status.context("a status")?.conditions;
+    ensure!(conditions.iter().all(|condition| condition.type_ != "AcceptsDataLoss"));
+    let consume = ["consume", "--topic=weir/kept", "--from=earliest", "--max=1000", "-o", "json"];
+    let records = k.run("read-kept", &consume).await?;
+    assert_eq!(records.lines().filter(|line| line.starts_with('{')).count(), 1000);
+    Ok(())
+}
+
 #[tokio::test]
 #[ignore = "needs Kubernetes: make e2e-recovery"]
 async fn a_partition_without_a_leader_concerns_only_its_topic() -> anyhow::Result<()> {
@@ -108,18 +151,7 @@ async fn exporting_a_volume_works_as_the_manual_prints_it() -> anyhow::Result<()
     k.change_cluster(json!({"hibernated": true})).await?;
     k.reason_is::<StreamCluster>(NAMESPACE, "default", "Hibernated").await?;
 
-    let page = std::fs::read_to_string(repository().join("docs/operations/rescue.md"))?;
-    let block = page.split("```").find(|block| block.contains("kubectl")).context("commands")?;
-    let script = block.trim_start_matches("sh").replace("IMAGE", &std::env::var("WEIR_IMAGE")?);
-    let folder = tempfile::tempdir()?;
-    let programs = [tool(""), weir_harness::programs()].map(|path| path.display().to_string());
-    let path = format!("{}:{}", programs.join(":"), std::env::var("PATH")?);
-    let mut bash = tokio::process::Command::new("bash");
-    let output =
-        bash.args(["-ec", &script]).env("PATH", path).current_dir(&folder).output().await?;
-
-    let printed = String::from_utf8_lossy(&output.stdout);
-    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let printed = run_as_printed("exec rescue").await?;
     let has_records = |line: &str| line.contains("weir/rescued") && line.contains("1234");
     ensure!(printed.lines().any(has_records), "{printed}");
     k.change_cluster(json!({"hibernated": false})).await

@@ -371,6 +371,15 @@ mutate "confirm: a connection that has lost a message closes in good order" gate
 mutate "settlement: a cumulative one takes later deliveries" queues/unsettled:: $queues/unsettled.rs 'self.take_range(..tag)' 'self.take_range(..)'
 mutate "commit: it lacks its acknowledgements" gateway/gets_rejections_and_transactions $queues/transaction.rs 'acks.push(ack);' 'drop(ack);'
 
+mutate "accepted loss: an older copy stands for election" scenarios/older_snapshots broker/core/src/node/replicas.rs 'self.meta.kept_term(id)' 'self.meta.kept_term(METADATA_GROUP)'
+mutate "accepted loss: the longest copy wins" core/one_plan_keeps broker/core/src/data_loss/inventory.rs '(self.last_term, self.last_index)' '(self.last_index, self.last_term)'
+mutate "accepted loss: the metadata forgets it" core/counters_rise broker/core/src/machine/metadata/encoding.rs 'losses: self.losses.clone()' 'losses: Vec::new()'
+mutate "accepted loss: lost origins are remembered" core/only_if_its_origin broker/core/src/machine/partition/origins.rs 'refused.unack_from(*start)' 'refused.unack_from(*start + 1)'
+mutate "accepted loss: a copy with aborted records keeps its vote" core/a_rolled_back_copy broker/core/src/machine/partition/mod.rs 'self.emptied_offset.max(' 'self.emptied_offset.min('
+mutate "accepted loss: groups skip new records" core/limited_to_the_kept broker/core/src/machine/coordinator/loss.rs 'offset.offset > end' 'offset.offset == end'
+mutate "accepted loss: a part of a transaction is committed" core/producers_are_fenced broker/core/src/machine/loss.rs '!self.ends.contains_key(&participant.0) &&' ''
+mutate "accepted loss: a damaged last copy is replaced" core/a_damaged_copy_is_not broker/core/src/data_loss/plan.rs '(copy.is_damaged && !self' '(copy.is_damaged && self'
+
 store=broker/store/src
 mutate "store: a payload file is deleted before its rows are synced" store/files_are_deleted $store/rocks/collect.rs 'store.sync()?;' ''
 mutate "store: a payload file is deleted before its references are counted" store/more_references $store/rocks/collect.rs 'self.count(store)? || self.delete_unused(store)?' 'self.delete_unused(store)? || self.count(store)?'

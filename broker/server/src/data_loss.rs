@@ -15,7 +15,7 @@ use weir_core::ids::BrokerId;
 use weir_core::machine::metadata::state::{MetadataState, Phase};
 use weir_core::storage::Store;
 use weir_engine::auth::audit::{Event, Kind, Outcome};
-use weir_engine::error::{Error, ErrorKind};
+use weir_engine::error::Error;
 use weir_engine::metrics::Metrics;
 use weir_engine::runtime::clock::Clock;
 use weir_peer::data_loss::{DataLossService, ask};
@@ -99,8 +99,8 @@ impl DataLoss {
         if !self.formation.identity().active {
             return Ok(BrokerReport { name, ..Default::default() });
         }
-        let starting = || Error::new(ErrorKind::Starting, "the broker is starting");
-        self.waiting.lock().clone().ok_or_else(starting)
+        let starting = BrokerReport { name, is_starting: true, ..Default::default() };
+        Ok(self.waiting.lock().clone().unwrap_or(starting))
     }
 
     /// Returns once the core may open. A plan that was begun is completed even without the option.
@@ -111,10 +111,13 @@ impl DataLoss {
             tracing::warn!(id, "this id has been used; remove WEIR_ACCEPT_DATA_LOSS");
         }
         let id = requested.or(plan.as_ref().map(|plan| &plan.loss.id));
-        let Some(id) = id.filter(|_| self.formation.identity().active) else { return Ok(()) };
+        let Some(id) = id else { return Ok(()) };
 
-        let absent = BTreeSet::from_iter(config.absent_brokers.clone()).into_iter().collect();
-        self.agree(LossRequest { id: id.clone(), absent }).await?;
+        // An empty disk has nothing to agree on, and the id must not act on its later data.
+        if self.formation.identity().active {
+            let absent = BTreeSet::from_iter(config.absent_brokers.clone()).into_iter().collect();
+            self.agree(LossRequest { id: id.clone(), absent }).await?;
+        }
 
         *self.waiting.lock() = None;
         self.record(|progress| {

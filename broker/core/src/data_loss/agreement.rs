@@ -43,6 +43,9 @@ pub struct BrokerReport {
     /// For a running broker, the ids of the requests that were carried out or refused.
     #[prost(string, repeated, tag = "6")]
     pub used_ids: Vec<String>,
+    /// Whether it is still reading its store. It reports only its name then.
+    #[prost(bool, tag = "7")]
+    pub is_starting: bool,
 }
 
 /// The next step of a broker.
@@ -67,6 +70,15 @@ pub enum WaitReason {
          or stop it for good and name it in WEIR_ABSENT_BROKERS"
     )]
     Silent(String),
+    /// A broker answers, and cannot report yet.
+    #[error("{0} is starting")]
+    Starting(String),
+    /// A member has missed an earlier accepted loss, so its logs may contradict those here.
+    #[error(
+        "the data of {0} lacks an earlier accepted loss that this broker has, so only one of them \
+         can continue; name the other in WEIR_ABSENT_BROKERS"
+    )]
+    Diverged(String),
     /// A broker has started without the request.
     #[error("{0} is running; stop it, or restart it with WEIR_ACCEPT_DATA_LOSS")]
     Running(String),
@@ -158,6 +170,10 @@ impl BrokerReport {
     }
 
     fn lead(&self, meta: &MetadataState, others: &[Self]) -> LossDecision {
+        if let Some(other) = others.iter().find(|other| other.is_starting) {
+            return LossDecision::Wait(WaitReason::Starting(other.name.clone()));
+        }
+
         let answering = others.iter().map(|other| &other.name);
         let silent = self.members_except(meta, answering.chain(&self.request.absent));
         let running = others.iter().find(|other| other.inventory.is_running);
@@ -165,7 +181,10 @@ impl BrokerReport {
         // While a whole cluster starts, a silent broker may know that the others are rolled back.
         let is_informed = silent.is_none() || running.is_some();
         let rank = self.inventory.metadata_rank();
-        let is_newest = rank.is_some() && others.iter().all(|o| o.inventory.metadata_rank() < rank);
+        // Whoever would plan must also refuse, if brokers answer that are named as absent.
+        let mut rivals =
+            others.iter().filter(|other| self.leaves_out(self) || !self.leaves_out(other));
+        let is_newest = rank.is_some() && rivals.all(|o| o.inventory.metadata_rank() < rank);
         let all = Vec::from_iter(others.iter().chain([self]).map(|report| &report.inventory));
         if is_informed && is_newest && Survivors::among(meta, &all).have_all_majorities() {
             return LossDecision::Refuse;
@@ -199,6 +218,13 @@ impl BrokerReport {
         let survivors = Survivors::among(meta, &inventories);
         if !survivors.contains(self.inventory.broker) {
             return Err(WaitReason::NoMetadata);
+        }
+        let has_diverged = |other: &&Self| {
+            let id = other.inventory.broker;
+            meta.running_brokers().any(|member| member.id == id) && !survivors.contains(id)
+        };
+        if let Some(other) = present().find(has_diverged) {
+            return Err(WaitReason::Diverged(other.name.clone()));
         }
         if let Some((group, broker)) = survivors.damaged_newest() {
             return Err(WaitReason::Damaged { group, broker: meta.brokers[&broker].name.clone() });

@@ -224,10 +224,38 @@ fn no_plan_is_made_until_all_others_are_stopped_and_agree() {
         assert_eq!(cluster.decide(change), LossDecision::Wait(obstacle("b1".into())));
     };
     waits(WaitReason::Silent, |others| drop(others.remove(0)));
+    waits(WaitReason::Starting, |others| others[0].is_starting = true);
     waits(WaitReason::Running, |others| others[0].inventory.is_running = true);
     waits(WaitReason::Disagrees, |others| others[0].request.absent.clear());
     waits(WaitReason::Disagrees, |others| others[0].participants.push(8));
     waits(WaitReason::OtherPlanner, |others| others[0].inventory.losses = 1);
+}
+
+#[test]
+fn a_majority_that_answers_is_not_fenced_although_it_is_named_as_absent() {
+    let cluster = Cluster::new();
+    let add_fourth = |others: &mut Vec<BrokerReport>| {
+        let mut fourth = BrokerReport { name: "b4".into(), ..others[0].clone() };
+        fourth.inventory.broker = 4;
+        others.push(fourth);
+    };
+    assert_eq!(cluster.decide(add_fourth), LossDecision::Refuse);
+}
+
+#[test]
+fn a_member_that_has_missed_an_earlier_loss_is_not_fenced_unless_it_is_named() {
+    let cluster = Cluster::new();
+    let before = [0, 1].map(|at| cluster.report(at).0);
+    cluster.accept();
+
+    let (mut own, meta) = cluster.report(2);
+    own.request.id = "again".into();
+    let others = before.map(|other| BrokerReport {
+        request: own.request.clone(),
+        participants: vec![1, 2, 3],
+        ..other
+    });
+    assert_eq!(own.decide(&meta, &others), LossDecision::Wait(WaitReason::Diverged("b1".into())));
 }
 
 #[test]

@@ -100,7 +100,7 @@ impl Inventory {
         let mut inventory = Self { is_running: false, ..Self::of_running(broker, &**store)? };
         let mut meta = MetadataState::default();
 
-        for stored in store.load()?.into_iter().filter(|stored| !stored.destroyed) {
+        for stored in store.load_for_start()?.into_iter().filter(|stored| !stored.destroyed) {
             let mut copy = ReplicaCopy {
                 replica: stored.replica.0,
                 last_term: last_term(&stored, &**store),
@@ -164,7 +164,7 @@ impl Inventory {
 
 fn last_term(stored: &StoredGroup, store: &dyn Store) -> u64 {
     let (index, term) = stored.checkpoints.last().map_or((0, 0), |last| (last.index, last.term));
-    let read = |index| Some(store.entries(stored.group, index, index + 1, 0).ok()?.first()?.term);
+    let read = |index| Some(store.fingerprint(stored.group, index).ok()?.term);
     (index + 1..=stored.last_index).rev().find_map(read).unwrap_or(term)
 }
 

@@ -126,6 +126,12 @@ impl<'a> Survivors<'a> {
         self.inventories[&broker].incarnation() < self.incarnations[&broker]
     }
 
+    /// Nobody knows that the newest of several snapshots is rolled back, too.
+    fn may_all_be_snapshots(&self) -> bool {
+        self.inventories.keys().any(|broker| self.is_rolled_back(*broker))
+            && !self.has_majority(METADATA_GROUP.0, &self.meta.groups[&METADATA_GROUP.0])
+    }
+
     /// Returns the inventory of a replica's broker, if the replica can vote.
     fn valid(&self, group: u64, replica: &ReplicaRecord) -> Option<&Inventory> {
         let inventory = self.inventories.get(&replica.broker)?;
@@ -240,7 +246,14 @@ impl<'a> Survivors<'a> {
         }
         let place = |broker| before.replicas.iter().position(|replica| replica.broker == broker);
         replicas.sort_by_key(|replica| place(replica.broker).unwrap_or(usize::MAX));
-        let voters = replicas.iter().map(|replica| replica.id).collect();
+        let voters = Vec::from_iter(replicas.iter().map(|replica| replica.id));
+
+        // The other copies stay until the leader has read its log, whose damage they may repair.
+        let unused = self
+            .copies(group)
+            .filter(|(_, copy)| copy.last_index > 0 && !voters.contains(&copy.replica));
+        let leaving =
+            unused.map(|(broker, copy)| ReplicaRecord { id: copy.replica, broker, learner: true });
 
         // The others join as after any lost disk. Until then, the group is under-replicated.
         let joining_from = meta.last_id + 1;
@@ -253,7 +266,7 @@ impl<'a> Survivors<'a> {
 
         let assignment = Assignment {
             replicas,
-            leaving: Vec::new(),
+            leaving: leaving.collect(),
             founders: Vec::new(),
             epoch: before.epoch + 1,
             first_term: meta.first_term,
@@ -261,6 +274,7 @@ impl<'a> Survivors<'a> {
             ..*before
         };
         meta.groups.insert(group, assignment);
-        KeptGroup { broker, copy: newest, voters, is_complete: self.has_majority(group, before) }
+        let is_complete = self.has_majority(group, before) && !self.may_all_be_snapshots();
+        KeptGroup { broker, copy: newest, voters, is_complete }
     }
 }

@@ -35,7 +35,7 @@ impl LossPlan {
         let machine = Machine::decode(METADATA_GROUP, Some(&self.metadata), LEVEL_MAX)?;
         let meta = machine.metadata().expect("the machine of the metadata group");
         let remains = self.remains(meta);
-        let held = store.load()?.into_iter().filter(|stored| !stored.destroyed);
+        let held = store.load_for_start()?.into_iter().filter(|stored| !stored.destroyed);
         let mut held = BTreeMap::from_iter(held.map(|stored| (stored.group, stored)));
 
         let own = meta.groups[&METADATA_GROUP.0].replica_on(broker).expect("it is a survivor");

@@ -283,6 +283,10 @@ fn a_rolled_back_copy_is_rebuilt_if_it_may_have_records_that_all_replicas_had_re
     let others = [0, 2].map(|at| cluster.stored(at, cluster.broken).replica.0);
     assert_eq!(plan.groups[&cluster.broken.0].voters, others);
     assert_eq!(plan.groups[&cluster.whole.0].voters.len(), 3);
+    assert!(!plan.groups[&cluster.whole.0].is_complete, "its other volumes may be snapshots, too");
+
+    let leaving = &cluster.report(0).1.groups[&cluster.broken.0].leaving;
+    assert_eq!(leaving[0].id, cluster.stored(1, cluster.broken).replica.0);
 }
 
 #[test]

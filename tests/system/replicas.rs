@@ -280,15 +280,10 @@ async fn a_truncated_write_ahead_log_leads_to_one_rebuild() {
     rebuilt(&cluster, &client, 200).await;
 }
 
-/// Returns the report of `weir-broker verify` on a database. The database is linked into a separate
-/// folder, with the id of its cluster, like the data folder of a broker.
-fn verify(database: &Path) -> serde_json::Value {
-    let folder = tempfile::tempdir().unwrap();
-    std::fs::copy(database.with_file_name("cluster"), folder.path().join("cluster")).unwrap();
-    std::os::unix::fs::symlink(database, folder.path().join("db")).unwrap();
-
+/// Returns the report of `weir-broker verify` on a data folder, or on a renamed store.
+fn verify(folder: &Path) -> serde_json::Value {
     let mut broker = std::process::Command::new(weir_harness::programs().join("weir-broker"));
-    let output = broker.args(["verify", "-o", "json"]).arg(folder.path()).output().unwrap();
+    let output = broker.args(["verify", "-o", "json"]).arg(folder).output().unwrap();
     serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"))
 }
 
@@ -314,7 +309,7 @@ async fn a_single_broker_serves_what_it_can_read_and_all_once_files_are_restored
         }
     };
     moved(&db, &away);
-    assert_eq!(verify(&db)["remedy"], "restore");
+    assert_eq!(verify(db.parent().unwrap())["remedy"], "restore");
     for _ in 0..2 {
         let (cluster, client) = launch(down);
         readable(&client, "u", 10).await;
@@ -322,7 +317,7 @@ async fn a_single_broker_serves_what_it_can_read_and_all_once_files_are_restored
         down = cluster.kill_all();
     }
     moved(&away, &db);
-    assert_eq!(verify(&db)["remedy"], "none");
+    assert_eq!(verify(db.parent().unwrap())["remedy"], "none");
     let (_cluster, client) = launch(down);
     readable(&client, "t", 700).await;
     publish(&client, "t", 1, 10).await;

@@ -63,6 +63,13 @@ pub fn database(data: &Path) -> PathBuf {
     data.join("db")
 }
 
+/// Returns the data folder, given that or one of its renamed stores.
+pub(crate) fn containing(path: &Path) -> &Path {
+    let is_renamed =
+        path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(RENAMED));
+    path.parent().filter(|_| is_renamed).unwrap_or(path)
+}
+
 fn has_mode(path: &Path, bits: u32) -> bool {
     path.metadata().is_ok_and(|found| found.mode() & bits == bits)
 }

@@ -10,14 +10,18 @@ use std::path::{Path, PathBuf};
 pub(crate) struct StoppedFolder {
     /// The folder of its store.
     pub(crate) database: PathBuf,
+    /// Empty for a broker without a cluster.
+    pub(crate) cluster_id: String,
     _lock: Option<std::fs::File>,
 }
 
 impl StoppedFolder {
-    /// Fails if a broker uses the folder, or if it has no store that this program can read.
-    pub(crate) fn open(data: &Path) -> anyhow::Result<Self> {
+    /// Fails if a broker uses the folder, or if it has no store that this program can read. The
+    /// folder may also be a renamed store.
+    pub(crate) fn open(folder: &Path) -> anyhow::Result<Self> {
         weir_store::processor::check().map_err(anyhow::Error::msg)?;
-        let path = data_dir::database(data);
+        let data = data_dir::containing(folder);
+        let path = if data == folder { data_dir::database(data) } else { folder.to_owned() };
         if let Err(error) = path.read_dir()
             && error.kind() == ErrorKind::PermissionDenied
         {
@@ -36,7 +40,7 @@ impl StoppedFolder {
         }
         data_dir::format(data)?;
         data_dir::check_database(&path).map_err(anyhow::Error::msg)?;
-        Ok(Self { _lock: lock(&path)?, database: path })
+        Ok(Self { _lock: lock(&path)?, database: path, cluster_id: data_dir::cluster_id(data) })
     }
 }
 

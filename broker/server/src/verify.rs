@@ -7,7 +7,6 @@ mod offsets;
 
 pub use findings::{Remedy, ReplicaReport, Report};
 
-use crate::data_dir;
 use crate::stopped::StoppedFolder;
 use crate::{outln, output};
 use anyhow::Context as _;
@@ -102,7 +101,7 @@ pub fn verify(data: &Path) -> anyhow::Result<Report> {
     }
     // a store is rebuilt as a whole, or not at all
     let is_alone = match &report.partitions[..] {
-        [] => data_dir::cluster_id(data).is_empty(),
+        [] => folder.cluster_id.is_empty(),
         partitions => partitions.iter().any(|p| p.other_replicas == 0),
     };
     let of_partitions = report.partitions.iter().map(|p| p.remedy).max().unwrap_or(Remedy::None);

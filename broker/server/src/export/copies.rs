@@ -1,7 +1,6 @@
 //! The replicas in the folders of stopped brokers: the newest copy of each group, its entries, and
 //! the state to which they lead.
 
-use crate::data_dir;
 use crate::stopped::StoppedFolder;
 use anyhow::{Context as _, bail, ensure};
 use std::cmp::Reverse;
@@ -45,7 +44,7 @@ impl Copies {
             let folder = StoppedFolder::open(data)?;
             let [first, this] = [&folders[0], data].map(|data| data.display());
             ensure!(
-                data_dir::cluster_id(data) == data_dir::cluster_id(&folders[0]),
+                copies.folders.iter().all(|(_, other)| other.cluster_id == folder.cluster_id),
                 "{first} and {this} belong to different clusters; export each by itself"
             );
 

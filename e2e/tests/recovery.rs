@@ -3,6 +3,7 @@
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use weir_crds::access::StreamUser;
 use weir_crds::{StreamCluster, Topic};
 use weir_e2e::invalid::topic;
@@ -26,6 +27,12 @@ async fn installed() -> anyhow::Result<Kubernetes> {
     }
     k.settled(3, LONG).await?;
     Ok(k)
+}
+
+async fn uninstall(k: &Kubernetes) -> anyhow::Result<()> {
+    k.helm(&["uninstall", "weir", "-n", NAMESPACE])?;
+    let are_gone = async || k.brokers().await.is_ok_and(|pods| pods.is_empty()).then_some(());
+    k.until("the brokers are gone", LONG, are_gone).await.map(drop)
 }
 
 async fn kubectl(k: &Kubernetes, line: &str) -> anyhow::Result<String> {
@@ -199,9 +206,7 @@ async fn reinstalling_a_scaled_cluster_keeps_its_records() -> anyhow::Result<()>
     let id = async || anyhow::Ok(k.cluster().await?.status.and_then(|status| status.cluster_id));
     let before = id().await?;
 
-    k.helm(&["uninstall", "weir", "-n", NAMESPACE])?;
-    let are_gone = async || k.brokers().await.is_ok_and(|pods| pods.is_empty()).then_some(());
-    k.until("the brokers are gone", LONG, are_gone).await?;
+    uninstall(&k).await?;
     k.install(None, &VALUES)?;
     k.settled(3, LONG).await?;
 
@@ -210,6 +215,74 @@ async fn reinstalling_a_scaled_cluster_keeps_its_records() -> anyhow::Result<()>
     let records = k.run("consume", &consume).await?;
     assert_eq!(records.lines().filter(|line| line.starts_with('{')).count(), 1000);
     Ok(())
+}
+
+/// Returns a node with two of five brokers, other than node 0, on which the loads run.
+async fn node_with_two_brokers(k: &Kubernetes) -> anyhow::Result<&'static str> {
+    let placed = kubectl(k, "get pod -l weir.dev/cluster=default -o wide").await?;
+    let node = ["node-1", "node-2"].into_iter().find(|node| placed.matches(node).count() == 2);
+    node.context("a node with two brokers")
+}
+
+#[tokio::test]
+#[ignore = "needs Kubernetes: make e2e-recovery"]
+async fn topics_of_five_brokers_survive_a_zone_outage_a_reinstallation_and_a_restore()
+-> anyhow::Result<()> {
+    let k = installed().await?;
+    k.scale(5).await?;
+    k.settled(5, LONG).await?;
+    let names = ["mixed-1", "mixed-3", "mixed-5"];
+    let mut loads = Vec::new();
+    for (name, replicas) in names.into_iter().zip([1, 3, 5]) {
+        k.apply(&topic(
+            name,
+            &format!("partitions: 5, replicas: {replicas}, deletionPolicy: Delete"),
+        ))
+        .await?;
+        k.topic_ready(name).await?;
+        loads.push(
+            Load::start(&k, &[&format!("--topic=weir/{name}"), "--rate=10", "--keys=10"]).await?,
+        );
+    }
+    k.run("first", &["consume", "--topic=weir/mixed-5", "--from=latest", "--max=1"]).await?;
+
+    let home = k.home.as_ref().context("a local cluster")?;
+    let node = node_with_two_brokers(&k).await?;
+    faults::command(home, &format!("stop-{node}")).await?;
+    k.reason_is::<Topic>(NAMESPACE, "mixed-1", "Leaderless").await?;
+    for name in &names[1..] {
+        k.topic_ready(name).await?;
+    }
+    faults::command(home, &format!("start-{node}")).await?;
+    k.settled(5, LONG).await?;
+
+    uninstall(&k).await?;
+    k.install(None, &[&VALUES[..], &["cluster.brokers=5"]].concat())?;
+    k.settled(5, LONG).await?;
+    for load in loads {
+        load.verify_after_outage(&k, "a zone outage and a reinstallation").await?;
+    }
+
+    let folder = tempfile::tempdir()?;
+    let file = folder.path().join("weir.backup").display().to_string();
+    let administrator = format!("-n {NAMESPACE} --service-account ops");
+    plugin(&format!("{administrator} backup {file}")).await?;
+    for name in names {
+        let argument = format!("--topic=weir/{name}");
+        let records = async |job: &str| {
+            let read = k
+                .run(&format!("{job}-{name}"), &["consume", &argument, "--until-end", "-o", "raw"])
+                .await?;
+            let lines = read.lines().filter(|line| Load::is_record(line));
+            anyhow::Ok(BTreeSet::from_iter(lines.map(str::to_owned)))
+        };
+        let before = records("before").await?;
+        kubectl(&k, &format!("delete topic {name} --timeout=2m")).await?;
+        plugin(&format!("{administrator} restore {file} {argument}")).await?;
+        ensure!(!before.is_empty() && records("after").await? == before, "{name} differs");
+        as_administrator(&format!("topic delete weir/{name} --yes")).await?;
+    }
+    k.scale(3).await.map(drop)
 }
 
 /// This test is the last, because its node does not return.
@@ -228,10 +301,7 @@ async fn two_of_five_brokers_that_are_lost_with_their_zone_are_rebuilt() -> anyh
         loads.push(Load::start(&k, &[name, "--rate=20", "--keys=10"]).await?);
     }
     k.run("first", &["consume", "--topic=weir/five", "--from=latest", "--max=1"]).await?;
-    // the loads run on node 0
-    let placed = kubectl(&k, "get pod -l weir.dev/cluster=default -o wide").await?;
-    let node = ["node-1", "node-2"].into_iter().find(|node| placed.matches(node).count() == 2);
-    let node = node.context("a node with two brokers")?;
+    let node = node_with_two_brokers(&k).await?;
 
     faults::command(k.home.as_ref().context("a local cluster")?, &format!("stop-{node}")).await?;
     kubectl(&k, &format!("delete node {node}")).await?;

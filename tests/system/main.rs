@@ -33,6 +33,7 @@ mod processes;
 mod queues;
 mod quotas;
 mod records;
+mod remedies;
 mod replicas;
 mod results;
 mod retention;

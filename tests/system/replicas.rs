@@ -1,7 +1,7 @@
 //! Replicas that are repaired or rebuilt: after damage, after the removal of a broker, and with the
 //! largest batches. The tests run three real processes.
 
-mod repair;
+pub(crate) mod repair;
 
 use crate::cluster;
 use crate::cluster::{

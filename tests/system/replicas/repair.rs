@@ -33,7 +33,7 @@ fn folder(down: &Builder, broker: u64) -> PathBuf {
 }
 
 /// Changes one byte of a record.
-fn damage(down: &Builder, broker: u64, record: u64) {
+pub(crate) fn damage(down: &Builder, broker: u64, record: u64) {
     let beginning = format!("{record} ....");
     let found = payloads(&folder(down, broker).join("db")).into_iter().find_map(|file| {
         let bytes = std::fs::read(&file).unwrap();

@@ -192,13 +192,19 @@ async fn snapshots_of_different_times_continue_from_the_newest_despite_kills() {
     let (mut brokers, client) = Brokers::open(3);
     fill(&client).await;
     for at in 0..3 {
-        publish(&client, "t", 100 + at as u64..101 + at as u64).await;
-        replicated(&client).await;
+        // By writing with only the previous broker, this one stores that the other has restarted.
+        let next = (at + 1) % 3;
+        brokers.running.remove(&next);
+        for number in (100..).skip(2 * at).take(2) {
+            publish(&client, "t", number..number + 1).await;
+        }
+
         brokers.running.remove(&at);
         let mut copy = Command::new("cp");
         copy.arg("-r").arg(brokers.path("weir", at).join("db")).arg(brokers.path("snapshot", at));
         assert!(copy.status().unwrap().success());
-        brokers.start([at], "");
+        brokers.start([at, next], "");
+        replicated(&client).await;
     }
     publish(&client, "t", 500..510).await;
     brokers.running.clear();
@@ -212,7 +218,7 @@ async fn snapshots_of_different_times_continue_from_the_newest_despite_kills() {
     brokers.running.clear();
     brokers.start(0..3, &accept());
 
-    publish(&client, "t", 103..110).await;
+    publish(&client, "t", 106..110).await;
     replicated(&client).await;
     assert_has(&client, "t", 0..110).await;
     assert!((0..3).all(|at| replaced_stores(&brokers.path("weir", at)).is_empty()));

@@ -351,7 +351,7 @@ async fn stops_waiting(
     if may_end_early && cut.0.is_empty() {
         return Ok(true);
     }
-    Ok(super::available_cut(next_cut.await, may_end_early)?.is_none())
+    Ok(available_cut(next_cut.await, may_end_early)?.is_none())
 }
 
 async fn write(
@@ -374,6 +374,21 @@ async fn write(
     }
     observer.copied(copied);
     Ok(())
+}
+
+/// Context of an error while the cut is made.
+const UNAWAITED: &str =
+    "cannot wait for transactions (if a partition has no leader, use --skip-unavailable)";
+
+/// Returns `None` if the wait for transactions has timed out, and the backup may go on without it.
+pub(super) fn available_cut(
+    awaited: Result<Cut, Error>,
+    may_skip: bool,
+) -> anyhow::Result<Option<Cut>> {
+    match awaited {
+        Err(Error::Deadline { .. }) if may_skip => Ok(None),
+        awaited => awaited.map(Some).context(UNAWAITED),
+    }
 }
 
 #[cfg(test)]

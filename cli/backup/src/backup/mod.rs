@@ -12,7 +12,7 @@ use crate::inspect::{Contents, inspect};
 use crate::location::{Location, Output};
 use crate::{SharedObserver, Summary, calls, overwrite};
 use anyhow::{Context as _, anyhow, ensure};
-use log::{Copied, Copier, Source, UNWRITTEN};
+use log::{Copied, Copier, Source, UNWRITTEN, available_cut};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use weir_client::{Client, Error};
 use weir_proto::v1;
@@ -20,9 +20,6 @@ use weir_proto::v1;
 /// Default of a topic's `deleteRetention`, in ms.
 const DELETE_RETENTION_MS: u64 = weir_proto::limits::DELETE_RETENTION.default;
 
-/// Context of an error while the cut is made.
-const UNAWAITED: &str =
-    "cannot wait for transactions (if a partition has no leader, use --skip-unavailable)";
 /// What a backup lacks if the cut cannot be made.
 const UNCUT: &str = "any part of a transaction that was under way, because a coordinator or a partition was unavailable";
 /// Passes over volatile logs before the cut. Each copies what was written during the previous one.
@@ -190,14 +187,6 @@ async fn write(
         records: counts.records,
         bytes: counts.bytes,
     })
-}
-
-/// Returns `None` if the wait for transactions has timed out, and the backup may go on without it.
-fn available_cut(awaited: Result<Cut, Error>, may_skip: bool) -> anyhow::Result<Option<Cut>> {
-    match awaited {
-        Err(Error::Deadline { .. }) if may_skip => Ok(None),
-        awaited => awaited.map(Some).context(UNAWAITED),
-    }
 }
 
 /// Copies compacted topics and queues, and returns a later cut. A transaction after the cut is not

@@ -5900,7 +5900,8 @@ spec:
             description: "{{ $value }} StreamClusters have not been ready for ten minutes: no broker responds, or partitions have no leader."
             runbook_url: https://runbook.example/weir#weirclusternotready
         - alert: WeirReplicaDamaged
-          expr: increase(weir_damaged_replicas_total[1h]) > 0
+          # Damage that a start finds is counted before the first scrape, so it shows no increase.
+          expr: increase(weir_damaged_replicas_total[1h]) > 0 or (weir_damaged_replicas_total > 0 unless weir_damaged_replicas_total offset 1h)
           for: 0m
           labels:
             severity: warning
@@ -5908,6 +5909,24 @@ spec:
             summary: "Weir broker found damaged data"
             description: "{{ $labels.pod }} found corrupt or unreadable data. Its disk may be failing."
             runbook_url: https://runbook.example/weir#weirreplicadamaged
+        - alert: WeirRecordsUnrepaired
+          expr: weir_unrepaired_entries > 0
+          for: 5m
+          labels:
+            severity: critical
+          annotations:
+            summary: "Weir cannot repair damaged records"
+            description: "{{ $labels.pod }} has {{ $value }} damaged entries that no other replica has supplied."
+            runbook_url: https://runbook.example/weir#weirrecordsunrepaired
+        - alert: WeirScrubOverdue
+          expr: weir_scrub_age_seconds > 7 * 86400
+          for: 10m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir broker has not checked all its data for a week"
+            description: "The scrub of {{ $labels.pod }} is late, so damage of old records may go unnoticed."
+            runbook_url: https://runbook.example/weir#weirscruboverdue
         - alert: WeirUndecodableBatches
           expr: sum by (namespace, pod) (increase(weir_undecodable_batches_total[1h])) > 0
           for: 0m

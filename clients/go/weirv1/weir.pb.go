@@ -5373,9 +5373,11 @@ type PartitionStatus struct {
 	SlowedPercent uint64 `protobuf:"varint,10,opt,name=slowed_percent,json=slowedPercent,proto3" json:"slowed_percent,omitempty"`
 	// Number of the offsets before high_watermark that an open transaction of a Kafka producer holds
 	// back from readers.
-	HeldBack      uint64 `protobuf:"varint,11,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	HeldBack uint64 `protobuf:"varint,11,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`
+	// Damaged entries of the leader that could not be repaired so far. Readers stop at them.
+	UnrepairedEntries uint64 `protobuf:"varint,12,opt,name=unrepaired_entries,json=unrepairedEntries,proto3" json:"unrepaired_entries,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *PartitionStatus) Reset() {
@@ -5481,6 +5483,13 @@ func (x *PartitionStatus) GetSlowedPercent() uint64 {
 func (x *PartitionStatus) GetHeldBack() uint64 {
 	if x != nil {
 		return x.HeldBack
+	}
+	return 0
+}
+
+func (x *PartitionStatus) GetUnrepairedEntries() uint64 {
+	if x != nil {
+		return x.UnrepairedEntries
 	}
 	return 0
 }
@@ -11385,7 +11394,9 @@ type PeerFrame struct {
 	Cleaned []*CleanedReplica `protobuf:"bytes,30,rep,name=cleaned,proto3" json:"cleaned,omitempty"`
 	// Encoded messages between the coordinators of transactions and their participants; feature
 	// level 9.
-	Channels      [][]byte `protobuf:"bytes,31,rep,name=channels,proto3" json:"channels,omitempty"`
+	Channels [][]byte `protobuf:"bytes,31,rep,name=channels,proto3" json:"channels,omitempty"`
+	// Encoded requests for copies of damaged entries, and their answers.
+	Repairs       [][]byte `protobuf:"bytes,32,rep,name=repairs,proto3" json:"repairs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11500,6 +11511,13 @@ func (x *PeerFrame) GetCleaned() []*CleanedReplica {
 func (x *PeerFrame) GetChannels() [][]byte {
 	if x != nil {
 		return x.Channels
+	}
+	return nil
+}
+
+func (x *PeerFrame) GetRepairs() [][]byte {
+	if x != nil {
+		return x.Repairs
 	}
 	return nil
 }
@@ -12764,7 +12782,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x02 \x03(\v2\x18.weir.v1.PartitionStatusR\n" +
 	"partitions\x12&\n" +
-	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\"\x91\x03\n" +
+	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\"\xc0\x03\n" +
 	"\x0fPartitionStatus\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x14\n" +
@@ -12777,7 +12795,8 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\rsubscriptions\x18\t \x03(\v2\x1b.weir.v1.SubscriptionStatusR\rsubscriptions\x12%\n" +
 	"\x0eslowed_percent\x18\n" +
 	" \x01(\x04R\rslowedPercent\x12\x1b\n" +
-	"\theld_back\x18\v \x01(\x04R\bheldBack\"\xa0\x01\n" +
+	"\theld_back\x18\v \x01(\x04R\bheldBack\x12-\n" +
+	"\x12unrepaired_entries\x18\f \x01(\x04R\x11unrepairedEntries\"\xa0\x01\n" +
 	"\rReplicaStatus\x12\x16\n" +
 	"\x06broker\x18\x01 \x01(\x04R\x06broker\x12\x17\n" +
 	"\ain_sync\x18\x02 \x01(\bR\x06inSync\x12\x14\n" +
@@ -13279,7 +13298,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x05hello\x18\x02 \x01(\v2\x12.weir.v1.PeerHelloR\x05hello\"C\n" +
 	"\x0fProposeResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x18\n" +
-	"\aversion\x18\x02 \x01(\x04R\aversion\"\xc6\x04\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\"\xe0\x04\n" +
 	"\tPeerFrame\x12(\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.PeerHelloR\x05hello\x12(\n" +
 	"\x04raft\x18\x02 \x03(\v2\x14.weir.v1.RaftMessageR\x04raft\x125\n" +
@@ -13293,7 +13312,8 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\tcontinued\x18\n" +
 	" \x01(\bR\tcontinued\x121\n" +
 	"\acleaned\x18\x1e \x03(\v2\x17.weir.v1.CleanedReplicaR\acleaned\x12\x1a\n" +
-	"\bchannels\x18\x1f \x03(\fR\bchannels\"X\n" +
+	"\bchannels\x18\x1f \x03(\fR\bchannels\x12\x18\n" +
+	"\arepairs\x18  \x03(\fR\arepairs\"X\n" +
 	"\x0eCleanedReplica\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\x04R\areplica\x12\x16\n" +

@@ -864,7 +864,7 @@ class DescribeResponse(_message.Message):
     def __init__(self, broker: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[PartitionStatus, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class PartitionStatus(_message.Message):
-    __slots__ = ("topic", "partition", "group", "term", "start_offset", "high_watermark", "log_bytes", "replicas", "subscriptions", "slowed_percent", "held_back")
+    __slots__ = ("topic", "partition", "group", "term", "start_offset", "high_watermark", "log_bytes", "replicas", "subscriptions", "slowed_percent", "held_back", "unrepaired_entries")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
@@ -876,6 +876,7 @@ class PartitionStatus(_message.Message):
     SUBSCRIPTIONS_FIELD_NUMBER: _ClassVar[int]
     SLOWED_PERCENT_FIELD_NUMBER: _ClassVar[int]
     HELD_BACK_FIELD_NUMBER: _ClassVar[int]
+    UNREPAIRED_ENTRIES_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     group: int
@@ -887,7 +888,8 @@ class PartitionStatus(_message.Message):
     subscriptions: _containers.RepeatedCompositeFieldContainer[SubscriptionStatus]
     slowed_percent: int
     held_back: int
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., group: _Optional[int] = ..., term: _Optional[int] = ..., start_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., log_bytes: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[ReplicaStatus, _Mapping]]] = ..., subscriptions: _Optional[_Iterable[_Union[SubscriptionStatus, _Mapping]]] = ..., slowed_percent: _Optional[int] = ..., held_back: _Optional[int] = ...) -> None: ...
+    unrepaired_entries: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., group: _Optional[int] = ..., term: _Optional[int] = ..., start_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., log_bytes: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[ReplicaStatus, _Mapping]]] = ..., subscriptions: _Optional[_Iterable[_Union[SubscriptionStatus, _Mapping]]] = ..., slowed_percent: _Optional[int] = ..., held_back: _Optional[int] = ..., unrepaired_entries: _Optional[int] = ...) -> None: ...
 
 class ReplicaStatus(_message.Message):
     __slots__ = ("broker", "in_sync", "voter", "entries_behind", "bytes_behind")
@@ -1868,7 +1870,7 @@ class ProposeResponse(_message.Message):
     def __init__(self, number: _Optional[int] = ..., version: _Optional[int] = ...) -> None: ...
 
 class PeerFrame(_message.Message):
-    __slots__ = ("hello", "raft", "leaders", "disk", "asleep", "pulse", "incarnation_query", "incarnation_answer", "damaged", "continued", "cleaned", "channels")
+    __slots__ = ("hello", "raft", "leaders", "disk", "asleep", "pulse", "incarnation_query", "incarnation_answer", "damaged", "continued", "cleaned", "channels", "repairs")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     RAFT_FIELD_NUMBER: _ClassVar[int]
     LEADERS_FIELD_NUMBER: _ClassVar[int]
@@ -1881,6 +1883,7 @@ class PeerFrame(_message.Message):
     CONTINUED_FIELD_NUMBER: _ClassVar[int]
     CLEANED_FIELD_NUMBER: _ClassVar[int]
     CHANNELS_FIELD_NUMBER: _ClassVar[int]
+    REPAIRS_FIELD_NUMBER: _ClassVar[int]
     hello: PeerHello
     raft: _containers.RepeatedCompositeFieldContainer[RaftMessage]
     leaders: _containers.RepeatedCompositeFieldContainer[LeaderAnnouncement]
@@ -1893,7 +1896,8 @@ class PeerFrame(_message.Message):
     continued: bool
     cleaned: _containers.RepeatedCompositeFieldContainer[CleanedReplica]
     channels: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, hello: _Optional[_Union[PeerHello, _Mapping]] = ..., raft: _Optional[_Iterable[_Union[RaftMessage, _Mapping]]] = ..., leaders: _Optional[_Iterable[_Union[LeaderAnnouncement, _Mapping]]] = ..., disk: _Optional[_Union[DiskState, str]] = ..., asleep: _Optional[_Iterable[_Union[Asleep, _Mapping]]] = ..., pulse: _Optional[_Union[BrokerPulse, _Mapping]] = ..., incarnation_query: _Optional[_Union[IncarnationQuery, _Mapping]] = ..., incarnation_answer: _Optional[_Union[IncarnationAnswer, _Mapping]] = ..., damaged: _Optional[_Iterable[_Union[DamagedReplica, _Mapping]]] = ..., continued: bool = ..., cleaned: _Optional[_Iterable[_Union[CleanedReplica, _Mapping]]] = ..., channels: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    repairs: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, hello: _Optional[_Union[PeerHello, _Mapping]] = ..., raft: _Optional[_Iterable[_Union[RaftMessage, _Mapping]]] = ..., leaders: _Optional[_Iterable[_Union[LeaderAnnouncement, _Mapping]]] = ..., disk: _Optional[_Union[DiskState, str]] = ..., asleep: _Optional[_Iterable[_Union[Asleep, _Mapping]]] = ..., pulse: _Optional[_Union[BrokerPulse, _Mapping]] = ..., incarnation_query: _Optional[_Union[IncarnationQuery, _Mapping]] = ..., incarnation_answer: _Optional[_Union[IncarnationAnswer, _Mapping]] = ..., damaged: _Optional[_Iterable[_Union[DamagedReplica, _Mapping]]] = ..., continued: bool = ..., cleaned: _Optional[_Iterable[_Union[CleanedReplica, _Mapping]]] = ..., channels: _Optional[_Iterable[bytes]] = ..., repairs: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class CleanedReplica(_message.Message):
     __slots__ = ("group", "replica", "offset")

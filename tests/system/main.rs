@@ -12,6 +12,7 @@ mod compaction;
 mod compat;
 mod console;
 mod contexts;
+mod costs;
 mod data_loss;
 mod delivery;
 mod diagnosis;

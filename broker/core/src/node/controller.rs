@@ -7,7 +7,7 @@ use crate::machine::metadata::index::Metadata;
 use crate::machine::metadata::outages::Outages;
 use crate::machine::metadata::plan;
 use crate::machine::metadata::state::MetadataState;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Reports of the groups' leaders. Every broker keeps them, since it may become the metadata
@@ -17,7 +17,7 @@ pub(super) struct Controller {
     /// Epochs of assignments whose membership is reached, but not recorded in the metadata.
     settled: BTreeMap<RaftGroupId, u64>,
     /// Damaged replicas that the metadata still assigns.
-    damaged: BTreeMap<RaftGroupId, ReplicaId>,
+    damaged: BTreeSet<(RaftGroupId, ReplicaId)>,
     /// The metadata for which the plan was empty.
     planned: Option<Arc<Metadata>>,
 }
@@ -30,7 +30,7 @@ impl Controller {
 
     /// A replica is damaged and must be replaced.
     pub(super) fn replace(&mut self, group: RaftGroupId, replica: ReplicaId) {
-        self.damaged.insert(group, replica);
+        self.damaged.insert((group, replica));
     }
 
     /// The outages have changed, so an empty plan may not be empty any more.
@@ -41,7 +41,7 @@ impl Controller {
     /// Forgets reports that new metadata contains.
     pub(super) fn forget_recorded(&mut self, meta: &MetadataState) {
         self.settled.retain(|g, _| meta.assignment(*g).is_some_and(|a| !a.is_settled()));
-        self.damaged.retain(|g, replica| {
+        self.damaged.retain(|(g, replica)| {
             meta.assignment(*g).is_some_and(|a| a.replicas.iter().any(|r| r.id == replica.0))
         });
     }

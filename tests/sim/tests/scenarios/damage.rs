@@ -245,6 +245,23 @@ fn a_replica_that_cannot_be_read_at_one_start_has_all_its_data_at_the_next() {
     }
 }
 
+#[test]
+fn every_replica_of_a_group_gets_the_successor_that_it_asks_for() {
+    for seed in 0..10 {
+        let mut world = healthy(seed, 3_000);
+        let [leader, follower, away] = roles(&world);
+        world.stop(away, u64::MAX);
+        world.run(3_000, Faults::None);
+
+        // Neither can be spared, so both keep asking.
+        world.break_offset_index(leader);
+        world.break_offset_index(follower);
+        world.run(5_000, Faults::None);
+        assert_eq!(world.metadata().unwrap().groups[&world.group().0].leaving.len(), 2);
+        world.finish();
+    }
+}
+
 /// The successor of an only replica would start without data.
 #[test]
 fn nothing_replaces_the_only_replica_of_a_partition() {

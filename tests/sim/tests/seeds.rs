@@ -25,6 +25,21 @@ fn run(seed: u64) -> World {
     world
 }
 
+/// Returns the number of faults of each kind.
+fn run_with_damage(seed: u64) -> BTreeMap<&'static str, u64> {
+    let mut world = match seed % 4 {
+        0 => World::compacted(seed, 5, seed % 8 == 0),
+        1 => World::with_short_logs(seed, 5, 3, LEVEL_MAX),
+        2 => World::in_racks(seed, "abc"),
+        _ => World::in_racks(seed, "aabbc"),
+    };
+    world.settle();
+    world.damage_and_disturb();
+    world.run(6_000, Faults::All);
+    world.finish();
+    world.faults
+}
+
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|v| v.parse().ok())
 }
@@ -126,6 +141,14 @@ fn seeds_that_found_something_pass() {
     for (seed, what) in found {
         assert!(catch_unwind(|| run(seed)).is_ok(), "seed {seed}: {what}");
     }
+
+    let with_damage = [
+        (3353, "one replica's request for a successor displaced that of another"),
+        (708, "a replica that could not start refused the copies of the only other voter"),
+    ];
+    for (seed, what) in with_damage {
+        assert!(catch_unwind(|| run_with_damage(seed)).is_ok(), "seed {seed}: {what}");
+    }
 }
 
 #[test]
@@ -173,19 +196,7 @@ fn a_record_with_one_good_copy_survives_whatever_breaks() {
     let mut sums =
         BTreeMap::from(["repaired entry", "replaced replica", "lost zone"].map(|kind| (kind, 0)));
     for seed in seeds.clone() {
-        let run = || {
-            let mut world = match seed % 4 {
-                0 => World::compacted(seed, 5, seed % 8 == 0),
-                1 => World::with_short_logs(seed, 5, 3, LEVEL_MAX),
-                2 => World::in_racks(seed, "abc"),
-                _ => World::in_racks(seed, "aabbc"),
-            };
-            world.settle();
-            world.damage_and_disturb();
-            world.run(6_000, Faults::All);
-            world.finish();
-            world.faults
-        };
+        let run = || run_with_damage(seed);
         let faults = catch_unwind(run).unwrap_or_else(|_| panic!("again: make sim SEED={seed}"));
         sums.iter_mut().for_each(|(kind, sum)| *sum += faults.get(kind).unwrap_or(&0));
     }

@@ -4,6 +4,7 @@
 use crate::effects::{Damage, PeerMessage};
 use crate::entry::entry_bytes;
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
+use crate::machine::metadata::state::Assignment;
 use crate::node::Node;
 use crate::node::repair_state::{Attempt, HeldLog, Search};
 use crate::repair::choice::{Cleaning, Unfit, Wanted};
@@ -281,8 +282,14 @@ impl Node {
             || open.is_some_and(|group| group.compaction_limits().records.offset > 0)
             || self.meta.topic_of(id).is_some_and(|topic| topic.spec.compaction().is_some());
 
-        let assigned = self.meta.assignment(id).map_or(&[][..], |group| &group.replicas);
-        let awaits_lender = assigned.iter().any(|replica| replica.id == lender.0)
+        // The group may need the vote of a closed replica while all lenders are leaving. Unless that
+        // replica is new, the group has waited for it, and it has not cleaned its last entries yet.
+        let is_awaited = |group: &Assignment| {
+            let is_new = self.held_replica(id).is_none_or(|own| own.0 >= group.joining_from);
+            let leaving = group.leaving.iter().filter(|r| !r.learner && open.is_none() && !is_new);
+            group.replicas.iter().chain(leaving).any(|replica| replica.id == lender.0)
+        };
+        let awaits_lender = self.meta.assignment(id).is_some_and(is_awaited)
             || open.is_some_and(|group| group.serves() && group.lag(lender.0).is_some());
         Cleaning { is_compacted, offset, awaits_lender }
     }

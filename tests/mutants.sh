@@ -115,7 +115,7 @@ mutate "a checkpoint whose response was lost is not sent again" scenarios/is_sen
 mutate "a membership change that waits for a lost broker is not replaced" core/metadata:: $core/machine/metadata/moves.rs 'any(|r| is_lost(meta, r.broker))' 'any(|r| is_lost(meta, r.broker) && false)'
 mutate "a removed leader does not step down" scenarios/while_it_is_removed $core/replica/conf_change.rs 'if self.is_leader() && !votes {' 'if self.is_leader() && !votes && false {'
 mutate "partitions that are quiescent because of a silent broker are not woken" scenarios/a_leader_lost_while $core/node/mod.rs 'self.quiescence.wake_with(&mut self.groups, broker, silence as usize);' ''
-mutate "damage at the leader of a quiescent partition wakes no replica" scenarios/a_leader_lost_while $core/node/messages.rs 'self.controller.replace(group, replica);
+mutate "damage at the leader of a quiescent partition wakes no replica" scenarios/its_leader_reports_damage $core/node/messages.rs 'self.controller.replace(group, replica);
         self.wake(group);' 'self.controller.replace(group, replica);'
 mutate "data of a rolled-back volume is used" core/incarnation:: $core/node/incarnation.rs '.filter(|(_, a)| a.newest > own);' '.filter(|(_, a)| a.newest > own && false);'
 mutate "the start of another broker is not synced with its first entries" scenarios/copies_from_before $core/node/incarnation.rs '        self.write_others(&mut round.ops);
@@ -397,6 +397,7 @@ mutate "repair: replicas are removed before the leader has read its log" scenari
 mutate "repair: a replica that cannot start lends nothing" scenarios/all_damaged $core/node/repair.rs 'self.takes_part() && log.indexes' 'self.groups.contains_key(&RaftGroupId(request.group)) && log.indexes'
 mutate "repair: the neighbours do not give a damaged row its term" scenarios/without_their_last $core/repair/reads.rs '*before == after' '*before > after'
 mutate "repair: a pass continues with a copy that it has not cleaned" compaction/repaired $core/node/repair.rs 'self.cleaner.interrupt(id);' ''
+mutate "repair: one request for a successor displaces another" scenarios/every_replica_of_a $core/node/controller.rs 'self.damaged.insert(' 'self.damaged.retain(|other| other.0 != group); self.damaged.insert('
 mutate "store: a start overlooks a short file" store/a_start_names $store/rocks/collect.rs 'place.position + place.record_bytes() >' 'place.position >'
 mutate "store: a sweep releases a record that the log uses" store/the_same_rounds $store/rocks/collect.rs 'Ok(Some(_)) | Err(StoreError::Damaged { .. }) => {}' 'Ok(Some(_)) | Err(StoreError::Damaged { .. }) => stale.push(*reference),'
 mutate "store: rounds go to a payload file that is deleted" store/rounds_after_the_deletion $store/rocks/collect.rs 'files.iter().for_each(|file| appender.seal(*file));' 'appender.seal(0);'

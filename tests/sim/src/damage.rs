@@ -2,6 +2,7 @@
 
 use crate::World;
 use std::ops::Range;
+use weir_core::effects::{DamagedReplica, PeerMessage};
 use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::storage::{Store as _, StoreError, StoredGroup};
 use weir_store::mem::Part;
@@ -107,6 +108,12 @@ impl World {
             node.found_damage(group, StoreError::Inconsistent { group, what });
         }
         self.pump(at);
+    }
+
+    /// Tells a broker that the replica of the first partition on another one is damaged.
+    pub fn announce_damage(&mut self, at: BrokerId, to: BrokerId) {
+        let damaged = DamagedReplica { group: self.group(), replica: self.stored(at).replica };
+        self.node(to).expect("it runs").peer(at, PeerMessage::DamagedReplicas(vec![damaged]));
     }
 
     /// Now and then reports one of a broker's damaged entries to it.

@@ -77,6 +77,15 @@ fn a_leader_lost_while_its_partition_is_quiescent_is_replaced_as_soon_as_any() {
     }
 }
 
+/// A damaged leader of version 0.2.0 stops without a transfer, while its broker runs on.
+#[test]
+fn a_follower_wakes_when_its_leader_reports_damage() {
+    let (mut world, leader) = asleep(1);
+    let follower = world.sleepers().into_iter().find(|at| *at != leader).unwrap();
+    world.announce_damage(leader, follower);
+    assert!(!world.sleepers().contains(&follower));
+}
+
 /// Followers wake when the leader's broker is suspended for a moment. They must not wait for
 /// heartbeats then, which the leader of a quiescent group does not send.
 #[test]

@@ -51,7 +51,7 @@ groups:
           runbook_url: docs/runbook.md#weirclusternotready
       - alert: WeirReplicaDamaged
         # Damage that a start finds is counted before the first scrape, so it shows no increase.
-        expr: increase(weir_damaged_replicas_total[1h]) > 0 or (weir_damaged_replicas_total > 0 unless weir_damaged_replicas_total offset 1h)
+        expr: ((weir_damaged_replicas_total unless weir_damaged_replicas_total offset 1h) or increase(weir_damaged_replicas_total[1h])) > 0
         for: 0m
         labels:
           severity: warning

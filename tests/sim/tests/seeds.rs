@@ -28,7 +28,7 @@ fn run(seed: u64) -> World {
 /// Returns the number of faults of each kind.
 fn run_with_damage(seed: u64) -> BTreeMap<&'static str, u64> {
     let mut world = match seed % 4 {
-        0 => World::compacted(seed, 5, seed % 8 == 0),
+        0 => World::compacted(seed, 5, seed.is_multiple_of(8)),
         1 => World::with_short_logs(seed, 5, 3, LEVEL_MAX),
         2 => World::in_racks(seed, "abc"),
         _ => World::in_racks(seed, "aabbc"),

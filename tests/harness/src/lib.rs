@@ -6,6 +6,7 @@ mod cluster;
 pub mod command_lines;
 mod environment;
 pub mod foreign;
+pub mod manual;
 pub mod options;
 mod ports;
 mod process;

@@ -155,7 +155,8 @@ mutate "placement: the first five brokers vote" core/metadata:: $voters 'in_rack
 mutate "placement: one rack has half of the votes" core/metadata:: $voters 'voters.truncate(VOTERS_MIN);' ''
 mutate "placement: two of three brokers vote" core/metadata:: $voters '|| is_needed && has_data(id)' ''
 mutate "placement: voters leave although the others are down" core/membership:: $core/replica/membership.rs '2 * running > voters().count()' 'true'
-mutate "a start holds the tails of all replicas" scenarios/a_start_after_a_crash $core/node/replicas.rs 'group.evict(tail_bytes_max);' ''
+mutate "a start holds the tails of all replicas" scenarios/a_start_after_a_crash $core/node/replicas.rs 'group.evict(tail_bytes_max, &mut self.ops);' ''
+mutate "a start holds the last append of each replica" scenarios/a_start_after_a_crash $core/replica/mod.rs 'last_dropped > self.commit_written &&' 'last_dropped == u64::MAX &&'
 mutate "the only replica is replaced" scenarios/nothing_replaces $core/machine/metadata/plan.rs '.filter(|_| assignment.replicas.len() > 1)?;' '.filter(|_| !assignment.replicas.is_empty())?;'
 mutate "a replica is destroyed before its successor is requested" scenarios/is_kept_until $core/node/replicas.rs '            _ if self.held_replica(id).is_some() => return,' '            _ if self.damaged.contains_key(&id) => return,
             _ if self.held_replica(id).is_some() => self.destroy(id),'

@@ -51,7 +51,7 @@ impl Node {
         }
         self.run_coordinators();
         self.run_repairs();
-        self.quiescence.trim_memory(&mut self.groups);
+        self.quiescence.trim_memory(&mut self.groups, &mut self.ops);
         if is_due(MEMBERSHIP_TICKS, tick) {
             self.compare_with_others();
             self.maintain_leaders();
@@ -314,7 +314,9 @@ impl Node {
 
     fn begin_quiescence(&mut self, id: RaftGroupId) {
         let runs = |broker| self.liveness.has_recent_contact(broker, self.ticks);
-        if let Some((asleep, brokers)) = self.quiescence.begin(&mut self.groups, id, runs) {
+        if let Some((asleep, brokers)) =
+            self.quiescence.begin(&mut self.groups, id, runs, &mut self.ops)
+        {
             self.out.asleep.extend(brokers.into_iter().map(|broker| (broker, asleep)));
         }
     }

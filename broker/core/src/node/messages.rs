@@ -25,7 +25,13 @@ impl Node {
             PeerMessage::Asleep(_) | PeerMessage::Raft(_) if !self.takes_part() => {}
             PeerMessage::Asleep(list) => {
                 for asleep in &list {
-                    self.quiescence.announced(&mut self.groups, from, asleep, self.ticks);
+                    self.quiescence.announced(
+                        &mut self.groups,
+                        from,
+                        asleep,
+                        self.ticks,
+                        &mut self.ops,
+                    );
                 }
             }
             PeerMessage::Raft(envelope) => self.raft_message(from, envelope),

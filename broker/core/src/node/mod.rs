@@ -308,7 +308,7 @@ impl Node {
         let tick = self.ticks;
         let silence = self.limits.silence_ticks;
         let runs = |broker| self.liveness.has_recent_contact(broker, tick);
-        self.quiescence.follow_leaders(&mut self.groups, runs);
+        self.quiescence.follow_leaders(&mut self.groups, runs, &mut self.ops);
         for broker in self.liveness.silent_for(silence, tick) {
             self.quiescence.wake_with(&mut self.groups, broker, silence as usize);
         }

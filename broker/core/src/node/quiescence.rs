@@ -6,6 +6,7 @@ use crate::ids::{BrokerId, RaftGroupId};
 use crate::limits::Limits;
 use crate::replica::Replica;
 use crate::replica::timers::Sleep;
+use crate::storage::WriteOp;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Replicas that start in one tick after their creation, or after that of the process. The
@@ -137,6 +138,7 @@ impl Quiescence {
         replicas: &mut Replicas,
         id: RaftGroupId,
         runs: impl Fn(BrokerId) -> bool,
+        ops: &mut Vec<WriteOp>,
     ) -> Option<(Asleep, Vec<BrokerId>)> {
         let leader = replicas.get(&id).filter(|r| r.sleep.idle >= self.idle_ticks)?;
         if !leader.profile().may_quiesce || leader.is_asleep() {
@@ -147,7 +149,7 @@ impl Quiescence {
         let others = others.map(|id| leader.brokers.get(&id).copied().filter(|b| runs(*b)));
         let others: Vec<BrokerId> = others.collect::<Option<_>>()?;
         let asleep = Asleep { group: id, term: leader.term(), index: leader.last_index() };
-        self.fall_asleep(replicas, id);
+        self.fall_asleep(replicas, id, ops);
         Some((asleep, others))
     }
 
@@ -159,13 +161,14 @@ impl Quiescence {
         from: BrokerId,
         asleep: &Asleep,
         tick: u64,
+        ops: &mut Vec<WriteOp>,
     ) {
         let follower = replicas.get_mut(&asleep.group).filter(|r| r.profile().may_quiesce);
         let Some(follower) = follower else { return };
         follower.sleep.named = tick;
         follower.sleep.announced = Some((from, *asleep));
         if follower.may_sleep_by().is_some() {
-            self.fall_asleep(replicas, asleep.group);
+            self.fall_asleep(replicas, asleep.group, ops);
         }
     }
 
@@ -174,26 +177,27 @@ impl Quiescence {
         &mut self,
         replicas: &mut Replicas,
         runs: impl Fn(BrokerId) -> bool,
+        ops: &mut Vec<WriteOp>,
     ) {
         let may = self.awake(replicas).filter(|r| r.may_sleep_by().is_some_and(&runs));
         let may: Vec<RaftGroupId> = may.map(Replica::id).collect();
-        may.into_iter().for_each(|id| self.fall_asleep(replicas, id));
+        may.into_iter().for_each(|id| self.fall_asleep(replicas, id, ops));
     }
 
     /// Ends the ticks of a replica. All quiescent replicas have equal shares of half of the memory.
-    fn fall_asleep(&mut self, replicas: &mut Replicas, id: RaftGroupId) {
+    fn fall_asleep(&mut self, replicas: &mut Replicas, id: RaftGroupId, ops: &mut Vec<WriteOp>) {
         self.awake.remove(&id);
         let share = self.tail_bytes_max / 2 / replicas.len().max(1) as u64;
         if let Some(replica) = replicas.get_mut(&id) {
             let named = replica.sleep.named;
             replica.sleep = Sleep { asleep: true, named, ..Sleep::default() };
-            replica.evict(share);
+            replica.evict(share, ops);
         }
     }
 
     /// Keeps the recent entries of all replicas within the limit: busy replicas have equal shares
     /// of what the quiescent ones leave.
-    pub(super) fn trim_memory(&self, replicas: &mut Replicas) {
+    pub(super) fn trim_memory(&self, replicas: &mut Replicas, ops: &mut Vec<WriteOp>) {
         let mut total = 0;
         let mut busy = 0;
         for bytes in self.awake(replicas).map(|r| r.log().tail().bytes()) {
@@ -206,7 +210,7 @@ impl Quiescence {
         }
         let share = budget / busy.max(1);
         for id in &self.awake {
-            replicas.get_mut(id).into_iter().for_each(|r| r.evict(share));
+            replicas.get_mut(id).into_iter().for_each(|r| r.evict(share, ops));
         }
     }
 }

@@ -92,7 +92,7 @@ impl Node {
             let mut parts = Vec::new();
             group.process_ready(&mut self.ops, &mut parts, &mut self.out)?;
             assert!(parts.is_empty(), "Raft has had no input, so it waits for no write");
-            group.evict(tail_bytes_max);
+            group.evict(tail_bytes_max, &mut self.ops);
         }
         Ok(group)
     }

@@ -105,6 +105,8 @@ pub struct Replica {
     outstanding_sync: u32,
     /// Term and vote of the last hard state that was handed to the store.
     vote_written: (u64, u64),
+    /// Commit index of that hard state.
+    commit_written: u64,
     /// Term of the last hard state that is synced.
     term_synced: u64,
     /// Index of an installed checkpoint. Raft may count it as applied once it is persisted.
@@ -192,6 +194,7 @@ impl Replica {
             outstanding: 0,
             outstanding_sync: 0,
             vote_written: (hard.term, hard.vote),
+            commit_written: hard.commit,
             term_synced: stored.hard.term,
             installed: None,
             ack_on_write: false,
@@ -308,9 +311,20 @@ impl Replica {
     }
 
     /// Drops applied and persisted entries from memory until at most `bytes_max` remain.
-    pub(crate) fn evict(&mut self, bytes_max: u64) {
-        let upto = self.applied.index.min(self.raft.raft.raft_log.persisted);
-        self.log().tail().evict(upto, bytes_max);
+    ///
+    /// A start must hold the entries after the stored commit index, which an append leaves before
+    /// its own entries. So that index is raised beyond the dropped ones.
+    pub(crate) fn evict(&mut self, bytes_max: u64, ops: &mut Vec<WriteOp>) {
+        let commit = self.applied.index.min(self.raft.raft.raft_log.persisted);
+        self.log().tail().evict(commit, bytes_max);
+
+        let last_dropped = commit.min(self.log().tail().first_index() - 1);
+        if last_dropped > self.commit_written && !self.is_volatile {
+            let (term, vote) = self.vote_written;
+            let hard = HardState { term, vote, commit };
+            ops.push(WriteOp::SetHardState { group: self.id, hard });
+            self.commit_written = commit;
+        }
     }
 
     pub(crate) fn has_nothing_under_way(&self) -> bool {
@@ -458,6 +472,7 @@ impl Replica {
                 sync |= !self.ack_on_write || vote != self.vote_written;
                 sync = sync || entries.iter().any(is_of_transaction);
                 self.vote_written = vote;
+                self.commit_written = hard.commit;
             }
             if !entries.is_empty() {
                 let replace_from = self.raft.mut_store().append(&entries);

@@ -120,3 +120,18 @@ fn a_start_after_a_crash_keeps_the_entries_since_the_checkpoint_within_the_memor
     }
     assert_eq!(node.replica().log().tail().high_watermark(), 100);
 }
+
+#[test]
+fn a_start_after_a_crash_does_not_hold_a_last_batch_that_had_left_the_memory() {
+    let limits = Limits { tail_bytes_max: 10_000, ..Limits::default() };
+    let mut node = start(1, &formed(1, TopicSpec::default()), limits.clone());
+    node.produce(1, 1, &[0; 100_000]);
+    for ms in (50..500).step_by(50) {
+        node.tick(at(ms));
+        node.settle();
+    }
+
+    node.node = Node::open(BrokerId(1), node.store.clone(), limits, 1, at(500)).unwrap();
+    let tail = node.replica().log().tail();
+    assert_eq!((tail.bytes(), tail.high_watermark()), (0, 1));
+}

@@ -1,10 +1,8 @@
 //! Random schedules. A failing seed is printed; run it again with `make sim SEED=n`.
 
 use std::collections::BTreeMap;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::process::Command;
+use std::panic::{RefUnwindSafe, catch_unwind};
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use weir_core::features::{LEVEL_BASE, LEVEL_MAX};
 use weir_sim::{Faults, World};
 
@@ -44,47 +42,60 @@ fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|v| v.parse().ok())
 }
 
-#[derive(Default)]
-struct Sums {
-    acknowledged: u64,
-    fetched: u64,
-    slept: u64,
-    faults: BTreeMap<&'static str, u64>,
+fn runs() -> u64 {
+    number("RUNS").unwrap_or(100)
 }
 
-#[test]
-fn acknowledged_records_survive_whatever_breaks() {
-    let first = number("SEED").unwrap_or(0);
-    let end = if number("SEED").is_some() { first + 1 } else { number("RUNS").unwrap_or(100) };
-    let (next, failed, sums) =
-        (AtomicU64::new(first), AtomicBool::new(false), Mutex::new(Sums::default()));
+/// Runs the first `count` seeds, or `SEED`, on all cores. A long run is costly to repeat, so it
+/// collects several failures.
+fn schedules<T: Send>(count: u64, run: impl Fn(u64) -> T + Sync + RefUnwindSafe) -> Vec<T> {
+    const FAILURES_MAX: usize = 5;
+    let seeds = Mutex::new(number("SEED").map_or(0..count, |seed| seed..seed + 1));
+    let results = Mutex::new(Vec::new());
+    let failed = Mutex::new(Vec::new());
+
+    let next = || seeds.lock().unwrap().next();
     let work = || {
-        while !failed.load(Ordering::Relaxed) {
-            let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= end {
-                return;
+        while let Some(seed) = next().filter(|_| failed.lock().unwrap().len() < FAILURES_MAX) {
+            if let Ok(result) = catch_unwind(|| run(seed)) {
+                results.lock().unwrap().push(result);
+            } else {
+                eprintln!("seed {seed} fails; again: make sim SEED={seed}");
+                failed.lock().unwrap().push(seed);
             }
-            let Ok(world) = catch_unwind(AssertUnwindSafe(|| run(seed))) else {
-                failed.store(true, Ordering::Relaxed);
-                let commit = Command::new("git").args(["rev-parse", "--short", "HEAD"]).output();
-                let commit = commit
-                    .map(|o| String::from_utf8_lossy(&o.stdout).trim().to_owned())
-                    .unwrap_or_default();
-                eprintln!("seed {seed} fails at commit {commit}; again: make sim SEED={seed}");
-                return;
-            };
-            let mut sums = sums.lock().unwrap();
-            sums.acknowledged += world.history.acknowledged() as u64;
-            sums.fetched += world.fetched;
-            sums.slept += world.slept;
-            world.faults.iter().for_each(|(kind, n)| *sums.faults.entry(kind).or_default() += n);
+            if seed % 1_000 == 999 {
+                eprintln!("{} of {count} schedules", seed + 1);
+            }
         }
     };
     let threads = std::thread::available_parallelism().map_or(1, |n| n.get());
     std::thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
-    assert!(!failed.load(Ordering::Relaxed), "a seed failed: see above");
-    let Sums { acknowledged, fetched, slept, faults } = sums.into_inner().unwrap();
-    let count = end - first;
+
+    let failed = failed.into_inner().unwrap();
+    assert!(failed.is_empty(), "these seeds fail: {failed:?}");
+    results.into_inner().unwrap()
+}
+
+/// Returns the number of brokers, and their faults.
+fn setting(seed: u64) -> (u64, Faults) {
+    if seed % 2 == 1 { (3, Faults::Crashes) } else { (5, Faults::All) }
+}
+
+#[test]
+fn acknowledged_records_survive_whatever_breaks() {
+    let results = schedules(runs(), |seed| {
+        let world = run(seed);
+        ([world.history.acknowledged() as u64, world.fetched, world.slept], world.faults)
+    });
+
+    let count = results.len();
+    let [acknowledged, fetched, slept]: [u64; 3] =
+        std::array::from_fn(|at| results.iter().map(|(counts, _)| counts[at]).sum());
+    let mut faults = BTreeMap::<&str, u64>::new();
+    for (kind, times) in results.into_iter().flat_map(|(_, faults)| faults) {
+        *faults.entry(kind).or_default() += times;
+    }
+
     println!("{count} schedules, {acknowledged} acknowledged records, none lost");
     println!("{fetched} reads for replicas that were behind, {slept} quiescent groups, {faults:?}");
     if count >= 100 {
@@ -172,86 +183,66 @@ fn the_consumer_protocol_keeps_one_owner_for_each_partition_whatever_breaks() {
 }
 
 fn break_consumer_groups(create: fn(u64, u64) -> World) {
-    let all = 0..number("RUNS").unwrap_or(100).div_ceil(5);
-    let mut generations = 0;
-    for seed in number("SEED").map_or(all, |seed| seed..seed + 1) {
-        let run = || {
-            let (brokers, faults) =
-                if seed % 2 == 1 { (3, Faults::Crashes) } else { (5, Faults::All) };
-            let mut world = create(seed, brokers);
-            world.run(20_000, faults);
-            world.finish();
-            world.check_consumer_group()
-        };
-        generations += catch_unwind(run).unwrap_or_else(|_| panic!("again: make sim SEED={seed}"));
-    }
-    println!("{generations} generations of a consumer group");
+    let generations = schedules(runs().div_ceil(5), |seed| {
+        let (brokers, faults) = setting(seed);
+        let mut world = create(seed, brokers);
+        world.run(20_000, faults);
+        world.finish();
+        world.check_consumer_group()
+    });
+    println!("{} generations of a consumer group", generations.iter().sum::<i32>());
 }
 
 /// Has as many schedules as that, or `DAMAGE_RUNS`.
 #[test]
 fn a_record_with_one_good_copy_survives_whatever_breaks() {
-    let runs = number("DAMAGE_RUNS").unwrap_or(number("RUNS").unwrap_or(100).div_ceil(5));
-    let seeds = number("SEED").map_or(0..runs, |seed| seed..seed + 1);
-    let mut sums =
-        BTreeMap::from(["repaired entry", "replaced replica", "lost zone"].map(|kind| (kind, 0)));
-    for seed in seeds.clone() {
-        let run = || run_with_damage(seed);
-        let faults = catch_unwind(run).unwrap_or_else(|_| panic!("again: make sim SEED={seed}"));
-        sums.iter_mut().for_each(|(kind, sum)| *sum += faults.get(kind).unwrap_or(&0));
-    }
-    println!("{} schedules with damage on all replicas: {sums:?}", seeds.end - seeds.start);
-    assert!(sums.values().all(|sum| *sum > 0) || seeds.count() < 20);
+    let faults = schedules(number("DAMAGE_RUNS").unwrap_or(runs().div_ceil(5)), run_with_damage);
+
+    let sum = |kind| (kind, faults.iter().filter_map(|faults| faults.get(kind)).sum::<u64>());
+    let sums = BTreeMap::from(["repaired entry", "replaced replica", "lost zone"].map(sum));
+    println!("{} schedules with damage on all replicas: {sums:?}", faults.len());
+    assert!(sums.values().all(|sum| *sum > 0) || faults.len() < 20);
 }
 
 /// Has as many schedules as that, or `TRANSACTION_RUNS`.
 #[test]
 fn a_transaction_takes_effect_wholly_or_not_at_all_whatever_breaks() {
-    let runs = number("TRANSACTION_RUNS").unwrap_or(number("RUNS").unwrap_or(100).div_ceil(5));
-    let seeds = number("SEED").map_or(0..runs, |seed| seed..seed + 1);
+    let outcomes = schedules(number("TRANSACTION_RUNS").unwrap_or(runs().div_ceil(5)), |seed| {
+        let (brokers, faults) = setting(seed);
+        let mut world = World::with_transactions(seed, brokers);
+        world.run(20_000, faults);
+        world.finish();
+        world.check_transactions()
+    });
+
+    let count = outcomes.len();
     let mut sums: BTreeMap<_, [u64; 2]> = BTreeMap::new();
-    for seed in seeds.clone() {
-        let run = || {
-            let (brokers, faults) =
-                if seed % 2 == 1 { (3, Faults::Crashes) } else { (5, Faults::All) };
-            let mut world = World::with_transactions(seed, brokers);
-            world.run(20_000, faults);
-            world.finish();
-            world.check_transactions()
-        };
-        let counts = catch_unwind(run).unwrap_or_else(|_| panic!("again: make sim SEED={seed}"));
-        for (name, [committed, others]) in counts {
-            let sum = sums.entry(name).or_default();
-            *sum = [sum[0] + committed, sum[1] + others];
-        }
+    for (name, [committed, others]) in outcomes.into_iter().flatten() {
+        let sum = sums.entry(name).or_default();
+        *sum = [sum[0] + committed, sum[1] + others];
     }
-    println!("{} schedules, [committed, other] transactions: {sums:?}", seeds.end - seeds.start);
+    println!("{count} schedules, [committed, other] transactions: {sums:?}");
     let has_both = sums.len() == 5 && sums.values().flatten().all(|count| *count > 0);
-    assert!(has_both || seeds.count() < 20, "a producer lacks one of the outcomes");
+    assert!(has_both || count < 20, "a producer lacks one of the outcomes");
 }
 
 /// Has a fifth as many schedules as the test of records, and the same variables.
 #[test]
 fn memory_topics_stay_off_the_disk_and_use_no_offset_twice_whatever_breaks() {
-    let all = 0..number("RUNS").unwrap_or(100).div_ceil(5);
-    let seeds = number("SEED").map_or(all, |seed| seed..seed + 1);
-    let mut gone = 0;
-    for seed in seeds.clone() {
-        let run = || {
-            let (brokers, faults) =
-                if seed % 2 == 1 { (3, Faults::Crashes) } else { (5, Faults::All) };
-            let mut world = World::with_memory_topic(seed, brokers);
-            for step in 0..200 {
-                world.use_memory();
-                world.change_queues();
-                world.run(100, if step % 2 == 1 { faults } else { Faults::None });
-            }
-            world.finish();
-            world.check_queues();
-            world.check_memory()
-        };
-        gone += catch_unwind(run).unwrap_or_else(|_| panic!("again: make sim SEED={seed}"));
-    }
+    let counts = schedules(runs().div_ceil(5), |seed| {
+        let (brokers, faults) = setting(seed);
+        let mut world = World::with_memory_topic(seed, brokers);
+        for step in 0..200 {
+            world.use_memory();
+            world.change_queues();
+            world.run(100, if step % 2 == 1 { faults } else { Faults::None });
+        }
+        world.finish();
+        world.check_queues();
+        world.check_memory()
+    });
+
+    let gone: usize = counts.iter().sum();
     println!("{gone} partitions in memory were replaced or deleted");
-    assert!(gone > 0 || seeds.count() < 20);
+    assert!(gone > 0 || counts.len() < 20);
 }

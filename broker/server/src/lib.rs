@@ -17,7 +17,7 @@ mod logging;
 pub mod memory;
 mod payload_files;
 mod reload;
-mod scrub;
+pub mod scrub;
 mod settings;
 mod stopped;
 pub mod verify;

@@ -11,6 +11,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use weir_broker::config::Config;
 use weir_broker::export::{self, Export};
 use weir_broker::output::Unwritten;
+use weir_broker::scrub::{self, Scrub};
 use weir_broker::verify::{self, Verify};
 use weir_broker::{memory, output};
 
@@ -52,6 +53,7 @@ struct Program {
 enum Tool {
     Verify(Verify),
     Export(Export),
+    Scrub(Scrub),
 }
 
 impl Tool {
@@ -59,6 +61,7 @@ impl Tool {
         let (succeeded, format) = match self {
             Self::Verify(what) => (verify::run(&what), what.output),
             Self::Export(what) => (export::run(&what).map(|()| true), verify::Output::Text),
+            Self::Scrub(what) => (scrub::request(&what).map(|()| true), verify::Output::Text),
         };
 
         match succeeded {

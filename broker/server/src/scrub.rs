@@ -1,5 +1,7 @@
 //! Reads all logs slowly, so that damage is repaired while other replicas still have a copy.
 
+use crate::{data_dir, output};
+use anyhow::{Context as _, ensure};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -38,6 +40,25 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 const FILE: &str = "scrub";
 /// File in the data folder that requests a quick pass.
 const REQUEST: &str = "scrub-now";
+
+/// Makes a broker read all its data now, and repair any damage. A stopped broker does so after its
+/// next start.
+#[derive(clap::Parser, Clone, Debug)]
+pub struct Scrub {
+    /// The broker's folder, as given to --data.
+    pub data: PathBuf,
+}
+
+/// Leaves the request in the broker's folder.
+pub fn request(Scrub { data }: &Scrub) -> anyhow::Result<()> {
+    let is_broker = data_dir::database(data).try_exists().unwrap_or(true);
+    ensure!(is_broker, "{} is not the folder of a broker", data.display());
+
+    let file = data.join(REQUEST);
+    std::fs::write(&file, "").with_context(|| format!("cannot create {}", file.display()))?;
+    output::note("requested; the broker's log says when the scrub has read all logs");
+    Ok(())
+}
 
 /// What a restart continues with. Times count while the broker runs.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -2,9 +2,10 @@
 
 use super::{files, numbered, payloads, read, readable, synced_by_all};
 use crate::cluster::{in_sync, launch, run, start, weir};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use weir_client::producer::{Options, Producer};
-use weir_harness::{Builder, Cluster, eventually};
+use weir_harness::{Builder, Cluster, eventually, programs};
 
 const COUNT: u64 = 20;
 /// Size of a record that goes to a payload file.
@@ -46,6 +47,11 @@ pub(crate) fn damage(down: &Builder, broker: u64, record: u64) {
     std::fs::write(file, bytes).unwrap();
 }
 
+fn request_scrub(data: &Path) -> bool {
+    let mut broker = Command::new(programs().join("weir-broker"));
+    broker.arg("scrub").arg(data).status().unwrap().success()
+}
+
 async fn repaired(cluster: &Cluster, broker: usize, entries: u64) {
     cluster.ready(broker).await;
     eventually("the entries are repaired", async || {
@@ -60,8 +66,9 @@ async fn each_replica_has_the_only_copy_of_a_record(bytes: usize, stop: fn(Clust
     let down = stopped(bytes, stop).await;
     for broker in 0..3 {
         (0..3).filter(|kept| *kept != broker).for_each(|kept| damage(&down, broker, 3 * kept + 1));
-        std::fs::write(folder(&down, broker).join("scrub-now"), "").unwrap();
+        assert!(request_scrub(&folder(&down, broker)));
     }
+    assert!(!request_scrub(down.data.path()), "no broker reads a request there");
 
     let (cluster, client) = launch(down);
     for broker in 0..3 {

@@ -104,6 +104,7 @@ async fn transfers_keep_their_sum_in_a_backup_under_load_and_at_any_time() {
         Some(v1::Cleanup { policy: v1::CleanupPolicy::Compact.into(), ..Default::default() });
     let table = v1::TopicSpec { partitions: 1, replicas: 3, cleanup, ..Default::default() };
     make_topic_of(&source, "table", table).await;
+    make_subscription(&source, "s", "t", v1::SubscriptionMode::Shared).await;
 
     let load = Arc::new(Load::default());
     let mut workers = tokio::task::JoinSet::new();
@@ -124,10 +125,11 @@ async fn transfers_keep_their_sum_in_a_backup_under_load_and_at_any_time() {
     let time = moment().await;
     let at_most = load.committed() + workers.len();
     load.advance().await;
-    good(&from, &["backup", "--since", &full, &second], "");
+    let may_repeat = |since, to| notes(&from, &["backup", "--since", since, to]).contains("again");
+    eventually("a transfer commits during a backup", async || may_repeat(&full, &second)).await;
     load.must_stop.store(true, Relaxed);
     workers.join_all().await;
-    good(&from, &["backup", "--since", &second, &last], "");
+    assert!(!may_repeat(&second, &last));
 
     assert!(restored_transfers(&[&full]).await >= before_full);
     assert!(restored_transfers(&[&full, &second]).await > before_time);

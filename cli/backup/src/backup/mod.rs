@@ -22,6 +22,8 @@ const DELETE_RETENTION_MS: u64 = weir_proto::limits::DELETE_RETENTION.default;
 
 /// What a backup lacks if the cut cannot be made.
 const UNCUT: &str = "any part of a transaction that was under way, because a coordinator or a partition was unavailable";
+/// What a backup lacks if transactions commit between its positions and its cut.
+const LATE_POSITIONS: &str = "acknowledgements and group offsets of transactions that committed during the backup; their input may be processed again after a restore";
 /// Passes over volatile logs before the cut. Each copies what was written during the previous one.
 const PASSES_BEFORE_CUT: usize = 2;
 
@@ -119,6 +121,9 @@ async fn write(
         upload.expect_bytes(expected_bytes(client, &sources).await?)?;
     }
 
+    // The positions must have the acknowledgements of all transactions that are committed by now.
+    let before_positions =
+        if is_supported { next_cut(client, options).await? } else { Some(Cut::default()) };
     catalog.groups =
         positions::groups(client, &catalog, &skipped_coordinators, is_supported, &observer).await?;
     catalog.retain(|_| true);
@@ -130,9 +135,8 @@ async fn write(
     catalog.header.positions_ms = weir_proto::now_ms();
 
     // The messages of a transaction must be copied if its acknowledgements are.
-    let awaited =
-        if is_supported { calls::await_transactions(client).await } else { Ok(Cut::default()) };
-    let cut = available_cut(awaited, options.skips_unavailable)?;
+    let may_cut = is_supported && before_positions.is_some();
+    let cut = if may_cut { next_cut(client, options).await? } else { before_positions.clone() };
     if cut.is_none() {
         catalog.header.left_out.push(UNCUT.to_owned());
     }
@@ -171,8 +175,11 @@ async fn write(
     }
 
     let mut left_out = left_out::records(&catalog, &copied);
+    let has_readers = !catalog.subscriptions.is_empty() || !catalog.groups.is_empty();
     if had_cut && cut.0.is_empty() {
         left_out.push(UNCUT.to_owned());
+    } else if has_readers && before_positions.is_some_and(|before| before.0 != cut.0) {
+        left_out.push(LATE_POSITIONS.to_owned());
     }
     for text in &left_out {
         observer.note(format!("not in the backup: {text}"));
@@ -187,6 +194,11 @@ async fn write(
         records: counts.records,
         bytes: counts.bytes,
     })
+}
+
+/// Returns `None` if the backup goes on without a cut.
+async fn next_cut(client: &Client, options: &BackupOptions) -> anyhow::Result<Option<Cut>> {
+    available_cut(calls::await_transactions(client).await, options.skips_unavailable)
 }
 
 /// Copies compacted topics and queues, and returns a later cut. A transaction after the cut is not
@@ -212,8 +224,7 @@ async fn copy_volatile(
     let mut cut = first_cut.postponed();
     for pass in 0..=PASSES_BEFORE_CUT {
         if pass == PASSES_BEFORE_CUT {
-            let awaited = calls::await_transactions(client).await;
-            cut = available_cut(awaited, options.skips_unavailable)?.unwrap_or_default();
+            cut = next_cut(client, options).await?.unwrap_or_default();
         }
         let logs = volatile.iter().map(|source| Source::clone(source)).collect();
         let copied = BTreeMap::from_iter(Copier::copy(client, logs, &cut, writer, observer).await?);

@@ -37,11 +37,41 @@ async fn a_start_after_a_kill_with_two_thousand_written_partitions_keeps_its_mem
     assert!(peak < 512.0);
 }
 
+async fn restarted(cluster: Cluster, scrubs: bool) -> Cluster {
+    const COMPLETE: &str = r#"{"group": 0, "is_complete": true, "is_urgent": false,
+        "pass_age": {"secs": 0, "nanos": 0}, "age": {"secs": 0, "nanos": 0}}"#;
+    let down = cluster.stop();
+    std::fs::write(down.data.path().join("scrub"), if scrubs { "" } else { COMPLETE }).unwrap();
+
+    let cluster = down.start();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    cluster
+}
+
+/// The rate of publishing varies by more than the scrub costs; the time of an idle broker does not.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "writes gigabytes: make costs"]
+async fn processor_time_with_and_without_the_scrub_in_turns() {
+    const TURN: Duration = Duration::from_secs(20);
+    let (mut cluster, client) = launch(Cluster::builder());
+    make_topic(&client, "old", 1, 1).await;
+    produce(&cluster, "old", 200_000, 1_024);
+
+    for scrubs in [true, false, false, true] {
+        cluster = restarted(cluster, scrubs).await;
+        let before = cluster.serve().cpu_time();
+        tokio::time::sleep(TURN).await;
+
+        let percent = 100.0 * (cluster.serve().cpu_time() - before).div_duration_f64(TURN);
+        let scrubbed_mb = cluster.metric(0, "weir_scrubbed_bytes_total").await / 1e6;
+        println!("{percent:.2}% of a core while {scrubbed_mb:.0} MB were scrubbed");
+        assert_eq!(scrubbed_mb > 1.0, scrubs);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "writes gigabytes: make costs"]
 async fn publishing_with_and_without_the_scrub_in_turns() {
-    const COMPLETE: &str = r#"{"group": 0, "is_complete": true, "is_urgent": false,
-        "pass_age": {"secs": 0, "nanos": 0}, "age": {"secs": 0, "nanos": 0}}"#;
     let (mut cluster, client) = launch(Cluster::builder());
     make_topic(&client, "old", 1, 1).await;
     produce(&cluster, "old", 200_000, 1_024);
@@ -51,12 +81,7 @@ async fn publishing_with_and_without_the_scrub_in_turns() {
     for round in 0..setting("ROUNDS", 9) {
         let mut rates = [0.0; 2];
         for scrubs in [round % 2 == 0, round % 2 == 1] {
-            let down = cluster.stop();
-            std::fs::write(down.data.path().join("scrub"), if scrubs { "" } else { COMPLETE })
-                .unwrap();
-            cluster = down.start();
-            tokio::time::sleep(Duration::from_secs(1)).await;
-
+            cluster = restarted(cluster, scrubs).await;
             rates[usize::from(scrubs)] = produce(&cluster, "t", 1_000_000, 1_024);
             assert_eq!(cluster.metric(0, "weir_scrubbed_bytes_total").await > 1e6, scrubs);
         }

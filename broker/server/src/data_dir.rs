@@ -282,7 +282,7 @@ pub async fn open(
         Err(error) if !error.is_damage() => return Err(error).with_context(cannot),
         Err(error) => error,
     };
-    if can_replace().await {
+    if stays_replaceable(&can_replace).await {
         tracing::error!(
             %error,
             "the store is damaged; renaming it and rebuilding from the other brokers"
@@ -302,6 +302,16 @@ pub async fn open(
         );
     }
     Ok(Opened { store: Arc::new(store), rebuilt: false })
+}
+
+/// Asks twice. Another broker with a damaged store may have stopped at the same time, and counts as
+/// running until the others notice its silence.
+async fn stays_replaceable(can_replace: &CanReplace) -> bool {
+    if !can_replace().await {
+        return false;
+    }
+    tokio::time::sleep(Duration::from_millis(weir_core::node::status::SILENCE_MS + 500)).await;
+    can_replace().await
 }
 
 /// Returns a file without which no store opens, if it is missing: `CURRENT`, or the manifest that
@@ -358,6 +368,8 @@ pub async fn watch(store: Weak<RocksStore>, metrics: Arc<Metrics>, can_replace: 
             if !reported {
                 reported = true;
                 metrics.store_damaged(what);
+                // Two damaged brokers that stop together both have to keep their stores.
+                tokio::time::sleep(ASK_EVERY.mul_f64(fastrand::f64())).await;
             }
             if can_replace().await {
                 output::note(format_args!(

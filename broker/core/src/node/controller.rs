@@ -6,7 +6,7 @@ use crate::machine::metadata::command::{Command, CommandKind, Settled};
 use crate::machine::metadata::index::Metadata;
 use crate::machine::metadata::outages::Outages;
 use crate::machine::metadata::plan;
-use crate::machine::metadata::state::MetadataState;
+use crate::machine::metadata::state::{Assignment, MetadataState, ReplicaRecord};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -80,11 +80,54 @@ pub(super) fn is_complete_without(
     broker: BrokerId,
     runs: impl Fn(BrokerId) -> bool,
 ) -> bool {
-    meta.groups.values().filter(|a| !a.is_volatile && a.replica_on(broker).is_some()).all(
-        |assignment| {
-            let voters =
-                || assignment.replicas.iter().filter(|r| !r.learner).map(|r| BrokerId(r.broker));
-            voters().filter(|b| *b != broker && runs(*b)).count() > voters().count() / 2
-        },
-    )
+    let is_held = |group: &&Assignment| {
+        group.replicas.iter().chain(&group.leaving).any(|replica| replica.broker == broker.0)
+    };
+    let mut held = meta.groups.values().filter(|group| !group.is_volatile).filter(is_held);
+    held.all(|group| keeps_majority(group, |other| other != broker && runs(other)))
+}
+
+/// A group whose members change needs its former voters, too, because the new ones may be empty.
+fn keeps_majority(group: &Assignment, remains: impl Fn(BrokerId) -> bool) -> bool {
+    let can_vote = |replica: &ReplicaRecord| {
+        let broker = BrokerId(replica.broker);
+        let has_successor = group.replica_on(broker).is_some_and(|new| new.id != replica.id);
+        remains(broker) && !has_successor
+    };
+    let is_majority = |members: Vec<&ReplicaRecord>| {
+        let voters = || members.iter().filter(|member| !member.learner);
+        2 * voters().filter(|voter| can_vote(voter)).count() > voters().count()
+    };
+
+    let former = group.replicas.iter().chain(&group.leaving).filter(|r| !group.is_joining(r));
+    let knows_former = group.joining_from > 0;
+    is_majority(group.replicas.iter().collect()) && (!knows_former || is_majority(former.collect()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether broker 1 can be spared while all but broker 9 run. Replica `10 + n` joins on broker `n`.
+    fn spares(replicas: &[u64], leaving: &[u64]) -> bool {
+        let record = |id: &u64| ReplicaRecord { id: *id, broker: id % 10, learner: false };
+        let group = Assignment {
+            replicas: replicas.iter().map(record).collect(),
+            leaving: leaving.iter().map(record).collect(),
+            joining_from: 10,
+            ..Default::default()
+        };
+        let mut meta = MetadataState::default();
+        meta.groups.insert(1, group);
+        is_complete_without(&meta, BrokerId(1), |broker| broker.0 != 9)
+    }
+
+    #[test]
+    fn a_store_is_not_given_up_for_replicas_that_may_still_be_empty() {
+        assert!(spares(&[1, 2, 3], &[]) && spares(&[1, 2, 14], &[3]));
+        assert!(!spares(&[1, 2, 13], &[9]), "a lost disk is being rebuilt");
+        assert!(!spares(&[1, 2, 13], &[3]), "a damaged replica is being replaced");
+        assert!(!spares(&[12], &[1]), "the only replica is moving away");
+        assert!(!spares(&[1, 12, 13], &[]), "the only replica is being copied");
+    }
 }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Time after which a broker that has sent nothing counts as silent, ms.
-const SILENCE_MS: u64 = 2_000;
+pub const SILENCE_MS: u64 = 2_000;
 
 /// Status of a group, as its leader knows it.
 #[derive(Clone, Debug, Default, PartialEq)]

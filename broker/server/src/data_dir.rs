@@ -77,10 +77,18 @@ fn has_mode(path: &Path, bits: u32) -> bool {
 /// Creates a folder for data unless it exists. Only this user can enter it, or also the group if
 /// its parent has the setgid bit: the kubelet sets that on a volume whose owner is the `fsGroup`.
 pub fn create(folder: &Path) -> std::io::Result<()> {
+    let new = Vec::from_iter(folder.ancestors().take_while(|path| !path.exists()));
     let parent = folder.parent().unwrap_or(folder);
     std::fs::create_dir_all(parent)?;
     let mode = if has_mode(parent, SETGID) { 0o770 } else { 0o700 };
-    DirBuilder::new().recursive(true).mode(mode).create(folder)
+    DirBuilder::new().recursive(true).mode(mode).create(folder)?;
+    new.into_iter().try_for_each(sync_parent)
+}
+
+/// Makes the creation, renaming or deletion of a file survive a power loss.
+fn sync_parent(path: &Path) -> std::io::Result<()> {
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    std::fs::File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
 }
 
 /// Returns true if all users can enter the store of a data folder. That of a pod's volume does not
@@ -187,7 +195,7 @@ pub(crate) fn write_synced(path: &Path, text: &str) -> std::io::Result<()> {
     std::fs::write(&new, format!("{text}\n"))?;
     std::fs::File::open(&new)?.sync_all()?;
     std::fs::rename(&new, path)?;
-    std::fs::File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()
+    sync_parent(path)
 }
 
 /// Makes earlier versions refuse a folder, before it gets files that they cannot read.
@@ -264,6 +272,7 @@ pub async fn open(
     if let Some(why) = read(data, REMOVED).map_err(anyhow::Error::msg)? {
         retire(data, &why)?;
         std::fs::remove_file(data.join(REMOVED))?;
+        sync_parent(&data.join(REMOVED))?;
     }
     let open = |accepted| {
         let path = path.clone();
@@ -394,6 +403,7 @@ fn retire(data: &Path, why: &str) -> anyhow::Result<()> {
     let last = renamed_stores(data).last().map_or(0, |(number, _)| *number);
     let moved_to = data.join(format!("{RENAMED}{}", last.saturating_add(1)));
     std::fs::rename(&path, &moved_to)
+        .and_then(|()| sync_parent(&path))
         .with_context(|| format!("cannot rename {}", path.display()))?;
     tracing::warn!(to = %moved_to.display(), "store renamed; keep it while records are missing");
     Ok(())

@@ -51,7 +51,7 @@ groups:
           runbook_url: docs/runbook.md#weirclusternotready
       - alert: WeirReplicaDamaged
         # Damage that a start finds is counted before the first scrape, so it shows no increase.
-        expr: ((weir_damaged_replicas_total unless weir_damaged_replicas_total offset 1h) or increase(weir_damaged_replicas_total[1h])) > 0
+        expr: ((weir_damaged_replicas_total unless weir_damaged_replicas_total offset 1h) or increase(weir_damaged_replicas_total[1h]) or weir_store_damaged) > 0
         for: 0m
         labels:
           severity: warning

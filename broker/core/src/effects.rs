@@ -84,6 +84,8 @@ pub struct Pulse {
     /// Whether its syncs are an order of magnitude slower than the others'. It then transfers
     /// leadership.
     pub slow: bool,
+    /// Whether a table of its store is damaged. It then transfers leadership, too.
+    pub is_damaged: bool,
 }
 
 /// Asks which incarnation of the sender the receiver knows.

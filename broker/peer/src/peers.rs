@@ -407,8 +407,13 @@ mod tests {
 
     #[test]
     fn incarnation_messages_survive_encoding() {
-        let pulse =
-            Pulse { incarnation: Incarnation(1 << 32 | 7), log_ms: 5, sync_ms: 3, slow: true };
+        let pulse = Pulse {
+            incarnation: Incarnation(1 << 32 | 7),
+            log_ms: 5,
+            sync_ms: 3,
+            slow: true,
+            is_damaged: true,
+        };
         let query = IncarnationQuery { incarnation: Incarnation(9), nonce: 4 };
         let answer = IncarnationAnswer {
             nonce: 4,

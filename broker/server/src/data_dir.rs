@@ -17,7 +17,9 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
+use weir_core::ids::METADATA_GROUP;
 use weir_core::storage::StoreError;
+use weir_engine::Engine;
 use weir_engine::metrics::Metrics;
 use weir_engine::runtime::exit;
 use weir_store::rocks::RocksStore;
@@ -362,7 +364,8 @@ fn remedy(data: &Path) -> String {
 
 /// Monitors the store for damage. Once other brokers can replace it, the process exits, and the
 /// next start renames the store. Until then the broker serves what can be read.
-pub async fn watch(store: Weak<RocksStore>, metrics: Arc<Metrics>, can_replace: CanReplace) {
+pub async fn watch(store: Weak<RocksStore>, engine: Engine, can_replace: CanReplace) {
+    let metrics = &engine.metrics;
     let mut reported = false;
     while let Some(store) = store.upgrade() {
         let used = store.memory_used();
@@ -373,10 +376,15 @@ pub async fn watch(store: Weak<RocksStore>, metrics: Arc<Metrics>, can_replace: 
         metrics.store.live_bytes.set(statistics.live_bytes as i64);
         metrics.store.blob_bytes.set((store.blob_bytes() + store.payload_bytes().held) as i64);
         metrics.store.set_stalled(statistics.stalled.unwrap_or_default());
-        if let Some(what) = store.damage() {
+        let damage = store.damage().map(str::to_owned);
+        drop(store);
+
+        if let Some(what) = &damage {
             if !reported {
                 reported = true;
                 metrics.store_damaged(what);
+                engine.driver.report_damage(METADATA_GROUP, StoreError::Corrupt(what.clone()));
+
                 // Two damaged brokers that stop together both have to keep their stores.
                 tokio::time::sleep(ASK_EVERY.mul_f64(fastrand::f64())).await;
             }
@@ -388,7 +396,6 @@ pub async fn watch(store: Weak<RocksStore>, metrics: Arc<Metrics>, can_replace: 
                 exit::exit(EXIT_RESTART);
             }
         }
-        drop(store);
         tokio::time::sleep(ASK_EVERY).await;
     }
 }

@@ -238,7 +238,10 @@ impl RocksStore {
     }
 
     fn malformed_row(&self) -> StoreError {
-        let what = "a row about payload files has another checksum";
+        self.corrupt("a row about payload files has another checksum")
+    }
+
+    fn corrupt(&self, what: &str) -> StoreError {
         self.note_damage(what);
         StoreError::Corrupt(what.to_owned())
     }

@@ -1257,6 +1257,9 @@ pub struct GetMetadataResponse {
     /// Ids of running brokers whose disks are too full for new records.
     #[prost(uint64, repeated, tag = "13")]
     pub full_brokers: ::prost::alloc::vec::Vec<u64>,
+    /// Ids of running brokers whose stores are damaged, and cannot be rebuilt from the others yet.
+    #[prost(uint64, repeated, tag = "14")]
+    pub damaged_brokers: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Broker {
@@ -2332,6 +2335,9 @@ pub struct BrokerPulse {
     /// True if its syncs are an order of magnitude slower than those of the other brokers.
     #[prost(bool, tag = "4")]
     pub slow: bool,
+    /// True if a table of its store is damaged.
+    #[prost(bool, tag = "5")]
+    pub is_damaged: bool,
 }
 /// Asks for the newest incarnation of the sender that the receiver knows. A broker uses the answers
 /// to detect that its volume was rolled back, and never uses the data of such a volume.

@@ -110,6 +110,14 @@ impl World {
         self.pump(at);
     }
 
+    /// Reports damage that concerns the whole store of a broker, until it restarts.
+    pub fn report_damaged_table(&mut self, at: BrokerId) {
+        let group = self.group();
+        let error = StoreError::Corrupt("block checksum mismatch".to_owned());
+        self.node(at).expect("it runs").found_damage(group, error);
+        self.pump(at);
+    }
+
     /// Tells a broker that the replica of the first partition on another one is damaged.
     pub fn announce_damage(&mut self, at: BrokerId, to: BrokerId) {
         let damaged = DamagedReplica { group: self.group(), replica: self.stored(at).replica };

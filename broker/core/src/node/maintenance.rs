@@ -87,6 +87,7 @@ impl Node {
             log_ms: self.now.log_ms,
             sync_ms: self.syncs.median_ms(self.now.mono_ms).map_or(0, |ms| ms.max(1)),
             slow: self.syncs.is_slow(),
+            is_damaged: self.has_damaged_store(self.broker),
         }
     }
 
@@ -208,9 +209,9 @@ impl Node {
     }
 
     /// Returns true if this broker should lead only groups that no other broker can lead: its disk
-    /// is slow or its clock is wrong.
+    /// is slow, its clock is wrong, or its store is damaged.
     pub(super) fn holds_back(&self) -> bool {
-        self.syncs.is_slow() || self.clocks.is_skewed()
+        self.syncs.is_slow() || self.clocks.is_skewed() || self.has_damaged_store(self.broker)
     }
 
     /// Returns true if leadership must not be transferred to a broker.
@@ -220,7 +221,7 @@ impl Node {
         } else {
             self.syncs.is_slow_at(broker) || self.clocks.is_skewed_at(broker)
         };
-        is_unfit || self.disk.is_low_at(broker)
+        is_unfit || self.disk.is_low_at(broker) || self.has_damaged_store(broker)
     }
 
     /// Checks the groups that this broker leads: those that are awake, those whose metadata has

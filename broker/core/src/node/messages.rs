@@ -57,6 +57,7 @@ impl Node {
         self.take_incarnation(from, pulse.incarnation);
         self.compare_clocks(from, pulse.log_ms);
         self.syncs.report(from, pulse.sync_ms, pulse.slow, self.now.mono_ms);
+        self.set_store_damage(from, pulse.is_damaged);
     }
 
     fn take_incarnation(&mut self, from: BrokerId, incarnation: Incarnation) {

@@ -1,4 +1,4 @@
-//! Observes which brokers are silent or have a full disk.
+//! Observes which brokers are silent, or have a full disk or a damaged store.
 
 use crate::ids::BrokerId;
 use crate::machine::metadata::outages::{Outage, Outages};
@@ -13,7 +13,8 @@ impl Node {
             let since = *self.known_since.entry(id).or_insert(self.ticks);
             let silence = self.liveness.silence(id, self.ticks).min(self.ticks - since);
             let outage = if id == self.broker || silence < self.limits.gone_ticks {
-                self.disk.is_low_at(id).then_some(Outage::DiskFull)
+                let damaged = self.has_damaged_store(id).then_some(Outage::StoreDamaged);
+                self.disk.is_low_at(id).then_some(Outage::DiskFull).or(damaged)
             } else if silence < self.limits.absent_ticks {
                 Some(Outage::Silent)
             } else {

@@ -35,6 +35,11 @@ impl Node {
         if !error.is_damage() {
             return self.report(id, Damage::ReadFailed(error));
         }
+        if matches!(error, StoreError::Corrupt(_)) {
+            self.set_store_damage(self.broker, true);
+            return self.report(id, Damage::KeptInService(error));
+        }
+
         // Memory has no damage: its records were removed during the read.
         let is_open = self.groups.get(&id).is_some_and(|group| !group.is_volatile);
         if !is_open && !self.repairs.to_open.contains_key(&id) {
@@ -51,6 +56,15 @@ impl Node {
             StoreError::Inconsistent { .. } => self.request_successor(id, error),
             _ => self.report(id, Damage::KeptInService(error)),
         }
+    }
+
+    pub(super) fn set_store_damage(&mut self, at: BrokerId, is_damaged: bool) {
+        let damaged = &mut self.repairs.damaged_stores;
+        self.recheck_all |= if is_damaged { damaged.insert(at) } else { damaged.remove(&at) };
+    }
+
+    pub(super) fn has_damaged_store(&self, at: BrokerId) -> bool {
+        self.repairs.damaged_stores.contains(&at)
     }
 
     /// Makes the leader here read its whole log, once in each term and `epoch` of the assignment.

@@ -8,7 +8,7 @@ use crate::repair::choice::Wanted;
 use crate::repair::worklist::Worklist;
 use crate::replica::Replica;
 use crate::storage::{StoreError, StoredGroup};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
 /// The repairs of all replicas.
@@ -25,6 +25,8 @@ pub(super) struct Repairs {
     pub(super) to_replace: BTreeMap<RaftGroupId, ReplicaId>,
     /// The term and the epoch of the assignment for which a leader has begun to read its whole log.
     pub(super) verified: BTreeMap<RaftGroupId, (u64, u64)>,
+    /// The brokers, including this one, that have a damaged table. No entry's repair helps those.
+    pub(super) damaged_stores: BTreeSet<BrokerId>,
     /// Bytes that checks may read and repairs may write.
     pub(super) budget: Bucket,
     /// Rounds with a repaired entry that may not be synced yet, and the size of that entry.
@@ -47,6 +49,7 @@ impl Repairs {
             to_open: BTreeMap::new(),
             to_replace: BTreeMap::new(),
             verified: BTreeMap::new(),
+            damaged_stores: BTreeSet::new(),
             budget: Bucket::new(rate, rate * 2 * limits.tick_ms / 1_000, now_ms),
             unsynced: VecDeque::new(),
             lending: 0,

@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{self, Unbounded};
 use std::sync::Arc;
 use weir_core::machine::metadata::index::Metadata;
+use weir_core::machine::metadata::outages::Outage;
 use weir_security::{Action, Origin, Resource, Session};
 
 /// Time after which a broker that has sent nothing counts as stopped, in ms.
@@ -122,7 +123,12 @@ impl ClusterView<'_> {
 
     /// Running brokers whose disks are too full for batches.
     pub fn full_brokers(&self) -> Vec<BrokerId> {
-        self.engine.view.outages().full_disks().collect()
+        self.engine.view.outages().brokers_with(Outage::DiskFull).collect()
+    }
+
+    /// Running brokers whose stores are damaged.
+    pub fn damaged_brokers(&self) -> Vec<BrokerId> {
+        self.engine.view.outages().brokers_with(Outage::StoreDamaged).collect()
     }
 
     /// Leader of a Raft group, if it is known.

@@ -255,7 +255,7 @@ impl Metrics {
             "this broker's store is damaged, and other brokers cannot replace it now: it serves \
              what can be read and compacts nothing"
         );
-        self.damage.with_label_values(&["kept_in_service"]).inc();
+        self.store.is_damaged.set(1);
     }
 
     /// Counts a damaged store that was renamed and is rebuilt from the other brokers.

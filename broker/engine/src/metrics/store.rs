@@ -26,6 +26,8 @@ table! {
         pub(crate) repaired_bytes: IntCounter = "weir_repaired_bytes_total",
         /// Damaged entries that could not be repaired so far
         pub(crate) unrepaired_entries: IntGauge = "weir_unrepaired_entries",
+        /// 1 while a table of the store is damaged, and the other brokers cannot replace it
+        pub(crate) is_damaged: IntGauge = "weir_store_damaged",
         /// Bytes of entries that the scrub has read
         pub scrubbed_bytes: IntCounter = "weir_scrubbed_bytes_total",
         /// Time for which the broker has run since the beginning of its last complete scrub

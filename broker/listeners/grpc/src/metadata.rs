@@ -207,6 +207,7 @@ impl Metadata for GrpcContext {
             feature_level: cluster.feature_level(),
             namespace: session.namespace.to_string(),
             rolled_back_brokers: cluster.rolled_back().iter().map(|b| b.0).collect(),
+            damaged_brokers: cluster.damaged_brokers().iter().map(|b| b.0).collect(),
             full_brokers: cluster.full_brokers().iter().map(|b| b.0).collect(),
             ..Default::default()
         };

@@ -7,13 +7,13 @@ use weir_core::machine::channel::ChannelMessage;
 use weir_core::repair::message::RepairMessage;
 
 pub(super) fn pulse_to_wire(pulse: Pulse) -> v1::BrokerPulse {
-    let Pulse { incarnation, log_ms, sync_ms, slow } = pulse;
-    v1::BrokerPulse { incarnation: incarnation.0, log_ms, sync_ms, slow }
+    let Pulse { incarnation, log_ms, sync_ms, slow, is_damaged } = pulse;
+    v1::BrokerPulse { incarnation: incarnation.0, log_ms, sync_ms, slow, is_damaged }
 }
 
 pub(super) fn pulse_from_wire(pulse: v1::BrokerPulse) -> Pulse {
-    let v1::BrokerPulse { incarnation, log_ms, sync_ms, slow } = pulse;
-    Pulse { incarnation: Incarnation(incarnation), log_ms, sync_ms, slow }
+    let v1::BrokerPulse { incarnation, log_ms, sync_ms, slow, is_damaged } = pulse;
+    Pulse { incarnation: Incarnation(incarnation), log_ms, sync_ms, slow, is_damaged }
 }
 
 pub(super) fn direct_to_wire(message: PeerMessage) -> v1::PeerFrame {

@@ -21,7 +21,7 @@ impl RocksStore {
         rows.seek(offsets::key(group.0, offset));
         let mut times = Vec::new();
         while let Some((key, value)) = rows.item().filter(|_| times.len() < count) {
-            let malformed = || StoreError::Corrupt("a row of offsets is malformed".to_owned());
+            let malformed = || self.corrupt("a row of offsets is malformed");
             let OffsetRow { last_offset, index, .. } =
                 OffsetRow::decode(key, value).ok_or_else(malformed)?;
             let max_timestamp_ms = match offsets::max_timestamp_ms(value) {

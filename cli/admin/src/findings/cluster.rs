@@ -77,6 +77,12 @@ fn of_broker(survey: &Survey, broker: &v1::Broker, has_stopped: bool) -> Option<
             "its disk is full, so it takes no new records",
             "enlarge the volume, or delete records with `weir topic trim` or `weir topic delete`",
         ),
+        _ if survey.metadata.damaged_brokers.contains(id) => found(
+            Severity::Critical,
+            "StoreDamaged",
+            "its store is damaged, and some partition has no majority without it",
+            "bring the missing brokers back, and give topics with one replica three; it is then rebuilt",
+        ),
         ("draining", None) => found(
             Severity::Note,
             "BrokerDraining",

@@ -384,3 +384,18 @@ fn a_start_after_an_orderly_stop_does_not_need_the_last_entry() {
     node.settle();
     assert!(node.replica().serves());
 }
+
+#[test]
+fn a_broker_with_a_damaged_table_gives_leadership_away_and_does_not_get_it_back() {
+    for seed in 0..5 {
+        let mut world = healthy(seed, 3_000);
+        let [leader, ..] = roles(&world);
+        world.report_damaged_table(leader);
+        world.run(3_000, Faults::None);
+        let after = world.leaders();
+        assert_ne!(roles(&world)[0], leader, "seed {seed}");
+
+        world.run(20_000, Faults::None);
+        assert_eq!(world.leaders(), after, "seed {seed}");
+    }
+}

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 /// What is wrong with a broker, from the mildest to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outage {
+    /// It runs, but a table of its store is damaged.
+    StoreDamaged,
     /// It runs, but its disk is too full for batches.
     DiskFull,
     /// It has sent nothing for a moment, and may be restarting.
@@ -34,8 +36,8 @@ impl Outages {
         self.0.contains_key(&BrokerId(broker))
     }
 
-    /// Returns the running brokers whose disks are full.
-    pub fn full_disks(&self) -> impl Iterator<Item = BrokerId> {
-        self.0.iter().filter(|(_, outage)| **outage == Outage::DiskFull).map(|(id, _)| *id)
+    /// Returns the brokers that have this outage, and no worse one.
+    pub fn brokers_with(&self, wanted: Outage) -> impl Iterator<Item = BrokerId> {
+        self.0.iter().filter(move |(_, outage)| **outage == wanted).map(|(id, _)| *id)
     }
 }

@@ -38,6 +38,8 @@ pub struct LeaderAnnouncement {
     pub term: u64,
     /// Epoch of the assignment whose membership was just reached.
     pub settled_epoch: Option<u64>,
+    /// Whether the leader cannot read or repair a part of its log, so that a move waits.
+    pub is_blocked: bool,
 }
 
 /// Reports a replica of the sender whose data is damaged. The metadata leader replaces it.

@@ -437,7 +437,8 @@ mod tests {
     #[test]
     fn a_leader_and_a_damaged_replica_are_different_messages_of_one_frame() {
         let group = RaftGroupId(7);
-        let leader = LeaderAnnouncement { group, term: 3, settled_epoch: Some(2) };
+        let leader =
+            LeaderAnnouncement { group, term: 3, settled_epoch: Some(2), is_blocked: true };
         let damaged = DamagedReplica { group, replica: ReplicaId(9) };
         let leaders = vec![leader_to_wire(&leader)];
         let frame = v1::PeerFrame {

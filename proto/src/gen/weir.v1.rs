@@ -2415,6 +2415,9 @@ pub struct LeaderAnnouncement {
     /// Epoch of the latest replica assignment that the group has completed.
     #[prost(uint64, optional, tag = "3")]
     pub settled_epoch: ::core::option::Option<u64>,
+    /// True if the leader cannot read or repair a part of its log, so that a move of the group waits.
+    #[prost(bool, tag = "4")]
+    pub is_blocked: bool,
 }
 /// Reports a replica that has lost its data and must be replaced.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

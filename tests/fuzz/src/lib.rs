@@ -228,7 +228,7 @@ pub fn entry(data: &[u8]) {
             [1, 2, 3].map(|id| Broker { id, name: format!("weir-{id}"), ..Default::default() });
         let mut meta = MetadataState::form("cluster", &brokers);
         let _ = meta.apply(&command);
-        plan(&meta, &Default::default());
+        plan(&meta, &Default::default(), &Default::default());
     }
 }
 

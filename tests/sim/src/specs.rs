@@ -35,7 +35,7 @@ pub fn run(topic: &TopicSpec, subscription: &SubscriptionSpec) {
     meta.apply(&single::topic("default/t", 1, topic.clone())).expect("one partition was placed");
     retain(&meta, topic);
     meta.apply(&single::subscription(subscription.clone())).expect("its topic exists");
-    plan::plan(&meta, &Default::default());
+    plan::plan(&meta, &Default::default(), &Default::default());
     retain(&meta, topic);
     deliver(subscription);
     limit(subscription);

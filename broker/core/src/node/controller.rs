@@ -18,6 +18,8 @@ pub(super) struct Controller {
     settled: BTreeMap<RaftGroupId, u64>,
     /// Damaged replicas that the metadata still assigns.
     damaged: BTreeSet<(RaftGroupId, ReplicaId)>,
+    /// Groups whose moves wait for a repair.
+    blocked: BTreeSet<u64>,
     /// The metadata for which the plan was empty.
     planned: Option<Arc<Metadata>>,
 }
@@ -33,6 +35,15 @@ impl Controller {
         self.damaged.insert((group, replica));
     }
 
+    /// Records whether the moves of a group wait for a repair.
+    pub(super) fn set_blocked(&mut self, RaftGroupId(group): RaftGroupId, is_blocked: bool) {
+        let has_changed =
+            if is_blocked { self.blocked.insert(group) } else { self.blocked.remove(&group) };
+        if has_changed {
+            self.plan_again();
+        }
+    }
+
     /// The outages have changed, so an empty plan may not be empty any more.
     pub(super) fn plan_again(&mut self) {
         self.planned = None;
@@ -41,6 +52,7 @@ impl Controller {
     /// Forgets reports that new metadata contains.
     pub(super) fn forget_recorded(&mut self, meta: &MetadataState) {
         self.settled.retain(|g, _| meta.assignment(*g).is_some_and(|a| !a.is_settled()));
+        self.blocked.retain(|group| meta.groups.contains_key(group));
         self.damaged.retain(|(g, replica)| {
             meta.assignment(*g).is_some_and(|a| a.replicas.iter().any(|r| r.id == replica.0))
         });
@@ -67,7 +79,7 @@ impl Controller {
         if !reported.is_empty() || is_planned {
             return reported;
         }
-        let planned = plan::plan(meta, outages);
+        let planned = plan::plan(meta, outages, &self.blocked);
         self.planned = planned.is_empty().then(|| meta.clone());
         planned
     }

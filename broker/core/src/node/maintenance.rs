@@ -117,12 +117,17 @@ impl Node {
 
     /// Announces all groups led here, and forgets leaders that are no longer announced.
     fn announce_all(&mut self) {
-        let led = self.groups.values().filter(|g| g.is_leader());
-        self.out.announce.extend(led.map(|g| LeaderAnnouncement {
-            group: g.id(),
-            term: g.term(),
-            settled_epoch: None,
-        }));
+        for leader in self.groups.values().filter(|g| g.is_leader()) {
+            let is_blocked = self.has_lasting_damage(leader.id());
+            self.controller.set_blocked(leader.id(), is_blocked);
+            self.out.announce.push(LeaderAnnouncement {
+                group: leader.id(),
+                term: leader.term(),
+                settled_epoch: None,
+                is_blocked,
+            });
+        }
+
         self.out.disk_full = Some(self.disk.is_low());
         let tick = self.ticks;
         let outdated = self.liveness.forget_leaders(|l| tick - l.tick > UNNAMED_TICKS);
@@ -285,6 +290,7 @@ impl Node {
                 group: id,
                 term,
                 settled_epoch: Some(epoch),
+                is_blocked: false,
             });
         }
         let is_preferred = assignment.replicas.first().is_some_and(|r| r.broker == self.broker.0);

@@ -119,7 +119,8 @@ impl Node {
     }
 
     fn leader_announced(&mut self, from: BrokerId, announcement: &LeaderAnnouncement) {
-        let LeaderAnnouncement { group: id, term, settled_epoch } = *announcement;
+        let LeaderAnnouncement { group: id, term, settled_epoch, is_blocked } = *announcement;
+        self.controller.set_blocked(id, is_blocked);
         let tick = self.ticks;
         if self.groups.get_mut(&id).is_some_and(|g| !g.still_led(from, term, tick)) {
             self.wake(id);

@@ -67,6 +67,13 @@ impl Node {
         self.repairs.damaged_stores.contains(&at)
     }
 
+    /// Returns true if the log of a replica cannot be copied completely.
+    pub(super) fn has_lasting_damage(&self, id: RaftGroupId) -> bool {
+        let has_failed_reads = || self.reported_damage.iter().any(|(group, _)| *group == id);
+        self.repairs.worklists.get(&id).is_some_and(|list| list.has_lasting_failure)
+            || self.has_damaged_store(self.broker) && has_failed_reads()
+    }
+
     /// Makes the leader here read its whole log, once in each term and `epoch` of the assignment.
     pub(super) fn verify_log(&mut self, id: RaftGroupId, epoch: u64) {
         let Some(leader) = self.groups.get(&id) else { return };

@@ -77,7 +77,12 @@ impl Replica {
             self.lead = Some(self.build_leader_state(term)?);
             self.leader_since_ms = 0;
             // Brokers without a replica of the group direct clients to the announced leader.
-            out.announce.push(LeaderAnnouncement { group: self.id, term, settled_epoch: None });
+            out.announce.push(LeaderAnnouncement {
+                group: self.id,
+                term,
+                settled_epoch: None,
+                is_blocked: false,
+            });
             out.leaders.push(self.id);
         }
         let serves = self.serves();

@@ -70,8 +70,8 @@ pub(super) fn answer_from_wire(a: v1::IncarnationAnswer) -> IncarnationAnswer {
 }
 
 pub(super) fn leader_to_wire(announcement: &LeaderAnnouncement) -> v1::LeaderAnnouncement {
-    let LeaderAnnouncement { group, term, settled_epoch } = *announcement;
-    v1::LeaderAnnouncement { group: group.0, term, settled_epoch }
+    let LeaderAnnouncement { group, term, settled_epoch, is_blocked } = *announcement;
+    v1::LeaderAnnouncement { group: group.0, term, settled_epoch, is_blocked }
 }
 
 pub(super) fn damaged_to_wire(damaged: &DamagedReplica) -> v1::DamagedReplica {
@@ -103,6 +103,7 @@ pub fn from_frame(frame: v1::PeerFrame) -> Vec<PeerMessage> {
             group: RaftGroupId(l.group),
             term: l.term,
             settled_epoch: l.settled_epoch,
+            is_blocked: l.is_blocked,
         };
         out.push(PeerMessage::Leaders(frame.leaders.iter().map(announcement).collect()));
     }

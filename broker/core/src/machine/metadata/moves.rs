@@ -9,17 +9,23 @@ use super::placement::{Candidate, REPLICAS_MAX, candidates, in_rack_of, next_bro
 use super::state::{Assignment, MetadataState, Phase, ReplicaRecord};
 use crate::ids::BrokerId;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Limit of the groups that change their replicas at one time, which protects live traffic.
 pub(super) const MOVES_MAX: usize = 4;
 
 /// Returns the moves to begin now. Balancing waits for the other moves, and also for
-/// `may_balance`.
-pub(super) fn plan(meta: &MetadataState, outages: &Outages, may_balance: bool) -> Vec<Command> {
+/// `may_balance`. A `blocked` group waits for a repair, and does not keep others from moving.
+pub(super) fn plan(
+    meta: &MetadataState,
+    outages: &Outages,
+    blocked: &BTreeSet<u64>,
+    may_balance: bool,
+) -> Vec<Command> {
     let brokers = outages.mark(candidates(meta));
     let mut planner = Planner { meta, outages, brokers, moving: 0, planned: BTreeMap::new() };
-    planner.moving = stored_groups(meta).filter(|(_, group)| planner.is_moving(group)).count();
+    let unblocked = stored_groups(meta).filter(|(id, _)| !blocked.contains(id));
+    planner.moving = unblocked.filter(|(_, group)| planner.is_moving(group)).count();
 
     planner.complete_groups();
     planner.spread_over_racks();

@@ -6,6 +6,7 @@ use super::outages::Outages;
 use super::state::{Assignment, MetadataState, Phase};
 use super::{moves, voters};
 use crate::ids::{BrokerId, RaftGroupId, ReplicaId};
+use std::collections::BTreeSet;
 
 /// Replaces a damaged replica by a new one on the same broker. Returns `None` if the replica is not
 /// assigned to the group any more, or is its only one.
@@ -33,11 +34,11 @@ pub fn replace_replica(
     Some(CommandKind::Reassign(change))
 }
 
-/// Commands to propose now.
-pub fn plan(meta: &MetadataState, outages: &Outages) -> Vec<Command> {
+/// Commands to propose now. The moves of the `blocked` groups wait for a repair.
+pub fn plan(meta: &MetadataState, outages: &Outages, blocked: &BTreeSet<u64>) -> Vec<Command> {
     let mut commands = Vec::from_iter(voters::plan(meta, outages));
     let may_balance = commands.is_empty();
-    commands.extend(moves::plan(meta, outages, may_balance));
+    commands.extend(moves::plan(meta, outages, blocked, may_balance));
     commands.extend(plan_removals(meta));
     commands
 }
@@ -91,7 +92,7 @@ mod tests {
     use crate::machine::metadata::voters::holds_partitions;
 
     fn plan(state: &MetadataState) -> Vec<Command> {
-        super::plan(state, &Outages::default())
+        super::plan(state, &Outages::default(), &BTreeSet::new())
     }
 
     fn cluster(brokers: u64, partitions: u32) -> MetadataState {

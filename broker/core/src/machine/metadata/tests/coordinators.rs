@@ -21,7 +21,7 @@ fn with_coordinators(brokers: u64) -> MetadataState {
 
 /// Carries out the plan, and returns the numbers of replicas that the coordinators then have.
 fn settle(state: &mut MetadataState) -> BTreeSet<usize> {
-    while let Some(command) = plan(state, &Default::default()).first() {
+    while let Some(command) = plan(state, &Default::default(), &Default::default()).first() {
         state.apply(command).unwrap();
         for (group, assignment) in state.groups.clone() {
             apply(state, CommandKind::Settled(Settled { group, epoch: assignment.epoch })).unwrap();

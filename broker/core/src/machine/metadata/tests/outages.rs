@@ -47,7 +47,7 @@ impl Cluster {
 
     /// Returns the number of the planned commands.
     fn begin_changes(&mut self) -> usize {
-        let commands = plan(&self.state, &self.outages);
+        let commands = plan(&self.state, &self.outages, &Default::default());
         for command in &commands {
             self.state.apply(command).unwrap();
         }
@@ -260,6 +260,18 @@ fn moves_to_a_silent_broker_block_no_others_and_later_get_another_target() {
         assert_eq!((cluster.replicas_on(target), waiting(&cluster)), (0, 0), "{outage:?}");
         assert!(!cluster.state.brokers.contains_key(&1), "{outage:?}");
     }
+}
+
+#[test]
+fn moves_that_wait_for_a_repair_block_no_others() {
+    let mut cluster = Cluster::new("    ");
+    cluster.apply_topic("t", 40, 1);
+    apply(&mut cluster.state, phase(1, Phase::Draining)).unwrap();
+    assert_eq!([cluster.begin_changes(), cluster.begin_changes()], [MOVES_MAX, 0]);
+
+    let moving = cluster.state.groups.iter().filter(|(_, group)| !group.is_settled());
+    let blocked = moving.map(|(id, _)| *id).collect();
+    assert_eq!(plan(&cluster.state, &cluster.outages, &blocked).len(), MOVES_MAX);
 }
 
 #[test]

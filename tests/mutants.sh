@@ -401,6 +401,7 @@ mutate "repair: a pass continues with a copy that it has not cleaned" compaction
 mutate "repair: empty replicas stand in for a damaged store" core/node::controller $core/node/controller.rs 'group.joining_from > 0;' 'false;'
 mutate "repair: a damaged store keeps leading" scenarios/a_broker_with_a_damaged_table $core/node/repair.rs 'self.set_store_damage(self.broker, true);' ''
 mutate "repair: blocked moves hold up the others" core/metadata:: $moves '!blocked.contains(id)' '!blocked.contains(id) || true'
+mutate "a move never returns to its source" core/metadata:: $moves 'group.replicas.len() >= 3 &&' 'false &&'
 mutate "repair: one request for a successor displaces another" scenarios/every_replica_of_a $core/node/controller.rs 'self.damaged.insert(' 'self.damaged.retain(|other| other.0 != group); self.damaged.insert('
 mutate "store: a start overlooks a short file" store/a_start_names $store/rocks/collect.rs 'place.position + place.record_bytes() >' 'place.position >'
 mutate "store: a sweep releases a record that the log uses" store/the_same_rounds $store/rocks/collect.rs 'Ok(Some(_)) | Err(StoreError::Damaged { .. }) => {}' 'Ok(Some(_)) | Err(StoreError::Damaged { .. }) => stale.push(*reference),'

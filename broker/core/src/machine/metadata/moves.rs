@@ -177,14 +177,20 @@ impl Planner<'_> {
     }
 
     /// Chooses the broker for a further replica. A broker that the group is leaving would have to
-    /// give up its present replica for the new one, so it replaces only a lost broker.
+    /// give up its present replica for the new one, so it replaces only a target that will not
+    /// return: a lost one, or one that is given up and drained. An only replica cannot make way.
     fn target(&self, group: &Assignment, members: &[BrokerId]) -> Option<BrokerId> {
         let is_leaving = |b: &Candidate| group.leaving.iter().any(|r| r.broker == b.id.0);
         let best = |accepts_leaving: bool| {
             let is_allowed = |b: &Candidate| !b.is_avoided && (accepts_leaving || !is_leaving(b));
             next_broker(&self.brokers, members, is_allowed)
         };
-        best(false).or_else(|| best(waits_for_the_lost(self.meta, group)))
+
+        let is_withdrawn = |target: &ReplicaRecord| {
+            self.is_given_up(group, target) && self.brokers.iter().all(|b| b.id.0 != target.broker)
+        };
+        let may_return = group.replicas.len() >= 3 && group.replicas.iter().any(is_withdrawn);
+        best(false).or_else(|| best(may_return || waits_for_the_lost(self.meta, group)))
     }
 
     /// Of some members, chooses the one to remove: a silent one, then one of the fullest rack,

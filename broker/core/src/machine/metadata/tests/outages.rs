@@ -275,6 +275,25 @@ fn moves_that_wait_for_a_repair_block_no_others() {
 }
 
 #[test]
+fn the_drain_of_an_absent_target_returns_the_move_to_its_source() {
+    let mut cluster = Cluster::new("   ");
+    cluster.apply_topic("t", 4, 3);
+    let target = cluster.add_broker("");
+    while cluster.replicas_on(target) == 0 {
+        cluster.settle();
+        assert!(cluster.begin_changes() > 0);
+    }
+
+    cluster.set_outage(target, Outage::Absent);
+    cluster.run();
+    assert_eq!(cluster.replicas_on(target), 1, "the source keeps its copy meanwhile");
+
+    apply(&mut cluster.state, phase(target, Phase::Draining)).unwrap();
+    cluster.run();
+    assert!(!cluster.state.brokers.contains_key(&target));
+}
+
+#[test]
 fn no_move_begins_for_a_partition_without_a_majority() {
     let mut cluster = Cluster::new("    ");
     cluster.apply_topic("t", 40, 1);

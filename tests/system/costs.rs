@@ -17,19 +17,14 @@ fn produce(cluster: &Cluster, topic: &str, records: u32, bytes: u32) -> f64 {
 #[ignore = "writes gigabytes: make costs"]
 async fn a_start_after_a_kill_with_two_thousand_written_partitions_keeps_its_memory_limit() {
     let (cluster, client) = launch(Cluster::builder().env("WEIR_MEMORY_LIMIT", "512Mi"));
-    let topics = Vec::from_iter((0..20).map(|number| format!("t{number}")));
-    for topic in &topics {
-        make_topic(&client, topic, 100, 1).await;
-        produce(&cluster, topic, 100 * 1_000, 1_024); // 1,000 records to each partition in turn
-    }
+    make_topic(&client, "t", 2_000, 1).await;
+    produce(&cluster, "t", 2_000 * 1_000, 1_024); // 1,000 records to each partition in turn
 
     let down = cluster.kill_all();
     let begun = Instant::now();
     let (cluster, client) = launch(down);
-    for topic in &topics {
-        in_sync(&client, topic, 1).await;
-    }
-    let partitions = client.describe(&topics).await.unwrap();
+    in_sync(&client, "t", 1).await;
+    let partitions = client.describe(&["t".to_owned()]).await.unwrap();
     assert_eq!(partitions.iter().filter(|p| p.high_watermark > 0).count(), 2_000);
 
     let peak = cluster.serve().peak_mib();

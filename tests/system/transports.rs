@@ -108,3 +108,17 @@ async fn https_speaks_tls_and_trusts_what_the_system_trusts() {
     let others = list(&folder.path().join("none.pem")).await.unwrap();
     assert!(!others.status.success(), "an unknown authority was trusted: {others:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_publishes_to_more_partitions_than_a_connection_has_streams() {
+    let (cluster, client) = crate::cluster::launch(Cluster::builder());
+    crate::cluster::make_topic(&client, "t", 1_100, 1).await;
+    // 1,000 records to each partition in turn
+    crate::cluster::weir(
+        &cluster,
+        &["bench", "produce", "--topic=t", "--records=1100000", "--size=16"],
+    );
+
+    let partitions = client.describe(&["t".to_owned()]).await.unwrap();
+    assert_eq!(partitions.iter().filter(|partition| partition.high_watermark > 0).count(), 1_100);
+}

@@ -8,6 +8,7 @@ use crate::error::Error;
 use crate::keyring::{Keyring, Keys};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
+use http_body_util::BodyExt as _;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::sync::{Arc, Once, Weak};
@@ -22,6 +23,11 @@ use tonic::{Code, Status};
 use tower::ServiceExt as _;
 use weir_proto::v1;
 
+/// Open calls of a connection from which another one is used. A broker allows 1,024, and each
+/// partition needs a stream.
+const CALLS_MAX: usize = 1_000;
+/// Limit of the connections to one broker. Further calls wait.
+const CONNECTIONS_MAX: usize = 64;
 /// Number of sessions from which all are renewed, to learn which of them have ended.
 const SESSIONS_MAX: usize = 512;
 /// Time within which a broker must answer a renewal.
@@ -47,9 +53,10 @@ pub(super) struct Link {
 
 #[derive(Default)]
 struct State {
-    /// The keys to which the channel and the login belong.
+    /// The keys to which the channels and the login belong.
     keys: Arc<Keys>,
-    channel: Option<Channel>,
+    /// Each open call holds a reference to its channel.
+    channels: Vec<Arc<Channel>>,
     login: Option<Login>,
     /// Ids of the sessions that may have open streams, with the generation of their credential.
     sessions: HashMap<String, u64>,
@@ -106,6 +113,18 @@ impl Link {
         self.endpoint.connect_with_connector_lazy(self.reach.connector())
     }
 
+    fn least_used(&self, channels: &mut Vec<Arc<Channel>>) -> Arc<Channel> {
+        let are_full = channels.iter().all(|channel| Arc::strong_count(channel) > CALLS_MAX);
+        if are_full && channels.len() < CONNECTIONS_MAX {
+            channels.push(Arc::new(self.connect()));
+        }
+        channels
+            .iter()
+            .min_by_key(|channel| Arc::strong_count(channel))
+            .expect("there is one")
+            .clone()
+    }
+
     /// Logs the first time that another broker has served a call in place of this link.
     pub(super) fn report_detour(&self) {
         self.detour_reported.call_once(|| {
@@ -115,23 +134,27 @@ impl Link {
     }
 
     /// Returns the current keys, with the channel and the login that belong to them.
-    fn current(&self) -> (Arc<Keys>, Channel, Option<Login>) {
+    fn current(&self) -> (Arc<Keys>, Arc<Channel>, Option<Login>) {
         let mut state = self.state();
         let keys = self.keyring.keys();
         if keys.generation != state.keys.generation {
             state.login = None;
             if keys.identity != state.keys.identity {
                 // A new certificate needs a new connection. Open streams keep the old one.
-                state.channel = None;
+                state.channels.clear();
             }
         }
         state.keys = keys.clone();
-        let channel = state.channel.get_or_insert_with(|| self.connect()).clone();
+        let channel = self.least_used(&mut state.channels);
         if let (None, Some((basic, Credential::Password { user, password }))) =
             (&state.login, &keys.credential)
         {
-            let login =
-                login::log_in(channel.clone(), user.clone(), password.clone(), basic.clone());
+            let login = login::log_in(
+                Channel::clone(&channel),
+                user.clone(),
+                password.clone(),
+                basic.clone(),
+            );
             // A task completes the exchange even if this call is cancelled.
             let ended = |_| Err(Status::cancelled("the runtime has ended"));
             let task = tokio::spawn(login).map(move |done| done.unwrap_or_else(ended));
@@ -175,7 +198,7 @@ impl Link {
     async fn send(
         &self,
         keys: &Keys,
-        channel: Channel,
+        channel: Arc<Channel>,
         login: Option<Login>,
         mut request: Request<Body>,
     ) -> Result<Response<Body>, Status> {
@@ -184,7 +207,8 @@ impl Link {
         } else if let Some((header, _)) = &keys.credential {
             request.headers_mut().insert(AUTHORIZATION, header.clone());
         }
-        let response = channel.oneshot(request).await.map_err(|e| Status::from_error(e.into()))?;
+        let response = Channel::clone(&channel).oneshot(request).await;
+        let response = response.map_err(|e| Status::from_error(e.into()))?;
         let status = Status::from_header_map(response.headers());
         if let Some(refusal) = status.filter(|status| status.code() == Code::Unauthenticated) {
             return Err(refusal);
@@ -194,7 +218,13 @@ impl Link {
         {
             self.remember(id, keys.generation);
         }
-        Ok(response)
+
+        // The call is open until its body is dropped.
+        let hold_channel = move |status: Status| {
+            let _held = &channel;
+            status
+        };
+        Ok(response.map(|body| Body::new(body.map_err(hold_channel))))
     }
 
     fn remember(&self, id: &str, generation: u64) {

@@ -64,7 +64,7 @@ async fn readable(client: &Client, topic: &str, count: u64) {
 
 /// Waits until all replicas of `t` have synced its whole log. A publish waits only for a majority,
 /// and damage to unsynced data is a torn tail, which needs no rebuild.
-async fn synced_by_all(client: &Client) {
+pub(crate) async fn synced_by_all(client: &Client) {
     eventually("no replica is behind", async || {
         let statuses = client.describe(&["t".to_owned()]).await.unwrap_or_default();
         let replicas = statuses.iter().flat_map(|status| &status.replicas);

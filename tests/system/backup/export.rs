@@ -131,6 +131,17 @@ async fn the_newest_folder_decides_and_an_older_one_fills_its_damaged_entry() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn another_folder_fills_a_last_entry_whose_commit_none_has_stored() {
+    let (cluster, client) = start_with_partitions(3, 1).await;
+    good(&cluster, &["publish", "t"], format!("0 {}", ".".repeat(50_000)));
+    crate::replicas::synced_by_all(&client).await;
+    let folders = folders(&cluster);
+    let down = cluster.kill_all();
+    crate::replicas::repair::damage(&down, 0, 0);
+    assert_eq!(rescue(&folders).await.1, [0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn records_of_aborted_and_undecided_transactions_are_left_out_and_later_ones_are_not() {
     let (cluster, client) = launch(Cluster::builder().brokers(1).kafka());
     make_topic(&client, "t", 1, 1).await;

@@ -28,6 +28,13 @@ struct Copy {
     last_term: u64,
 }
 
+impl Copy {
+    fn has_committed(&self, index: u64) -> bool {
+        let newest = self.stored.checkpoints.last().map_or(0, |checkpoint| checkpoint.index);
+        index <= newest.max(self.stored.hard.commit)
+    }
+}
+
 /// See the module.
 pub(super) struct Copies {
     folders: Vec<(RocksStore, StoppedFolder)>,
@@ -68,7 +75,7 @@ impl Copies {
         for stored in groups.into_iter().filter(|stored| !stored.destroyed) {
             let Some(checkpoint) = stored.checkpoints.last() else { continue };
             let mut from_end = (checkpoint.index + 1..=stored.last_index).rev();
-            let last = from_end.find_map(|index| one_entry(store, stored.group, index).ok());
+            let last = from_end.find_map(|index| store.fingerprint(stored.group, index).ok());
             let last_term = last.map_or(checkpoint.term, |entry| entry.term);
 
             let copy = Copy { folder: self.folders.len(), stored, last_term };
@@ -139,7 +146,7 @@ fn one_entry(store: &RocksStore, group: RaftGroupId, index: u64) -> Result<Entry
 }
 
 /// The entries of a group's newest copy. One that cannot be read is taken from another copy that
-/// has committed it, and is an error otherwise.
+/// has the same one, and is an error otherwise.
 pub(super) struct Entries<'a> {
     all: &'a Copies,
     copies: &'a [Copy],
@@ -175,9 +182,16 @@ impl Iterator for Entries<'_> {
         let index = self.next;
         self.next += 1;
         Some(one_entry(store, group, index).or_else(|error| {
-            let mut committed = others.iter().filter(|copy| index <= copy.stored.hard.commit);
-            let read = |copy| one_entry(self.all.store_of(copy), group, index).ok();
-            committed.find_map(read).ok_or(error)
+            let term = store.fingerprint(group, index).ok().map(|row| row.term);
+            let read = |copy: &Copy| {
+                let entry = one_entry(self.all.store_of(copy), group, index).ok()?;
+                let is_same = match term {
+                    Some(term) => term == entry.term,
+                    None => copy.last_term == newest.last_term || copy.has_committed(index),
+                };
+                is_same.then_some(entry)
+            };
+            others.iter().find_map(read).ok_or(error)
         }))
     }
 }

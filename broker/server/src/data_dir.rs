@@ -426,13 +426,15 @@ fn renamed_stores(data: &Path) -> Vec<(u32, PathBuf)> {
     stores
 }
 
+/// Size of the files of a store.
+pub(crate) fn store_bytes(store: &Path) -> u64 {
+    let files = std::fs::read_dir(store).into_iter().flatten().flatten();
+    files.filter_map(|file| Some(file.metadata().ok()?.len())).sum()
+}
+
 /// Sizes of the renamed stores in bytes, the oldest store first.
 fn renamed_sizes(data: &Path) -> Vec<(u64, PathBuf)> {
-    let bytes = |store: &Path| {
-        let files = std::fs::read_dir(store).into_iter().flatten().flatten();
-        files.filter_map(|file| Some(file.metadata().ok()?.len())).sum::<u64>()
-    };
-    let sized = |(_, store): (u32, PathBuf)| (bytes(&store), store);
+    let sized = |(_, store): (u32, PathBuf)| (store_bytes(&store), store);
     renamed_stores(data).into_iter().map(sized).collect()
 }
 

@@ -9,6 +9,7 @@ use crate::output;
 use anyhow::{Context as _, ensure};
 use clap::Parser;
 use copies::Copies;
+use parking_lot::Mutex;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -33,14 +34,26 @@ pub struct Export {
     pub file: Location,
 }
 
-/// Prints notes on standard error, because the backup may go to standard output.
-struct Notes;
+/// Limit of the notes that a backup repeats. They must fit into its last item.
+const KEPT_NOTES_MAX: usize = 1_000;
+
+/// Prints notes on standard error, because the backup may go to standard output. It also keeps them,
+/// so that a restore can name the gaps.
+#[derive(Default)]
+struct Notes(Mutex<Vec<String>>);
 
 impl Observer for Notes {
     fn copied(&self, _bytes: u64) {}
 
     fn note(&self, text: String) {
-        output::note(text);
+        output::note(&text);
+
+        let mut kept = self.0.lock();
+        match kept.len() {
+            ..KEPT_NOTES_MAX => kept.push(text),
+            KEPT_NOTES_MAX => kept.push("further gaps, which the export has printed".to_owned()),
+            _ => {}
+        }
     }
 }
 
@@ -48,7 +61,8 @@ impl Observer for Notes {
 pub fn run(Export { data, file }: &Export) -> anyhow::Result<()> {
     let is_terminal = *file == Location::Standard && std::io::stdout().is_terminal();
     ensure!(!is_terminal, "a backup is not for a terminal; name a file, or redirect the output");
-    let notes: SharedObserver = Arc::new(Notes);
+    let gaps = Arc::new(Notes::default());
+    let notes: SharedObserver = gaps.clone();
 
     let copies = Copies::open(data, notes.clone())?;
     let machine = copies.replay(METADATA_GROUP, "the metadata")?;
@@ -66,8 +80,10 @@ pub fn run(Export { data, file }: &Export) -> anyhow::Result<()> {
             }
         };
         let logs = log::Logs { meta, copies: &copies, notes: &*notes };
-        weir_backup::write_full(file, &catalog, &notes, stop, async |writer| {
-            logs.write(&catalog, writer).await
+        weir_backup::write_full(file, &catalog, copies.file_bytes(), &notes, stop, async |writer| {
+            logs.write(&catalog, writer).await?;
+            notes.note("any users, policies and issuers are left out".to_owned());
+            Ok(gaps.0.lock().clone())
         })
         .await
     })?;

@@ -80,7 +80,7 @@ async fn the_export_of_a_killed_broker_equals_the_backup_of_its_cluster() {
     let _down = cluster.kill_all();
 
     let (code, notes) = export(&folders, &exported);
-    assert!(code == 0 && notes.lines().count() == 2, "{notes}");
+    assert!(code == 0 && notes.lines().count() == 3, "{notes}");
     let expected = contents(&backup);
     assert_eq!((expected.0.topics.len(), expected.0.groups.len()), (3, 1));
     assert_eq!(contents(&exported), expected);
@@ -139,6 +139,11 @@ async fn another_folder_fills_a_last_entry_whose_commit_none_has_stored() {
     let down = cluster.kill_all();
     crate::replicas::repair::damage(&down, 0, 0);
     assert_eq!(rescue(&folders).await.1, [0]);
+
+    let backup = down.data.path().join("with-a-gap");
+    assert_eq!(export(&folders[..1], &backup).0, 0);
+    let said = notes(&empty(1).0, &["restore", "--replicas=1", backup.to_str().unwrap()]);
+    assert!(said.contains("default/t/0: any offsets from 0 on are missing"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,7 @@
 //! The replicas in the folders of stopped brokers: the newest copy of each group, its entries, and
 //! the state to which they lead.
 
+use crate::data_dir;
 use crate::stopped::StoppedFolder;
 use anyhow::{Context as _, bail, ensure};
 use std::cmp::Reverse;
@@ -81,6 +82,11 @@ impl Copies {
             let copy = Copy { folder: self.folders.len(), stored, last_term };
             self.groups.entry(copy.stored.group).or_default().push(copy);
         }
+    }
+
+    /// Returns the size of all files, which exceeds that of the newest copies.
+    pub(super) fn file_bytes(&self) -> u64 {
+        self.folders.iter().map(|(_, folder)| data_dir::store_bytes(&folder.database)).sum()
     }
 
     fn store_of(&self, copy: &Copy) -> &RocksStore {

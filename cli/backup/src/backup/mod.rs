@@ -51,18 +51,24 @@ pub async fn backup(
 }
 
 /// Writes a full backup whose items come from elsewhere than a cluster, as [`backup`] does.
+/// They have at most `bytes_max`, and `add_items` returns what they lack.
 pub async fn write_full(
     to: &Location,
     catalog: &Catalog,
+    bytes_max: u64,
     observer: &SharedObserver,
     stop: impl Future<Output = ()>,
-    add_items: impl AsyncFnOnce(&mut Writer<'_, Output>) -> std::io::Result<()>,
+    add_items: impl AsyncFnOnce(&mut Writer<'_, Output>) -> std::io::Result<Vec<String>>,
 ) -> anyhow::Result<Counts> {
     let write = async |output: &mut Output| {
         overwrite::check(to, None, observer).await?;
+        if let Some(upload) = output.upload() {
+            upload.expect_bytes(bytes_max.min(crate::s3::OBJECT_BYTES_MAX))?;
+        }
+
         let mut writer = Writer::open(output, catalog).await.context(UNWRITTEN)?;
-        add_items(&mut writer).await.context(UNWRITTEN)?;
-        writer.finish().await.context(UNWRITTEN)
+        let left_out = add_items(&mut writer).await.context(UNWRITTEN)?;
+        writer.finish_with(0, left_out).await.context(UNWRITTEN)
     };
     complete_or_absent(to, stop, write).await
 }

@@ -29,6 +29,7 @@ const PART_BYTES_MAX: usize = 512 << 20;
 const UPLOADING_MAX: usize = 2;
 /// S3's limit of the parts of an object.
 const PARTS_MAX: usize = 10_000;
+pub(crate) const OBJECT_BYTES_MAX: u64 = (PARTS_MAX * PART_BYTES_MAX) as u64;
 /// Size of the ranges in which an object is read. A failed request repeats only its range.
 const RANGE_BYTES: u64 = 4 << 20;
 /// Time for one attempt to complete an upload. S3 may need minutes to join the parts.
@@ -59,7 +60,7 @@ fn part_bytes_for(expected_bytes: u64) -> anyhow::Result<usize> {
         needed <= PART_BYTES_MAX,
         "the topics have {} GiB, and an object takes {}; divide the backup with --topic",
         expected_bytes >> 30,
-        (PARTS_MAX * PART_BYTES_MAX) >> 30
+        OBJECT_BYTES_MAX >> 30
     );
     Ok((needed + needed / 2).clamp(PART_BYTES_MIN, PART_BYTES_MAX))
 }

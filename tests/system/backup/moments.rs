@@ -87,6 +87,7 @@ async fn restored_transfers(args: &[&str]) -> usize {
     let (to, copy) = empty(1);
     let said = notes(&to, &[&["restore", "--replicas", "1"], args].concat());
     assert!(!said.contains("in part"), "{said}");
+    assert_eq!(said.contains("--as-of also undoes"), args.contains(&"--until"), "{said}");
 
     let all = [values(&copy, "t", PARTITIONS).await, values(&copy, "table", 1).await].concat();
     let parts = all.iter().map(|value| value.split_once(' ').unwrap());

@@ -204,6 +204,11 @@ pub(super) fn read(
 
     let Parts { logs, mut outcome, selection, .. } = parts;
     outcome.notes.extend(left_out.iter().map(|text| format!("not in the backup: {text}")));
+    if is_past_time && last > 0 && base.is_none() {
+        let note = "topics, positions and scheduled messages are those of the last backup, which is later than --until; \
+            --as-of also undoes deletions, purges and acknowledgements after that time";
+        outcome.notes.push(note.to_owned());
+    }
     outcome.notes.extend(selection.warning().map(str::to_owned));
     if selection.deferred > 0 {
         outcome.notes.push(format!(

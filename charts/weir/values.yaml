@@ -259,10 +259,16 @@ backup:
   target: ""
   # Full names or patterns of topics. Empty: all.
   topics: []
+  # Leave out partitions without a leader, instead of failing. Such a backup counts as a success.
+  skipUnavailable: false
   # Secret with variables such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL.
   secretName: ""
   # Further variables of its container.
   extraEnv: []
+  # Further volumes of its pod, such as one with the file for AWS_CA_BUNDLE.
+  extraVolumes: []
+  # Their mounts in its container.
+  extraVolumeMounts: []
   # Annotations of its ServiceAccount, such as eks.amazonaws.com/role-arn.
   serviceAccountAnnotations: {}
   # Resources of its container. Empty: requests of 100m and 128Mi.

@@ -816,6 +816,8 @@ fn the_job_for_backups_is_an_administrator_and_exists_only_on_request() {
         assert!(!text.contains("weir-backup"));
     }
     let backup = serde_json::json!({"enabled": true, "target": "s3://b/", "topics": ["a/*"],
+        "skipUnavailable": true, "extraVolumes": [{"name": "ca", "configMap": {"name": "ca"}}],
+        "extraVolumeMounts": [{"name": "ca", "mountPath": "/ca"}],
         "schedule": "@hourly", "secretName": "s3", "extraEnv": [{"name": "AWS_REGION", "value": "r"}]});
     for text in with(&serde_json::json!({"backup": backup})) {
         let job = &documents(&text, "CronJob")[0];
@@ -824,8 +826,11 @@ fn the_job_for_backups_is_an_administrator_and_exists_only_on_request() {
         assert_eq!(job["spec"]["schedule"], "@hourly");
         assert_eq!(
             container["command"].as_array().unwrap()[1..],
-            ["backup", "s3://b/", "--topic=a/*"]
+            ["backup", "s3://b/", "--topic=a/*", "--skip-unavailable"]
         );
+        for list in [&pod["spec"]["volumes"], &container["volumeMounts"]] {
+            assert_eq!([&list[0]["name"], &list[1]["name"]], ["weir", "ca"]);
+        }
         assert_eq!(container["envFrom"][0]["secretRef"]["name"], "s3");
         assert_eq!(variable(pod, "AWS_REGION"), "r");
         let namespace = job["metadata"]["namespace"].as_str().unwrap();

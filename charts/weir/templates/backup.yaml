@@ -6,11 +6,20 @@
 {{- range $values.topics }}
 {{- $command = append $command (printf "--topic=%s" .) }}
 {{- end }}
+{{- if $values.skipUnavailable }}
+{{- $command = append $command "--skip-unavailable" }}
+{{- end }}
 {{- $pod := include "weir.client" . | fromYaml }}
 {{- $container := first $pod.containers }}
 {{- $_ := set $container "command" $command }}
 {{- $_ = set $container "env" (concat $container.env ($values.extraEnv | default list)) }}
 {{- $_ = set $container "resources" ($values.resources | default (dict "requests" (dict "cpu" "100m" "memory" "128Mi"))) }}
+{{- with $values.extraVolumes }}
+{{- $_ = set $pod "volumes" (concat ($pod.volumes | default list) .) }}
+{{- end }}
+{{- with $values.extraVolumeMounts }}
+{{- $_ = set $container "volumeMounts" (concat ($container.volumeMounts | default list) .) }}
+{{- end }}
 {{- with $values.secretName }}
 {{- $_ = set $container "envFrom" (list (dict "secretRef" (dict "name" .))) }}
 {{- end }}

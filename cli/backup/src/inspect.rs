@@ -15,6 +15,8 @@ pub struct Extent {
     pub bytes: u64,
     /// Append times of its first and its last batch, ms since the epoch.
     pub times_ms: Option<(u64, u64)>,
+    /// Append time of the last batch, which may be in an earlier backup.
+    pub last_append_ms: Option<u64>,
 }
 
 /// The contents of a complete backup.
@@ -50,7 +52,11 @@ fn sum_up(mut catalog: Catalog, mut input: Input) -> anyhow::Result<Contents> {
     while let Some(item) = input.next_item()? {
         match item {
             Item::Start(mark) => logs.entry(mark.log).or_default().start = mark.offset,
-            Item::End(mark) => logs.entry(mark.log).or_default().end = mark.offset,
+            Item::End(mark) => {
+                let log = logs.entry(mark.log).or_default();
+                log.end = mark.offset;
+                log.last_append_ms = log.times_ms.map(|(_, last)| last).or(mark.earlier_append_ms);
+            }
             Item::Batch(batch) => {
                 let log = logs.entry(batch.log).or_default();
                 log.records += u64::from(batch.records);

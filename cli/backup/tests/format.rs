@@ -51,8 +51,8 @@ fn item() -> impl Strategy<Value = (Item, Vec<u8>)> {
         let acked = vec![v1::OffsetRange { start: offset, end: log.topic }; bytes % 5];
         let saved = v1::SavedPosition { subscription: "a/b".into(), offset, acked };
         match kind {
-            0 => (Item::Start(Mark { log, offset }), Vec::new()),
-            1 => (Item::End(Mark { log, offset }), Vec::new()),
+            0 => (Item::Start(Mark::at(log, offset)), Vec::new()),
+            1 => (Item::End(Mark::at(log, offset)), Vec::new()),
             2 => (Item::Position(Position { log, saved }), Vec::new()),
             3 => (Item::Deleted(offset), Vec::new()),
             _ => batch(log, offset, bytes),

@@ -81,3 +81,30 @@ async fn a_group_with_members_gets_its_offsets_in_a_topic_that_they_do_not_read(
     let restored = group.topics.iter().find(|topic| topic.name == "default/t").unwrap();
     assert_eq!((group.members, restored.offsets[0].offset), (1, 2));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_increment_is_refused_after_offsets_were_used_again() {
+    let (cluster, _) = start_with_partitions(1, 1).await;
+    good(&cluster, &["publish", "t"], "kept");
+    let [store, old, full, idle, next] =
+        ["db", "old", "full", "idle", "next"].map(|name| file(&cluster, name));
+    let down = cluster.stop();
+    assert!(
+        std::process::Command::new("cp").args(["-r", &store, &old]).status().unwrap().success()
+    );
+
+    let cluster = down.start();
+    good(&cluster, &["publish", "t"], "lost");
+    good(&cluster, &["backup", &full], "");
+    good(&cluster, &["backup", "--since", &full, &idle], "");
+    let down = cluster.stop();
+    std::fs::remove_dir_all(&store).unwrap();
+    std::fs::rename(&old, &store).unwrap();
+
+    let cluster = down.start();
+    good(&cluster, &["publish", "t"], "new");
+    for since in [&full, &idle] {
+        let said = refusal(&cluster, &["backup", "--since", since, &next], "");
+        assert!(said.contains("used their offsets again"), "{said}");
+    }
+}

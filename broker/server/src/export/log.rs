@@ -80,14 +80,14 @@ impl Logs<'_> {
         let state = machine.as_ref().and_then(|machine| machine.partition());
         let start = state.map_or(0, |state| state.cut.offset);
 
-        writer.item(Item::Start(Mark { log: log.id, offset: start }), &[]).await?;
+        writer.item(Item::Start(Mark::at(log.id, start)), &[]).await?;
         let end = if let Some(state) = state {
             self.write_batches(log, group, state, writer).await?
         } else {
             self.notes.note(format!("{}: missing, because no folder has a replica", log.name));
             start
         };
-        writer.item(Item::End(Mark { log: log.id, offset: end }), &[]).await?;
+        writer.item(Item::End(Mark::at(log.id, end)), &[]).await?;
 
         let mut positions = self.positions(log, state);
         positions.iter_mut().for_each(|position| position.clamp(start, end));

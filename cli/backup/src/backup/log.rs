@@ -31,6 +31,8 @@ pub(super) struct Source {
     pub(super) at: v1::BackupPartition,
     /// end of the log in the previous backup, or 0
     pub(super) from: u64,
+    /// append time of the last batch before `from`
+    pub(super) earlier_append_ms: Option<u64>,
     /// what an earlier pass of this backup has copied
     pub(super) copied: Option<Copied>,
     /// whether it is left out, because it has no leader
@@ -238,18 +240,42 @@ impl Copier {
                 }
             }
         }
+
+        // Only now, because the copy has had damaged batches repaired, and a search would not.
+        if source.copied.is_none() && copied.start < source.from {
+            self.check_continuity(source).await?;
+        }
         Ok(copied)
     }
 
-    async fn restart(&self, source: &Source, copied: &mut Copied) -> anyhow::Result<()> {
-        let v1::BackupPartition { topic, topic_id, partition } = source.at.clone();
+    /// Fails if an offset of the earlier backups has a record that is newer than their last one.
+    async fn check_continuity(&self, source: &Source) -> anyhow::Result<()> {
+        let Some(last_ms) = source.earlier_append_ms else { return Ok(()) };
+        let newer = self.list_offsets(&source.at, Some(last_ms.saturating_add(1))).await?;
+        ensure!(
+            newer.offset >= source.from,
+            "it has lost records since the backup of --since, and used their offsets again; take a full backup"
+        );
+        Ok(())
+    }
+
+    async fn list_offsets(
+        &self,
+        at: &v1::BackupPartition,
+        time_ms: Option<u64>,
+    ) -> Result<v1::ListOffsetsResponse, Error> {
+        let v1::BackupPartition { topic, topic_id, partition } = at.clone();
         let request =
-            v1::ListOffsetsRequest { topic, topic_id, partition: Some(partition), time_ms: None };
-        let log = calls::at_leader(&self.client, &source.at, |channel| {
+            v1::ListOffsetsRequest { topic, topic_id, partition: Some(partition), time_ms };
+        let log = calls::at_leader(&self.client, at, |channel| {
             let request = request.clone();
             async move { LogClient::new(channel).list_offsets(request).await }
         });
-        let log = log.await?;
+        log.await
+    }
+
+    async fn restart(&self, source: &Source, copied: &mut Copied) -> anyhow::Result<()> {
+        let log = self.list_offsets(&source.at, None).await?;
         ensure!(
             log.high_watermark >= source.from,
             "its log ends before that in the backup of --since; take a full backup"
@@ -269,7 +295,7 @@ impl Copier {
             return Ok(());
         }
         copied.restart(&log);
-        Ok(self.pieces.send(Piece::Start(Mark { log: source.log, offset: copied.start })).await?)
+        Ok(self.pieces.send(Piece::Start(Mark::at(source.log, copied.start))).await?)
     }
 
     /// Fetches batches, and returns them also as the items of the backup.

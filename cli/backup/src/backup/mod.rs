@@ -172,7 +172,9 @@ async fn write(
     catalog.retain(|topic| !deleted.contains(&topic.id));
     check_tombstones(&catalog, &copied, previous.as_ref(), &observer)?;
     for (log, Copied { end, .. }) in &copied {
-        writer.item(Item::End(Mark { log: *log, offset: *end }), &[]).await?;
+        let earlier = previous.as_ref().and_then(|contents| contents.logs.get(log));
+        let earlier_append_ms = earlier.and_then(|extent| extent.last_append_ms);
+        writer.item(Item::End(Mark { log: *log, offset: *end, earlier_append_ms }), &[]).await?;
     }
     for mut position in positions {
         let Some(log) = copied.get(&position.log) else { continue };
@@ -342,12 +344,12 @@ fn sources(
                 Some(schedule) => (&schedule.name, schedule.id),
                 None => (&topic.name, topic.id),
             };
+            let earlier = previous.and_then(|contents| contents.logs.get(&log));
             sources.push(Source {
                 log,
                 at: v1::BackupPartition { topic: name.clone(), topic_id, partition: log.partition },
-                from: previous
-                    .and_then(|contents| contents.logs.get(&log))
-                    .map_or(0, |log| log.end),
+                from: earlier.map_or(0, |extent| extent.end),
+                earlier_append_ms: earlier.and_then(|extent| extent.last_append_ms),
                 copied: None,
                 is_skipped: false,
                 may_end_early: false,

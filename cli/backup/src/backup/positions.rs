@@ -222,6 +222,7 @@ mod tests {
             log: LogId { topic: 7, is_schedule: false, partition },
             at: v1::BackupPartition { topic: "a/t".into(), topic_id: 7, partition },
             from: 0,
+            earlier_append_ms: None,
             copied: None,
             is_skipped: false,
             may_end_early: false,

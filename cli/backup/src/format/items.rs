@@ -205,6 +205,15 @@ pub struct Mark {
     pub log: LogId,
     #[prost(uint64, tag = "2")]
     pub offset: u64,
+    /// At the end of a log: the append time of its last batch in the earlier backups.
+    #[prost(uint64, optional, tag = "3")]
+    pub earlier_append_ms: Option<u64>,
+}
+
+impl Mark {
+    pub fn at(log: LogId, offset: u64) -> Self {
+        Self { log, offset, earlier_append_ms: None }
+    }
 }
 
 /// Describes the record batch whose bytes follow. Offsets between batches have no records.

@@ -273,7 +273,7 @@ impl Parts<'_> {
         }
     }
 
-    fn start(&mut self, Mark { log, offset }: Mark) {
+    fn start(&mut self, Mark { log, offset, .. }: Mark) {
         let Some(log) = self.logs.get_mut(&log) else { return };
         if self.current <= log.anchor {
             log.stated_start = log.stated_start.max(offset);

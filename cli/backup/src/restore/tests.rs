@@ -21,11 +21,11 @@ fn log(partition: u32) -> LogId {
 }
 
 fn start(partition: u32, offset: u64) -> Item {
-    Item::Start(Mark { log: log(partition), offset })
+    Item::Start(Mark::at(log(partition), offset))
 }
 
 fn end(partition: u32, offset: u64) -> Item {
-    Item::End(Mark { log: log(partition), offset })
+    Item::End(Mark::at(log(partition), offset))
 }
 
 fn record(partition: u32, base_offset: u64, commit: Option<Commit>) -> Item {

@@ -417,7 +417,7 @@ fn retire(data: &Path, why: &str) -> anyhow::Result<()> {
 }
 
 /// Renamed stores with their numbers, the oldest first.
-fn renamed_stores(data: &Path) -> Vec<(u32, PathBuf)> {
+pub(crate) fn renamed_stores(data: &Path) -> Vec<(u32, PathBuf)> {
     let number = |path: &Path| path.file_name()?.to_str()?.strip_prefix(RENAMED)?.parse().ok();
     let entries = std::fs::read_dir(data).into_iter().flatten().flatten().map(|e| e.path());
     let found = entries.filter_map(|path| Some((number(&path)?, path)));

@@ -1,8 +1,8 @@
 //! The replicas in the folders of stopped brokers: the newest copy of each group, its entries, and
 //! the state to which they lead.
 
-use crate::data_dir;
 use crate::stopped::StoppedFolder;
+use crate::{data_dir, output};
 use anyhow::{Context as _, bail, ensure};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
@@ -50,18 +50,31 @@ impl Copies {
         let mut copies = Self { folders: Vec::new(), groups: BTreeMap::new(), notes };
         for data in folders {
             let folder = StoppedFolder::open(data)?;
-            let [first, this] = [&folders[0], data].map(|data| data.display());
-            ensure!(
-                copies.folders.iter().all(|(_, other)| other.cluster_id == folder.cluster_id),
-                "{first} and {this} belong to different clusters; export each by itself"
-            );
+            let this = data.display();
+            for (_, earlier) in data_dir::renamed_stores(data) {
+                if !folders.contains(&earlier) {
+                    let earlier = earlier.display();
+                    output::note(format_args!(
+                        "the earlier store {earlier} is not read; name it, too, if records are missing"
+                    ));
+                }
+            }
 
             let unreadable = || format!("cannot read {this}; see `weir-broker verify {this}`");
             let store = RocksStore::open_for_reading(&folder.database).with_context(unreadable)?;
             if let Some(loss) = synced::read(&folder.database).and_then(|at| store.lost_since(at)) {
                 copies.notes.note(format!("{this}: {loss}"));
             }
-            copies.add(store.load().with_context(unreadable)?, &store);
+
+            let groups = store.load().with_context(unreadable)?;
+            if groups.is_empty() {
+                continue; // its broker has not joined a cluster yet
+            }
+            ensure!(
+                copies.folders.iter().all(|(_, other)| other.cluster_id == folder.cluster_id),
+                "{this} and the folders before it belong to different clusters; export each by itself"
+            );
+            copies.add(groups, &store);
             copies.folders.push((store, folder));
         }
 

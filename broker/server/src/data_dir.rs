@@ -348,13 +348,15 @@ fn remedy(data: &Path) -> String {
         .map_or(String::new(), |file| format!(" (damaged: {})", file.display()));
     let accept = synced::read(&path).map_or(String::new(), |mark| {
         format!(
-            ", start once with --accept-loss {} to continue without the records that are lost",
+            ", start once with --accept-loss {} to continue without the records that are lost \
+             (only on a lone broker: in a cluster, it can lose records that a stopped broker has)",
             mark.sequence
         )
     });
     format!(
         "the data in {} is damaged{log}, and no majority of other brokers can replace it. \
-         Restart once they are reachable, restore the damaged file from a copy \
+         Restart once they are reachable and no topic has its only replica here, \
+         restore the damaged file from a copy \
          (`weir-broker verify {}` names it){accept}, \
          or move the folder away to start with an empty store",
         data.display(),

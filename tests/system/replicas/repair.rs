@@ -127,3 +127,18 @@ async fn a_record_without_a_good_copy_is_reported_and_costs_no_other() {
     eventually("the damage is removed", async || run(&cluster, &["cluster", "health"], "").0 == 0)
         .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_subscription_delivers_the_messages_before_a_batch_without_a_good_copy() {
+    let down = stopped(LARGE, Cluster::stop).await;
+    (0..3).for_each(|broker| damage(&down, broker, 10));
+    let (cluster, client) = launch(down);
+    in_sync(&client, "t", 3).await;
+    weir(&cluster, &["subscription", "create", "all", "--topic=t"]);
+    weir(&cluster, &["subscription", "seek", "all", "--to=earliest"]);
+
+    let (_, out, error) =
+        run(&cluster, &["consume", "--subscription=all", "--until-end", "-o", "raw"], "");
+    assert_eq!(out.lines().count(), 10, "{error}");
+    assert!(error.contains("the next batch begins at offset 11"), "{error}");
+}

@@ -652,7 +652,16 @@ impl Dispatcher {
             return Ok((false, 0));
         }
         let first = delivery.next();
-        let mut more = ahead.fill(scope, delivery, acks, unreadable, at).await?;
+        let filled = ahead.fill(scope, delivery, acks, unreadable, at).await;
+        // A failed read ends all deliveries, so it waits for the intact messages before it.
+        let mut more = filled.or_else(|error| {
+            let has_earlier = delivery.cursor().position() < delivery.next() || acks.is_writing();
+            if has_earlier && !self.questions.need_reading(delivery) {
+                Ok(false)
+            } else {
+                Err(error)
+            }
+        })?;
         // A follower's log grows too, by messages that the new leader delivers. The next tick ends
         // this dispatcher.
         if at.serving() != Some(scope.term) {

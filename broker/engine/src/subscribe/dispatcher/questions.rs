@@ -58,6 +58,11 @@ impl Questions {
         self.open.is_empty() && self.reclaims.is_empty() && self.awaits_reclaims_until.is_none()
     }
 
+    /// Returns true if a consumer waits for an answer that needs further messages from the log.
+    pub(super) fn need_reading(&self, delivery: &Delivery) -> bool {
+        delivery.next() < self.reclaims_end() || !self.open.is_empty() && !delivery.has_ready()
+    }
+
     pub(super) fn add_reclaims(
         &mut self,
         delivery: &mut Delivery,

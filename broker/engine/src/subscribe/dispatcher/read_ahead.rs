@@ -35,6 +35,8 @@ const KEPT_MAX: usize = 16;
 const VERDICT_TURNS_MAX: u32 = 100;
 /// Messages are read again together if they are at most this far apart on average.
 const DISTANCE_MAX: u64 = 16;
+/// Pause after a failed read.
+const READ_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// A batch in memory; its records are decoded if the subscription needs them.
 pub(super) struct Ahead {
@@ -117,6 +119,8 @@ pub(super) struct ReadAhead {
     skipped: u64,
     /// average size of a message in the last read, in bytes; at least 1
     message_bytes: u64,
+    /// offset, time and error of the last failed read of new messages
+    failed: Option<Box<(u64, Instant, Error)>>,
 }
 
 impl ReadAhead {
@@ -133,6 +137,7 @@ impl ReadAhead {
             delivered: 0,
             skipped: 0,
             message_bytes: 1,
+            failed: None,
         }
     }
 
@@ -181,7 +186,7 @@ impl ReadAhead {
             }
             let next = delivery.next();
             let Some(at) = self.find(next) else {
-                let read = self.read(next, READ_BYTES, partition).await?;
+                let read = self.read_new(next, partition).await?;
                 let Some(first_offset) = read else { return Ok(false) };
                 if first_offset > next {
                     acks.skip_removed(scope, delivery, first_offset);
@@ -225,7 +230,8 @@ impl ReadAhead {
                 return Ok(false);
             }
             if self.find(from).is_none() {
-                self.read(from, READ_BYTES, partition).await?;
+                // `fill` reports a failure, once the consumers have come that far.
+                let _ = self.read_new(from, partition).await;
             }
             let Some(at) = self.find(from) else { return Ok(false) };
             if !self.unpack(at).await {
@@ -306,6 +312,25 @@ impl ReadAhead {
             spared.extend(self.batches.pop_front().filter(|_| is_needed));
         }
         spared.into_iter().rev().for_each(|ahead| self.batches.push_front(ahead));
+    }
+
+    /// As [`Self::read`]. A failure is repeated for a while, because each turn would read again.
+    async fn read_new(
+        &mut self,
+        offset: u64,
+        partition: &PartitionReader,
+    ) -> Result<Option<u64>, Error> {
+        if let Some((at, time, error)) = self.failed.as_deref()
+            && *at == offset
+            && time.elapsed() < READ_AGAIN_AFTER
+        {
+            return Err(error.clone());
+        }
+
+        let read = self.read(offset, READ_BYTES, partition).await;
+        read.inspect_err(|error| {
+            self.failed = Some(Box::new((offset, Instant::now(), error.clone())))
+        })
     }
 
     /// Reads at least one batch from an offset on, within the budget; returns the first offset.

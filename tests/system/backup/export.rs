@@ -182,3 +182,28 @@ async fn records_of_aborted_and_undecided_transactions_are_left_out_and_later_on
     assert!(notes.contains("records of transactions that are not decided"), "{notes}");
     assert_eq!(offsets, kept);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_with_another_history_is_named() {
+    let (cluster, _) = start_with_partitions(1, 1).await;
+    let data = cluster.data.path().to_owned();
+    let [store, old, abandoned] = ["db", "old", "db.renamed-1"].map(|name| data.join(name));
+    let down = cluster.stop();
+    assert!(Command::new("cp").arg("-r").args([&store, &old]).status().unwrap().success());
+
+    let cluster = down.start();
+    good(&cluster, &["publish", "t"], "lost");
+    let mut down = cluster.stop();
+    std::fs::rename(&store, &abandoned).unwrap();
+    std::fs::rename(&old, &store).unwrap();
+    for _term in 0..2 {
+        let (cluster, client) = launch(down);
+        in_sync(&client, "t", 1).await;
+        down = cluster.stop();
+    }
+
+    let (_, notes) = export(std::slice::from_ref(&data), &old);
+    assert!(notes.contains("db.renamed-1 is not read"), "{notes}");
+    let (_, notes) = export(&[data, abandoned], &old);
+    assert!(notes.contains("db.renamed-1 has committed entries"), "{notes}");
+}

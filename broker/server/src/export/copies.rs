@@ -30,9 +30,10 @@ struct Copy {
 }
 
 impl Copy {
-    fn has_committed(&self, index: u64) -> bool {
+    /// Index up to which it knows its entries to be committed.
+    fn commit(&self) -> u64 {
         let newest = self.stored.checkpoints.last().map_or(0, |checkpoint| checkpoint.index);
-        index <= newest.max(self.stored.hard.commit)
+        newest.max(self.stored.hard.commit)
     }
 }
 
@@ -106,12 +107,27 @@ impl Copies {
         &self.folders[copy.folder].0
     }
 
+    /// Returns true if two copies have different histories, as after an accepted loss.
+    fn contradicts(&self, older: &Copy, newest: &Copy) -> bool {
+        let index = older.commit();
+        let term = |copy: &Copy| {
+            Some(self.store_of(copy).fingerprint(copy.stored.group, index).ok()?.term)
+        };
+        index > newest.stored.last_index
+            || term(older).zip(term(newest)).is_some_and(|(one, other)| one != other)
+    }
+
     /// Returns the state at the end of a group's newest copy, or `None` if no folder has one. The
     /// last entries count although they may not be committed, because a follower learns that late.
     pub(super) fn replay(&self, group: RaftGroupId, name: &str) -> anyhow::Result<Option<Machine>> {
-        let Some([newest, ..]) = self.groups.get(&group).map(Vec::as_slice) else {
+        let Some([newest, others @ ..]) = self.groups.get(&group).map(Vec::as_slice) else {
             return Ok(None);
         };
+        for other in others.iter().filter(|other| self.contradicts(other, newest)) {
+            let store = self.folders[other.folder].1.database.display();
+            self.notes.note(format!("{name}: {store} has committed entries that the newest copy lacks; export its broker by itself, too"));
+        }
+
         let checkpoint = newest.stored.checkpoints.last();
         let unreadable = || format!("cannot read {name}");
         let mut machine = Machine::decode(group, checkpoint, LEVEL_MAX).with_context(unreadable)?;
@@ -206,7 +222,7 @@ impl Iterator for Entries<'_> {
                 let entry = one_entry(self.all.store_of(copy), group, index).ok()?;
                 let is_same = match term {
                     Some(term) => term == entry.term,
-                    None => copy.last_term == newest.last_term || copy.has_committed(index),
+                    None => copy.last_term == newest.last_term || index <= copy.commit(),
                 };
                 is_same.then_some(entry)
             };

@@ -146,7 +146,7 @@ moves=$core/machine/metadata/moves.rs voters=$core/machine/metadata/voters.rs
 mutate "placement: new replicas go to silent brokers" core/metadata:: $core/machine/metadata/placement.rs '(b.is_avoided, in_rack(b),' '(in_rack(b),'
 mutate "placement: a move goes to a silent broker" core/metadata:: $moves '!b.is_avoided && (accepts_leaving' '(accepts_leaving'
 mutate "placement: a move that waits keeps its slot" core/metadata:: $moves 'group.is_joining(r) && is_stalled(r.broker)' 'group.is_joining(r) && false'
-mutate "placement: a move waits for an absent broker" core/metadata:: $moves 'Some(Outage::Absent | Outage::DiskFull)' 'Some(Outage::DiskFull)'
+mutate "placement: a move waits for an absent broker" core/metadata:: $moves '*outage != Outage::Silent' '*outage < Outage::Silent'
 mutate "placement: a move begins without a majority" core/metadata:: $moves 'group.is_settled() && self.has_majority(group) }' 'group.is_settled() }'
 mutate "placement: the spread over racks is not repaired" core/metadata:: $moves 'planner.spread_over_racks();' ''
 mutate "placement: balancing worsens the spread" core/metadata:: $moves '.filter(|(_, members)| keeps_spread(members))' ''

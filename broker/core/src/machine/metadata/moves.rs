@@ -100,10 +100,10 @@ impl Planner<'_> {
             && !group.replicas.iter().any(|r| group.is_joining(r) && is_stalled(r.broker))
     }
 
-    /// Returns true for the target of a move that is absent or full. A silent one may be restarting.
+    /// Returns true for the target of a move with an outage. But a silent one may be restarting.
     fn is_given_up(&self, group: &Assignment, replica: &ReplicaRecord) -> bool {
         let outage = self.outages.0.get(&BrokerId(replica.broker));
-        group.is_joining(replica) && matches!(outage, Some(Outage::Absent | Outage::DiskFull))
+        group.is_joining(replica) && outage.is_some_and(|outage| *outage != Outage::Silent)
     }
 
     fn may_begin(&self, group: &Assignment) -> bool {

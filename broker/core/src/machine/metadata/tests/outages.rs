@@ -253,7 +253,7 @@ fn moves_to_a_silent_broker_block_no_others_and_later_get_another_target() {
     assert_eq!((cluster.replicas_on(1), waiting(&cluster)), (0, MOVES_MAX));
 
     let stalled = cluster.state.clone();
-    for outage in [Outage::Absent, Outage::DiskFull] {
+    for outage in [Outage::Absent, Outage::DiskFull, Outage::StoreDamaged] {
         cluster.state = stalled.clone();
         cluster.set_outage(target, outage);
         cluster.run();

@@ -398,7 +398,7 @@ mutate "repair: replicas are removed before the leader has read its log" scenari
 mutate "repair: a replica that cannot start lends nothing" scenarios/all_damaged $core/node/repair.rs 'self.takes_part() && log.indexes' 'self.groups.contains_key(&RaftGroupId(request.group)) && log.indexes'
 mutate "repair: the neighbours do not give a damaged row its term" scenarios/without_their_last $core/repair/reads.rs '*before == after' '*before > after'
 mutate "repair: a pass continues with a copy that it has not cleaned" compaction/repaired $core/node/repair.rs 'self.cleaner.interrupt(id);' ''
-mutate "repair: empty replicas stand in for a damaged store" core/node::controller $core/node/controller.rs 'group.joining_from > 0;' 'false;'
+mutate "repair: empty replicas stand in for a damaged store" core/node::controller $core/node/controller.rs 'group.joining_from > 0 &&' 'false &&'
 mutate "repair: a damaged store keeps leading" scenarios/a_broker_with_a_damaged_table $core/node/repair.rs 'self.set_store_damage(self.broker, true);' ''
 mutate "repair: blocked moves hold up the others" core/metadata:: $moves '!blocked.contains(id)' '!blocked.contains(id) || true'
 mutate "a move never returns to its source" core/metadata:: $moves 'group.replicas.len() >= 3 &&' 'false &&'

@@ -86,21 +86,30 @@ impl Controller {
 }
 
 /// Returns true if the cluster has all data without `broker`: of each group that has a replica
-/// there, a majority of the voters is on other brokers that run.
+/// there, a majority of the voters is on other brokers that run. `is_led_without` returns true for
+/// a group that is known to work while `broker` takes no part.
 pub(super) fn is_complete_without(
     meta: &MetadataState,
     broker: BrokerId,
     runs: impl Fn(BrokerId) -> bool,
+    is_led_without: impl Fn(RaftGroupId) -> bool,
 ) -> bool {
-    let is_held = |group: &&Assignment| {
+    let is_held = |group: &Assignment| {
         group.replicas.iter().chain(&group.leaving).any(|replica| replica.broker == broker.0)
     };
-    let mut held = meta.groups.values().filter(|group| !group.is_volatile).filter(is_held);
-    held.all(|group| keeps_majority(group, |other| other != broker && runs(other)))
+    let mut held = meta.groups.iter().filter(|(_, group)| !group.is_volatile && is_held(group));
+    held.all(|(id, group)| {
+        let needs_former = group.joining_from > 0 && !is_led_without(RaftGroupId(*id));
+        keeps_majority(group, needs_former, |other| other != broker && runs(other))
+    })
 }
 
 /// A group whose members change needs its former voters, too, because the new ones may be empty.
-fn keeps_majority(group: &Assignment, remains: impl Fn(BrokerId) -> bool) -> bool {
+fn keeps_majority(
+    group: &Assignment,
+    needs_former: bool,
+    remains: impl Fn(BrokerId) -> bool,
+) -> bool {
     let can_vote = |replica: &ReplicaRecord| {
         let broker = BrokerId(replica.broker);
         let has_successor = group.replica_on(broker).is_some_and(|new| new.id != replica.id);
@@ -112,8 +121,7 @@ fn keeps_majority(group: &Assignment, remains: impl Fn(BrokerId) -> bool) -> boo
     };
 
     let former = group.replicas.iter().chain(&group.leaving).filter(|r| !group.is_joining(r));
-    let knows_former = group.joining_from > 0;
-    is_majority(group.replicas.iter().collect()) && (!knows_former || is_majority(former.collect()))
+    is_majority(group.replicas.iter().collect()) && (!needs_former || is_majority(former.collect()))
 }
 
 #[cfg(test)]
@@ -122,6 +130,10 @@ mod tests {
 
     /// Whether broker 1 can be spared while all but broker 9 run. Replica `10 + n` joins on broker `n`.
     fn spares(replicas: &[u64], leaving: &[u64]) -> bool {
+        spares_if(replicas, leaving, false)
+    }
+
+    fn spares_if(replicas: &[u64], leaving: &[u64], is_led_without: bool) -> bool {
         let record = |id: &u64| ReplicaRecord { id: *id, broker: id % 10, learner: false };
         let group = Assignment {
             replicas: replicas.iter().map(record).collect(),
@@ -131,7 +143,7 @@ mod tests {
         };
         let mut meta = MetadataState::default();
         meta.groups.insert(1, group);
-        is_complete_without(&meta, BrokerId(1), |broker| broker.0 != 9)
+        is_complete_without(&meta, BrokerId(1), |broker| broker.0 != 9, |_| is_led_without)
     }
 
     #[test]
@@ -139,6 +151,7 @@ mod tests {
         assert!(spares(&[1, 2, 3], &[]) && spares(&[1, 2, 14], &[3]));
         assert!(!spares(&[1, 2, 13], &[9]), "a lost disk is being rebuilt");
         assert!(!spares(&[1, 2, 13], &[3]), "a damaged replica is being replaced");
+        assert!(spares_if(&[1, 2, 13], &[3], true), "it votes until the store is replaced");
         assert!(!spares(&[12], &[1]), "the only replica is moving away");
         assert!(!spares(&[1, 12, 13], &[]), "the only replica is being copied");
     }

@@ -4,7 +4,6 @@ use crate::effects::{Alarm, DamagedReplica, Envelope, LeaderAnnouncement, PeerMe
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
 use crate::machine::MachineProfile;
 use crate::node::Node;
-use crate::node::controller::is_complete_without;
 use crate::node::incarnation::{Incarnation, IncarnationAnswer, IncarnationQuery, Startup};
 use crate::replica::Replica;
 use raft::eraftpb::{Message, MessageType};
@@ -92,7 +91,7 @@ impl Node {
         if !self.groups.get(&METADATA_GROUP).is_some_and(Replica::serves) {
             return false;
         }
-        is_complete_without(&self.meta, broker, |b| {
+        self.can_spare(broker, |b| {
             b == self.broker || self.has_recent_contact(b) && !self.rolled_back().contains(&b)
         })
     }

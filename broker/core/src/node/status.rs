@@ -13,6 +13,8 @@ use std::sync::Arc;
 
 /// Time after which a broker that has sent nothing counts as silent, ms.
 pub const SILENCE_MS: u64 = 2_000;
+/// Silence of a broker after which no leader that needs its vote is announced any more, ms.
+const AWAY_MS: u64 = 15_000;
 
 /// Status of a group, as its leader knows it.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -253,7 +255,13 @@ impl Node {
     pub fn can_replace(&self, name: &str) -> bool {
         let runs = |b: BrokerId| b == self.broker || !self.is_silent(b, SILENCE_MS);
         let broker = self.meta.broker_named(name).map(|b| BrokerId(b.id));
-        broker.is_some_and(|broker| is_complete_without(&self.meta, broker, runs))
+        broker.is_some_and(|broker| self.can_spare(broker, runs))
+    }
+
+    pub(super) fn can_spare(&self, broker: BrokerId, runs: impl Fn(BrokerId) -> bool) -> bool {
+        let is_away = self.rolled_back().contains(&broker) || self.is_silent(broker, AWAY_MS);
+        let is_led_without = |id| is_away && self.leader_of(id).is_some_and(|(_, at)| at != broker);
+        is_complete_without(&self.meta, broker, runs, is_led_without)
     }
 
     /// Returns true if a broker has sent nothing for `silence_ms`.

@@ -349,7 +349,7 @@ fn remedy(data: &Path) -> String {
     let accept = synced::read(&path).map_or(String::new(), |mark| {
         format!(
             ", start once with --accept-loss {} to continue without the records that are lost \
-             (only on a lone broker: in a cluster, it can lose records that a stopped broker has)",
+             (in a cluster, read the runbook first: this can lose records that a stopped broker has)",
             mark.sequence
         )
     });

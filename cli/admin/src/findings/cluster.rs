@@ -81,7 +81,7 @@ fn of_broker(survey: &Survey, broker: &v1::Broker, has_stopped: bool) -> Option<
             Severity::Critical,
             "StoreDamaged",
             "its store is damaged, and some partition has no majority without it",
-            "bring the missing brokers back, and give topics with one replica three; it is then rebuilt",
+            "bring the missing brokers back, and give topics with one replica three; export a lone broker",
         ),
         ("draining", None) => found(
             Severity::Note,

@@ -87,7 +87,8 @@ groups:
           description: "{{ $labels.pod }} found batches whose records cannot be decoded. Readers skip them. The broker logs one batch per minute for each subscription."
           runbook_url: docs/runbook.md#weirundecodablebatches
       - alert: WeirMessagesUnfiltered
-        expr: sum by (namespace, subscription) (increase(weir_unfiltered_messages_total[1h])) > 0
+        # A backlog is counted before the first scrape of its series, so it shows no increase.
+        expr: sum by (namespace, subscription) ((weir_unfiltered_messages_total unless weir_unfiltered_messages_total offset 1h) or increase(weir_unfiltered_messages_total[1h])) > 0
         for: 0m
         labels:
           severity: warning

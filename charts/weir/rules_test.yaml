@@ -397,7 +397,7 @@ tests:
       - {series: 'weir_damaged_replicas_total{namespace="shop", pod="default-broker-1", consequence="quarantined"}', values: '1x100'}
       - {series: 'weir_undecodable_batches_total{namespace="shop", pod="default-broker-0", outcome="skipped"}', values: '0x60 1x40'}
       - {series: 'weir_undecodable_batches_total{namespace="shop", pod="default-broker-1", outcome="skipped"}', values: '1x100'}
-      - {series: 'weir_unfiltered_messages_total{namespace="shop", pod="default-broker-0", subscription="shop/mail"}', values: '0x60 7x40'}
+      - {series: 'weir_unfiltered_messages_total{namespace="shop", pod="default-broker-0", subscription="shop/mail"}', values: '_x60 7x40'}
       - {series: 'weir_unfiltered_messages_total{namespace="shop", pod="default-broker-1", subscription="shop/mail"}', values: '7x100'}
       - {series: 'weir_scheduled_refused_total{namespace="shop", pod="default-broker-0"}', values: '0x60 1x40'}
       - {series: 'weir_scheduled_refused_total{namespace="shop", pod="default-broker-1"}', values: '1x100'}

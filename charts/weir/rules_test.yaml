@@ -357,6 +357,7 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'weir_damaged_replicas_total{pod="default-broker-0", consequence="not_opened"}', values: '_x80 1x20'}
+      - {series: 'weir_store_damaged{pod="default-broker-2"}', values: '1x100'}
       - {series: 'weir_unrepaired_entries{pod="default-broker-0"}', values: '_x80 2x20'}
       - {series: 'weir_unrepaired_entries{pod="default-broker-1"}', values: '0x97 2x3'}
       - {series: 'weir_scrub_age_seconds{pod="default-broker-0"}', values: '604800+60x100'}
@@ -365,6 +366,11 @@ tests:
       - eval_time: 100m
         alertname: WeirReplicaDamaged
         exp_alerts:
+          - exp_labels: {severity: warning, pod: default-broker-2}
+            exp_annotations:
+              summary: "Weir broker found damaged data"
+              description: "default-broker-2 found corrupt or unreadable data. Its disk may be failing."
+              runbook_url: docs/runbook.md#weirreplicadamaged
           - exp_labels: {severity: warning, consequence: not_opened, pod: default-broker-0}
             exp_annotations:
               summary: "Weir broker found damaged data"

@@ -5898,9 +5898,11 @@ type GetMetadataResponse struct {
 	// Namespace of the names that the caller writes without one.
 	Namespace string `protobuf:"bytes,12,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// Ids of running brokers whose disks are too full for new records.
-	FullBrokers   []uint64 `protobuf:"varint,13,rep,packed,name=full_brokers,json=fullBrokers,proto3" json:"full_brokers,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	FullBrokers []uint64 `protobuf:"varint,13,rep,packed,name=full_brokers,json=fullBrokers,proto3" json:"full_brokers,omitempty"`
+	// Ids of running brokers whose stores are damaged, and cannot be rebuilt from the others yet.
+	DamagedBrokers []uint64 `protobuf:"varint,14,rep,packed,name=damaged_brokers,json=damagedBrokers,proto3" json:"damaged_brokers,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GetMetadataResponse) Reset() {
@@ -6020,6 +6022,13 @@ func (x *GetMetadataResponse) GetNamespace() string {
 func (x *GetMetadataResponse) GetFullBrokers() []uint64 {
 	if x != nil {
 		return x.FullBrokers
+	}
+	return nil
+}
+
+func (x *GetMetadataResponse) GetDamagedBrokers() []uint64 {
+	if x != nil {
+		return x.DamagedBrokers
 	}
 	return nil
 }
@@ -11593,7 +11602,9 @@ type BrokerPulse struct {
 	// Median duration of its latest syncs in ms; 0 if there were too few of them.
 	SyncMs uint32 `protobuf:"varint,3,opt,name=sync_ms,json=syncMs,proto3" json:"sync_ms,omitempty"`
 	// True if its syncs are an order of magnitude slower than those of the other brokers.
-	Slow          bool `protobuf:"varint,4,opt,name=slow,proto3" json:"slow,omitempty"`
+	Slow bool `protobuf:"varint,4,opt,name=slow,proto3" json:"slow,omitempty"`
+	// True if a table of its store is damaged.
+	IsDamaged     bool `protobuf:"varint,5,opt,name=is_damaged,json=isDamaged,proto3" json:"is_damaged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11652,6 +11663,13 @@ func (x *BrokerPulse) GetSyncMs() uint32 {
 func (x *BrokerPulse) GetSlow() bool {
 	if x != nil {
 		return x.Slow
+	}
+	return false
+}
+
+func (x *BrokerPulse) GetIsDamaged() bool {
+	if x != nil {
+		return x.IsDamaged
 	}
 	return false
 }
@@ -11962,7 +11980,9 @@ type LeaderAnnouncement struct {
 	Group uint64                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
 	Term  uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
 	// Epoch of the latest replica assignment that the group has completed.
-	SettledEpoch  *uint64 `protobuf:"varint,3,opt,name=settled_epoch,json=settledEpoch,proto3,oneof" json:"settled_epoch,omitempty"`
+	SettledEpoch *uint64 `protobuf:"varint,3,opt,name=settled_epoch,json=settledEpoch,proto3,oneof" json:"settled_epoch,omitempty"`
+	// True if the leader cannot read or repair a part of its log, so that a move of the group waits.
+	IsBlocked     bool `protobuf:"varint,4,opt,name=is_blocked,json=isBlocked,proto3" json:"is_blocked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12016,6 +12036,13 @@ func (x *LeaderAnnouncement) GetSettledEpoch() uint64 {
 		return *x.SettledEpoch
 	}
 	return 0
+}
+
+func (x *LeaderAnnouncement) GetIsBlocked() bool {
+	if x != nil {
+		return x.IsBlocked
+	}
+	return false
 }
 
 // Reports a replica that has lost its data and must be replaced.
@@ -12838,7 +12865,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x12GetMetadataRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x02 \x01(\tR\tpageToken\"\x98\x04\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\"\xc1\x04\n" +
 	"\x13GetMetadataResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x18\n" +
@@ -12857,7 +12884,8 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	" \x01(\tR\rnextPageToken\x12#\n" +
 	"\rfeature_level\x18\v \x01(\rR\ffeatureLevel\x12\x1c\n" +
 	"\tnamespace\x18\f \x01(\tR\tnamespace\x12!\n" +
-	"\ffull_brokers\x18\r \x03(\x04R\vfullBrokers\"\x91\x02\n" +
+	"\ffull_brokers\x18\r \x03(\x04R\vfullBrokers\x12'\n" +
+	"\x0fdamaged_brokers\x18\x0e \x03(\x04R\x0edamagedBrokers\"\x91\x02\n" +
 	"\x06Broker\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12%\n" +
@@ -13317,12 +13345,14 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x0eCleanedReplica\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\x04R\areplica\x12\x16\n" +
-	"\x06offset\x18\x03 \x01(\x04R\x06offset\"s\n" +
+	"\x06offset\x18\x03 \x01(\x04R\x06offset\"\x92\x01\n" +
 	"\vBrokerPulse\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x15\n" +
 	"\x06log_ms\x18\x02 \x01(\x04R\x05logMs\x12\x17\n" +
 	"\async_ms\x18\x03 \x01(\rR\x06syncMs\x12\x12\n" +
-	"\x04slow\x18\x04 \x01(\bR\x04slow\"J\n" +
+	"\x04slow\x18\x04 \x01(\bR\x04slow\x12\x1d\n" +
+	"\n" +
+	"is_damaged\x18\x05 \x01(\bR\tisDamaged\"J\n" +
 	"\x10IncarnationQuery\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\x04R\x05nonce\"\xe6\x01\n" +
@@ -13347,11 +13377,13 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\tbroker_id\x18\x02 \x01(\x04R\bbrokerId\x12 \n" +
 	"\fto_broker_id\x18\x03 \x01(\x04R\n" +
 	"toBrokerId\x12 \n" +
-	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\"z\n" +
+	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\"\x99\x01\n" +
 	"\x12LeaderAnnouncement\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12(\n" +
-	"\rsettled_epoch\x18\x03 \x01(\x04H\x00R\fsettledEpoch\x88\x01\x01B\x10\n" +
+	"\rsettled_epoch\x18\x03 \x01(\x04H\x00R\fsettledEpoch\x88\x01\x01\x12\x1d\n" +
+	"\n" +
+	"is_blocked\x18\x04 \x01(\bR\tisBlockedB\x10\n" +
 	"\x0e_settled_epoch\"@\n" +
 	"\x0eDamagedReplica\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x18\n" +

@@ -962,7 +962,7 @@ class GetMetadataRequest(_message.Message):
     def __init__(self, topics: _Optional[_Iterable[str]] = ..., page_token: _Optional[str] = ...) -> None: ...
 
 class GetMetadataResponse(_message.Message):
-    __slots__ = ("cluster_id", "version", "brokers", "topics", "subscriptions", "answered_by", "controller", "metadata_group", "rolled_back_brokers", "next_page_token", "feature_level", "namespace", "full_brokers")
+    __slots__ = ("cluster_id", "version", "brokers", "topics", "subscriptions", "answered_by", "controller", "metadata_group", "rolled_back_brokers", "next_page_token", "feature_level", "namespace", "full_brokers", "damaged_brokers")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     BROKERS_FIELD_NUMBER: _ClassVar[int]
@@ -976,6 +976,7 @@ class GetMetadataResponse(_message.Message):
     FEATURE_LEVEL_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     FULL_BROKERS_FIELD_NUMBER: _ClassVar[int]
+    DAMAGED_BROKERS_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     version: int
     brokers: _containers.RepeatedCompositeFieldContainer[Broker]
@@ -989,7 +990,8 @@ class GetMetadataResponse(_message.Message):
     feature_level: int
     namespace: str
     full_brokers: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, cluster_id: _Optional[str] = ..., version: _Optional[int] = ..., brokers: _Optional[_Iterable[_Union[Broker, _Mapping]]] = ..., topics: _Optional[_Iterable[_Union[Topic, _Mapping]]] = ..., subscriptions: _Optional[_Iterable[_Union[Subscription, _Mapping]]] = ..., answered_by: _Optional[int] = ..., controller: _Optional[int] = ..., metadata_group: _Optional[_Union[Partition, _Mapping]] = ..., rolled_back_brokers: _Optional[_Iterable[int]] = ..., next_page_token: _Optional[str] = ..., feature_level: _Optional[int] = ..., namespace: _Optional[str] = ..., full_brokers: _Optional[_Iterable[int]] = ...) -> None: ...
+    damaged_brokers: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, cluster_id: _Optional[str] = ..., version: _Optional[int] = ..., brokers: _Optional[_Iterable[_Union[Broker, _Mapping]]] = ..., topics: _Optional[_Iterable[_Union[Topic, _Mapping]]] = ..., subscriptions: _Optional[_Iterable[_Union[Subscription, _Mapping]]] = ..., answered_by: _Optional[int] = ..., controller: _Optional[int] = ..., metadata_group: _Optional[_Union[Partition, _Mapping]] = ..., rolled_back_brokers: _Optional[_Iterable[int]] = ..., next_page_token: _Optional[str] = ..., feature_level: _Optional[int] = ..., namespace: _Optional[str] = ..., full_brokers: _Optional[_Iterable[int]] = ..., damaged_brokers: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Broker(_message.Message):
     __slots__ = ("id", "name", "client_address", "admin_address", "rack", "phase", "rebuilt_because", "version", "feature_level_max")
@@ -1910,16 +1912,18 @@ class CleanedReplica(_message.Message):
     def __init__(self, group: _Optional[int] = ..., replica: _Optional[int] = ..., offset: _Optional[int] = ...) -> None: ...
 
 class BrokerPulse(_message.Message):
-    __slots__ = ("incarnation", "log_ms", "sync_ms", "slow")
+    __slots__ = ("incarnation", "log_ms", "sync_ms", "slow", "is_damaged")
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     LOG_MS_FIELD_NUMBER: _ClassVar[int]
     SYNC_MS_FIELD_NUMBER: _ClassVar[int]
     SLOW_FIELD_NUMBER: _ClassVar[int]
+    IS_DAMAGED_FIELD_NUMBER: _ClassVar[int]
     incarnation: int
     log_ms: int
     sync_ms: int
     slow: bool
-    def __init__(self, incarnation: _Optional[int] = ..., log_ms: _Optional[int] = ..., sync_ms: _Optional[int] = ..., slow: bool = ...) -> None: ...
+    is_damaged: bool
+    def __init__(self, incarnation: _Optional[int] = ..., log_ms: _Optional[int] = ..., sync_ms: _Optional[int] = ..., slow: bool = ..., is_damaged: bool = ...) -> None: ...
 
 class IncarnationQuery(_message.Message):
     __slots__ = ("incarnation", "nonce")
@@ -1972,14 +1976,16 @@ class PeerHello(_message.Message):
     def __init__(self, cluster_id: _Optional[str] = ..., broker_id: _Optional[int] = ..., to_broker_id: _Optional[int] = ..., incarnation: _Optional[int] = ...) -> None: ...
 
 class LeaderAnnouncement(_message.Message):
-    __slots__ = ("group", "term", "settled_epoch")
+    __slots__ = ("group", "term", "settled_epoch", "is_blocked")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     SETTLED_EPOCH_FIELD_NUMBER: _ClassVar[int]
+    IS_BLOCKED_FIELD_NUMBER: _ClassVar[int]
     group: int
     term: int
     settled_epoch: int
-    def __init__(self, group: _Optional[int] = ..., term: _Optional[int] = ..., settled_epoch: _Optional[int] = ...) -> None: ...
+    is_blocked: bool
+    def __init__(self, group: _Optional[int] = ..., term: _Optional[int] = ..., settled_epoch: _Optional[int] = ..., is_blocked: bool = ...) -> None: ...
 
 class DamagedReplica(_message.Message):
     __slots__ = ("group", "replica")

@@ -10,6 +10,7 @@ pub mod manual;
 pub mod options;
 mod ports;
 mod process;
+pub mod prometheus;
 pub mod requests;
 pub mod s3;
 pub mod stats;

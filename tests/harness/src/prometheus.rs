@@ -1,0 +1,93 @@
+//! A Prometheus that scrapes brokers each second, and evaluates the expressions of the chart's alerts.
+
+use crate::environment::{Need, requires};
+use crate::ports::{free_address, http_get};
+use crate::process::Spawned;
+use crate::wait::eventually;
+use serde_json::{Value, json};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+
+/// Replaces the windows of minutes and hours.
+const SHORT_WINDOW: &str = "10s";
+
+/// A running server. It is killed when it is dropped.
+pub struct Prometheus {
+    _server: Spawned,
+    address: SocketAddr,
+    _folder: tempfile::TempDir,
+}
+
+impl Prometheus {
+    /// Scrapes these addresses as the pods `weir-0`, `weir-1` and so on.
+    pub fn start(brokers: impl Iterator<Item = SocketAddr>) -> Self {
+        requires(Need::Program("prometheus"));
+        let target = |(at, address): (usize, SocketAddr)| json!({"targets": [address.to_string()], "labels": {"pod": format!("weir-{at}")}});
+        let targets = Vec::from_iter(brokers.enumerate().map(target));
+        let job = json!({"job_name": "weir", "scrape_interval": "1s", "static_configs": targets});
+        let folder = tempfile::tempdir().unwrap();
+        let config = json!({"scrape_configs": [job]}).to_string();
+        std::fs::write(folder.path().join("config"), config).unwrap();
+
+        let address = free_address();
+        let mut server = Command::new("prometheus");
+        server.current_dir(&folder).arg(format!("--web.listen-address={address}"));
+        server.args(["--config.file=config", "--storage.tsdb.path=data", "--log.level=error"]);
+        Self { _server: Spawned::new(&mut server), address, _folder: folder }
+    }
+
+    /// Waits until a query has a result.
+    pub async fn shows(&self, query: &str) {
+        self.wait_for(query, query).await;
+    }
+
+    /// Waits until the expression of an alert holds. Rates are taken over a short window.
+    pub async fn fires(&self, alert: &str) {
+        let query = expression(alert);
+        let query = if query.contains("increase(") { query } else { shortened(&query) };
+        self.wait_for(&format!("{alert} fires"), &query).await;
+    }
+
+    /// Waits until this number of brokers answers, and the expression of an alert does not hold over
+    /// a short window. That must last for several scrapes, because an election interrupts series.
+    pub async fn is_quiet(&self, alert: &str, brokers: usize) {
+        let quiet =
+            format!("(sum(up) == {brokers}) unless on () ({})", shortened(&expression(alert)));
+        let lasting = format!("count_over_time(({quiet})[3s:1s]) >= 3 and on () ({quiet})");
+        self.wait_for(&format!("{alert} is quiet"), &lasting).await;
+    }
+
+    async fn wait_for(&self, what: &str, query: &str) {
+        let encoded = String::from_iter(query.bytes().map(|byte| format!("%{byte:02X}")));
+        let path = format!("/api/v1/query?query={encoded}");
+
+        eventually(what, async || {
+            let response = http_get(self.address, &path).await.unwrap_or_default();
+            let (_, body) = response.split_once("\r\n\r\n").unwrap_or_default();
+            let answer: Value = serde_json::from_str(body).unwrap_or_default();
+            if answer["data"]["result"][0].is_object() { Ok(()) } else { Err(body.to_owned()) }
+        })
+        .await;
+    }
+}
+
+fn expression(alert: &str) -> String {
+    let rules = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../charts/weir/rules.yaml");
+    let rules = std::fs::read_to_string(rules).unwrap();
+    let (_, rule) = rules.split_once(&format!("- alert: {alert}\n")).expect(alert);
+
+    let (before, text) = rule.split_once("expr:").expect(alert);
+    let deeper = format!("{} ", before.rsplit('\n').next().unwrap());
+    let (first, rest) = text.split_once('\n').unwrap();
+    let continued = rest.lines().take_while(|line| line.starts_with(&deeper));
+    first.replace(">-", "") + &String::from_iter(continued)
+}
+
+fn shortened(expression: &str) -> String {
+    let mut short = expression.replace("offset 1h", &format!("offset {SHORT_WINDOW}"));
+    for window in ["[5m]", "[10m]", "[30m]", "[1h]", "[6h]"] {
+        short = short.replace(window, &format!("[{SHORT_WINDOW}]"));
+    }
+    short
+}

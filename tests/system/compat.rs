@@ -16,7 +16,7 @@ use weir_harness::{Addresses, Broker, PATIENCE, Spawned, eventually, eventually_
 
 const LOAD_PARTITIONS: u32 = 3;
 
-fn released() -> PathBuf {
+pub(crate) fn released() -> PathBuf {
     let folder = std::env::var_os("WEIR_RELEASED_DIR").expect("run this test with `make compat`");
     let folder = Path::new(&folder).canonicalize().unwrap();
     assert_ne!(folder, current(), "the released programs are those of this build");

@@ -249,7 +249,7 @@ async fn a_failed_sync_ends_the_process_and_the_other_brokers_serve() {
     check(&client, "t", 3, &seen).await;
 }
 
-fn copy_folder(from: &Path, to: &Path) {
+pub(crate) fn copy_folder(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
         let target = to.join(entry.file_name());

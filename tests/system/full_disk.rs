@@ -16,10 +16,10 @@ use weir_proto::v1::publisher_client::PublisherClient;
 use weir_records as records;
 
 /// A small file system, which is unmounted when this value is dropped.
-struct Small(PathBuf);
+pub(crate) struct Small(PathBuf);
 
 impl Small {
-    fn mount(at: PathBuf, mib: u32) -> Self {
+    pub(crate) fn mount(at: PathBuf, mib: u32) -> Self {
         requires(Need::Root);
         std::fs::create_dir_all(&at).unwrap();
         let size = format!("size={mib}m");
@@ -30,9 +30,26 @@ impl Small {
     }
 
     /// Takes a part of its space with a file.
-    fn take(&self, mib: u64) {
+    pub(crate) fn take(&self, mib: u64) {
         let ballast = std::fs::File::create(self.0.join("ballast")).unwrap();
         rustix::fs::fallocate(&ballast, rustix::fs::FallocateFlags::empty(), 0, mib << 20).unwrap();
+    }
+
+    /// Enlarges that file until only this much is free.
+    pub(crate) fn leave(&self, mib: u64) {
+        let ballast =
+            std::fs::File::options().create(true).append(true).open(self.0.join("ballast"));
+        let ballast = ballast.unwrap();
+        let disk = rustix::fs::statvfs(&self.0).unwrap();
+        let size = ballast.metadata().unwrap().len() + disk.f_bavail * disk.f_frsize - (mib << 20);
+        rustix::fs::fallocate(&ballast, rustix::fs::FallocateFlags::empty(), 0, size).unwrap();
+    }
+
+    pub(crate) fn resize(&self, mib: u32) {
+        let options = format!("remount,size={mib}m");
+        assert!(
+            Command::new("mount").args(["-o", &options]).arg(&self.0).status().unwrap().success()
+        );
     }
 
     /// Returns the bytes in use, without the reserve of a broker.

@@ -71,7 +71,7 @@ fn unreadable() -> Vec<(&'static str, Bytes)> {
 
 /// Starts brokers with a topic `t` that has these batches, as a log of version 0.1.0 may. They take
 /// the way of the records that brokers move, which are not checked, and that needs a second broker.
-async fn start_with_stored(batches: Vec<Bytes>) -> (Cluster, Client) {
+pub(crate) async fn start_with_stored(batches: Vec<Bytes>) -> (Cluster, Client) {
     let (cluster, client) = empty(3);
     make_topic(&client, "t", 1, 1).await;
     for batch in batches {

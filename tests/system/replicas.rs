@@ -73,7 +73,7 @@ pub(crate) async fn synced_by_all(client: &Client) {
     .await;
 }
 
-fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
+pub(crate) fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
     let list = std::fs::read_dir(folder).unwrap().filter_map(|e| Some(e.ok()?.path()));
     let mut list: Vec<PathBuf> =
         list.filter(|p| p.extension().is_some_and(|e| e == extension)).collect();
@@ -95,7 +95,7 @@ fn flip(file: &Path) {
 }
 
 /// Cuts off the second half of a file.
-fn halve(file: &Path) {
+pub(crate) fn halve(file: &Path) {
     let whole = std::fs::read(file).unwrap();
     std::fs::write(file, &whole[..whole.len() / 2]).unwrap();
 }

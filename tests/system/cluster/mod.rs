@@ -7,7 +7,7 @@ pub(crate) mod writer;
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Instant;
 use weir_client::consumer::{From, Message, read_partition};
@@ -215,9 +215,13 @@ pub(crate) fn run(
     args: &[&str],
     input: impl AsRef<[u8]>,
 ) -> (i32, String, String) {
-    let mut weir = cluster.weir();
-    weir.args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut weir = Spawned::new(&mut weir);
+    run_command(cluster.weir().args(args), input)
+}
+
+/// [`run`] for a prepared command.
+pub(crate) fn run_command(weir: &mut Command, input: impl AsRef<[u8]>) -> (i32, String, String) {
+    weir.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut weir = Spawned::new(weir);
     give_input(&mut weir, input.as_ref());
     let output = weir.output();
     let text = |bytes| String::from_utf8(bytes).unwrap();

@@ -59,13 +59,35 @@ impl Power {
 
     /// Preloads the library into a cluster.
     pub(crate) fn preload(&self, cluster: Builder) -> Builder {
-        let data = cluster.data.path().to_owned();
-        cluster
-            .env("LD_PRELOAD", self.file("power.so"))
-            .env("WEIR_POWER_DIR", data)
-            .env("WEIR_POWER_JOURNAL", self.file("journal"))
-            .env("WEIR_POWER_FAIL", self.file("fail"))
-            .env("WEIR_POWER_CLOCK", self.file("clock"))
+        let variables = self.variables(cluster.data.path());
+        variables.into_iter().fold(cluster, |cluster, (name, value)| cluster.env(name, value))
+    }
+
+    /// Returns the environment of a process that has its data on this disk.
+    pub(crate) fn variables(&self, data: &Path) -> Vec<(&'static str, PathBuf)> {
+        vec![
+            ("LD_PRELOAD", self.file("power.so")),
+            ("WEIR_POWER_DIR", data.to_owned()),
+            ("WEIR_POWER_JOURNAL", self.file("journal")),
+            ("WEIR_POWER_FAIL", self.file("fail")),
+            ("WEIR_POWER_CLOCK", self.file("clock")),
+            ("WEIR_POWER_DELAY", self.file("delay")),
+            ("WEIR_POWER_RATE", self.file("rate")),
+            ("WEIR_POWER_READS", self.file("reads")),
+        ]
+    }
+
+    pub(crate) fn delay_syncs(&self, ms: u32) {
+        self.write_setting("delay", &ms.to_string());
+    }
+
+    pub(crate) fn limit_writes(&self, bytes_per_second: Option<u64>) {
+        self.write_setting("rate", &bytes_per_second.unwrap_or(0).to_string());
+    }
+
+    /// Sets whether reads of payload files time out. Files that are open stay readable.
+    pub(crate) fn fail_reads(&self, fail: bool) {
+        self.write_setting("reads", if fail { "1" } else { "0" });
     }
 
     /// Makes syncs of files below this folder fail.

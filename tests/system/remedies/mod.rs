@@ -1,10 +1,24 @@
-//! Drills of the runbook on three secure brokers. Each causes the trouble of a section, waits for the
+//! Drills of the runbook on secure brokers. Each causes the trouble of a section, waits for the
 //! metric of its alert, and runs the remedy. A command that the section prints is taken from there.
+//!
+//! The drills of CI use `weir serve --secure` and the helpers below. Those of `make remedies` use a
+//! [`site::Site`], whose Prometheus evaluates the alerts of the chart.
 
 mod availability;
+mod damage;
+mod groups;
+mod latency;
+mod load;
+mod messages;
+mod revocations;
+mod site;
+mod space;
+mod stores;
 mod subscriptions;
 mod transactions;
 mod unrepaired;
+mod upgrades;
+mod volumes;
 
 use crate::cluster::{administrator, good, in_sync, make_topic, run};
 use std::path::{Path, PathBuf};
@@ -44,8 +58,13 @@ async fn alert(cluster: &Cluster, metric: &str, fires: bool) {
 
 /// Waits until the records of a topic begin with these words.
 async fn has_records(cluster: &Cluster, topic: &str, expected: &[&str]) {
+    first_words(|line| run(cluster, &arguments(line), ""), topic, expected).await;
+}
+
+/// [`has_records`] with a function that runs a command line.
+async fn first_words(run: impl Fn(&str) -> (i32, String, String), topic: &str, expected: &[&str]) {
     eventually("the topic has its records", async || {
-        let (_, out, notes) = run(cluster, &["consume", topic, "--until-end", "-o", "raw"], "");
+        let (_, out, notes) = run(&format!("consume {topic} --until-end -o raw"));
         let found = Vec::from_iter(out.lines().filter_map(|line| line.split(' ').next()));
         if found == expected { Ok(()) } else { Err(format!("{found:?} {notes}")) }
     })

@@ -22,6 +22,9 @@ use weir_engine::metrics::Metrics;
 use weir_engine::runtime::calls::OpenCall;
 use weir_security::Session;
 
+/// The methods that publish, in the APIs of Weir, Pub/Sub and RocketMQ.
+const PUBLISHING: [&str; 3] = ["/Publish", "/PublishStream", "/SendMessage"];
+
 /// A service with this layer.
 #[derive(Clone)]
 pub struct CallLayer<S> {
@@ -73,7 +76,9 @@ where
         let reader = RequestReader::new(self.methods, parts.uri.path());
         // a broker or the operator acts for many, and has no share
         let session = parts.extensions.get::<Session>().filter(|s| !s.principal.is_internal());
-        let body = RequestBody::new(body, reader, &self.requests, session.map(CallerKey::of));
+        let mut body = RequestBody::new(body, reader, &self.requests, session.map(CallerKey::of));
+        let publishes = PUBLISHING.iter().any(|method| parts.uri.path().ends_with(method));
+        body.publish_metrics = publishes.then(|| self.metrics.clone());
         let reservation = body.memory.clone();
         let call = self.service.call(http::Request::from_parts(parts, body));
         LayeredCall { call, metrics: self.metrics.clone(), open, reservation: Some(reservation) }

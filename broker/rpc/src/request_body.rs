@@ -21,6 +21,7 @@ use tonic::body::Body;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::{Requests, STALLED_AFTER};
 use weir_engine::memory::{CallerKey, Pool, Reservation};
+use weir_engine::metrics::Metrics;
 use weir_proto::MESSAGE_BYTES_MAX;
 
 /// Memory of a request. The body has it while the request arrives, and the call until its response.
@@ -37,11 +38,13 @@ pub struct RequestBody {
     /// completes if the request has not arrived in time, and others need its memory
     overdue: Option<BoxFuture<'static, ()>>,
     arrival_max: Duration,
+    /// counts the refusal of a call that publishes, whose handler never sees it
+    pub(crate) publish_metrics: Option<Arc<Metrics>>,
 }
 
-fn no_memory() -> Status {
+fn no_memory() -> Error {
     let text = "the broker has no memory for the request, or waited too long for its end; retry";
-    status::of(Error::new(ErrorKind::Overloaded, text))
+    Error::new(ErrorKind::Overloaded, text)
 }
 
 impl RequestBody {
@@ -61,12 +64,21 @@ impl RequestBody {
             waiting: None,
             overdue: None,
             arrival_max: STALLED_AFTER,
+            publish_metrics: None,
         }
+    }
+
+    fn refusal(&self, error: impl Into<Error>) -> Status {
+        let error = error.into();
+        if let Some(metrics) = &self.publish_metrics {
+            metrics.requests.count_publish(Some(&error));
+        }
+        status::of(error)
     }
 
     fn poll_body(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let mut reservation = self.memory.lock();
-        reservation.check_calls().map_err(|shortage| status::of(shortage.into()))?;
+        reservation.check_calls().map_err(|shortage| self.refusal(shortage))?;
         if self.reader.is_stream() {
             // the earlier requests of a stream were handled if it is read again
             reservation.shrink_to(self.reader.unfinished_bytes().unwrap_or(0));
@@ -80,7 +92,7 @@ impl RequestBody {
             });
             ready!(overdue.poll_unpin(cx));
             self.overdue = None;
-            return Poll::Ready(Some(Err(no_memory())));
+            return Poll::Ready(Some(Err(self.refusal(no_memory()))));
         }
         polled
     }
@@ -92,10 +104,10 @@ impl RequestBody {
         let mut reservation = self.memory.lock();
         let Err(shortage) = reservation.try_grow_to(bytes) else { return Ok(Some(data)) };
         if shortage.is_of_share && !reservation.is_anonymous() {
-            return Err(status::of(shortage.into()));
+            return Err(self.refusal(shortage));
         }
         if self.pool.is_congested() || reservation.try_exceed_to(data.len()).is_err() {
-            return Err(no_memory());
+            return Err(self.refusal(no_memory()));
         }
         let grown = std::mem::replace(&mut *reservation, self.pool.empty(None)).grown_to(bytes);
         let grown = tokio::time::timeout(self.arrival_max, grown).map(Result::ok);
@@ -118,7 +130,7 @@ impl http_body::Body for RequestBody {
             let grown = ready!(grown.poll_unpin(cx));
             let frame = Frame::data(std::mem::take(data));
             this.waiting = None;
-            *this.memory.lock() = grown.ok_or_else(no_memory)?;
+            *this.memory.lock() = grown.ok_or_else(|| this.refusal(no_memory()))?;
             return Poll::Ready(Some(Ok(frame)));
         }
         let frame = match ready!(this.poll_body(cx)) {

@@ -24,7 +24,7 @@ pub(super) fn damage(site: &Site, at: u64) {
 }
 
 pub(super) fn request_scrub(site: &Site, at: usize) {
-    fs::write(site.volume(at).join("scrub-now"), "").unwrap();
+    assert!(crate::replicas::repair::request_scrub(&site.volume(at)));
 }
 
 /// Three stopped brokers whose start does not need their payloads.

@@ -47,9 +47,11 @@ pub(crate) fn damage(down: &Builder, broker: u64, record: u64) {
     std::fs::write(file, bytes).unwrap();
 }
 
-fn request_scrub(data: &Path) -> bool {
+pub(crate) fn request_scrub(data: &Path) -> bool {
+    let section = weir_harness::manual::section("operations/repair.md", "Damaged data");
+    let line = section.command("weir-broker scrub").replace("DATA", data.to_str().unwrap());
     let mut broker = Command::new(programs().join("weir-broker"));
-    broker.arg("scrub").arg(data).status().unwrap().success()
+    broker.args(line.split(' ').skip(1)).status().unwrap().success()
 }
 
 async fn repaired(cluster: &Cluster, broker: usize, entries: u64) {

@@ -20,8 +20,11 @@ pub mod prometheus_stack;
 pub mod reach;
 pub mod render;
 pub mod security;
+mod shell;
 pub mod steps;
 pub mod volumes;
+
+pub use shell::shell;
 
 use anyhow::{Context as _, bail};
 use k8s_openapi::api::core::v1::{ContainerStatus, Namespace, Pod};

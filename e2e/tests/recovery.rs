@@ -9,7 +9,7 @@ use weir_crds::{StreamCluster, Topic};
 use weir_e2e::invalid::topic;
 use weir_e2e::load::Load;
 use weir_e2e::plugin::plugin;
-use weir_e2e::{Kubernetes, LONG, NAMESPACE, faults, repository, tool};
+use weir_e2e::{Kubernetes, LONG, NAMESPACE, faults, repository, shell};
 
 const VALUES: [&str; 4] = [
     "operator.replicas=1",
@@ -59,16 +59,7 @@ async fn run_as_printed(words: &str) -> anyhow::Result<String> {
         .split("```")
         .find(|block| block.starts_with("sh") && block.contains(words))
         .context("commands")?;
-    let script = block.trim_start_matches("sh").replace("IMAGE", &std::env::var("WEIR_IMAGE")?);
-    let folder = tempfile::tempdir()?;
-    let programs = [tool(""), weir_harness::programs()].map(|path| path.display().to_string());
-    let path = format!("{}:{}", programs.join(":"), std::env::var("PATH")?);
-    let mut bash = tokio::process::Command::new("bash");
-    let output =
-        bash.args(["-ec", &script]).env("PATH", path).current_dir(&folder).output().await?;
-
-    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8(output.stdout)?)
+    shell(&block.trim_start_matches("sh").replace("IMAGE", &std::env::var("WEIR_IMAGE")?)).await
 }
 
 #[tokio::test]

@@ -1,0 +1,25 @@
+//! A shell for the commands that the manual prints.
+
+use crate::tool;
+use anyhow::ensure;
+use tokio::process::Command;
+
+/// Runs a script in an empty folder, with `kubectl`, `kubectl weir`, `helm` and `weir` on the PATH,
+/// and returns its output. It ends at the first command that fails, and the error has its messages.
+pub async fn shell(script: &str) -> anyhow::Result<String> {
+    let plugins = tempfile::tempdir()?;
+    std::os::unix::fs::symlink(weir_harness::program(), plugins.path().join("kubectl-weir"))?;
+    let programs = [plugins.path().to_owned(), tool(""), weir_harness::programs()];
+    let programs = programs.map(|path| path.display().to_string());
+    let path = format!("{}:{}", programs.join(":"), std::env::var("PATH")?);
+
+    let folder = tempfile::tempdir()?;
+    let mut bash = Command::new("bash");
+    bash.args(["-ec", script]).env("PATH", path).current_dir(&folder).kill_on_drop(true);
+    let output = bash.output().await?;
+
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    let messages = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{script}: {messages}{printed}");
+    Ok(printed)
+}

@@ -14,5 +14,6 @@ mod queues;
 mod recovery;
 mod release;
 mod repair;
+mod resource_remedies;
 mod schema;
 mod tools;

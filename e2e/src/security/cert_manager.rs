@@ -10,6 +10,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio::process::{Child, Command};
 use weir_crds::StreamCluster;
+use weir_harness::manual::runbook;
 use weir_tls::Identity;
 
 const PORT: u16 = 7431;
@@ -30,11 +31,16 @@ pub async fn replace_ca(k: &Kubernetes, home: &Path) -> anyhow::Result<()> {
     assert_eq!(serving(k, 7420, &k.published_ca().await?).await?, 3);
 
     let _cert_manager = install(k, home).await?;
+    k.ready::<StreamCluster>("default").await?;
+    pending_certificate_is_described(k).await?;
+
     let old = Identity::authority("old", now_ms(), 90 * DAY)?;
     k.put_certificate("corp-ca", &old, &old).await?;
     k.apply(ISSUER).await?;
     let is_issued = async || (serving(k, PORT, &old.chain).await.ok()? == 3).then_some(());
     k.until("the certificate of cert-manager is served", LONG, is_issued).await?;
+    let is_valid = async || (!is_certificate_invalid(k).await.ok()?).then_some(());
+    k.until("the certificate is valid", LONG, is_valid).await?;
 
     let new = Identity::authority("new", now_ms(), 90 * DAY)?;
     k.put_certificate("corp-ca", &new, &new).await?;
@@ -50,6 +56,23 @@ pub async fn replace_ca(k: &Kubernetes, home: &Path) -> anyhow::Result<()> {
     assert_eq!(containers(k).await?, before);
     k.change_cluster(json!({"listeners": null})).await?;
     k.settled(3, LONG).await.map(drop)
+}
+
+async fn is_certificate_invalid(k: &Kubernetes) -> anyhow::Result<bool> {
+    let conditions = k.cluster().await?.status.context("a status")?.conditions;
+    Ok(conditions.iter().any(|condition| condition.reason == "CertificateInvalid"))
+}
+
+async fn pending_certificate_is_described(k: &Kubernetes) -> anyhow::Result<()> {
+    let describe = runbook("CertificateInvalid").command("kubectl describe");
+    let describe = describe.replace("NAME", "default").replace("LISTENER", "corp");
+    let is_described = async || {
+        ensure!(is_certificate_invalid(k).await?);
+        let description = crate::shell(&format!("{describe} -n {NAMESPACE}")).await?;
+        ensure!(description.contains("Secret does not exist"), "{description}");
+        Ok(())
+    };
+    k.until_ok("the Certificate is not issued", LONG, is_described).await.map(drop)
 }
 
 async fn install(k: &Kubernetes, home: &Path) -> anyhow::Result<Child> {

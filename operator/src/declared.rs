@@ -560,22 +560,18 @@ async fn clean_up<K: Declared>(object: &K, context: &Context) -> Result<Action, 
             && let Err(error) =
                 deferred::record(context, &cluster, &K::kind(&()), delete_request(object)).await
         {
-            let why = Blocked { reason: Reason::DeletionWaits, message: error.to_string() };
-            return report_blocked_deletion(object, context, why).await;
+            return report_blocked_deletion(object, context, &error.to_string()).await;
         }
         return Ok(Action::await_change());
     }
     let address = match locate_to_delete(context, &namespace, object.cluster_ref()) {
         Ok(Some(address)) => address,
         Ok(None) => return Ok(Action::await_change()), // its cluster no longer exists
-        Err(waiting) => return report_blocked_deletion(object, context, waiting).await,
+        Err(waiting) => return report_blocked_deletion(object, context, &waiting.message).await,
     };
     match delete::<K>(&context.brokers, &address, delete_request(object)).await {
         Ok(()) => Ok(Action::await_change()),
-        Err(error) => {
-            let why = Blocked { reason: Reason::DeletionWaits, message: error.to_string() };
-            report_blocked_deletion(object, context, why).await
-        }
+        Err(error) => report_blocked_deletion(object, context, &error.to_string()).await,
     }
 }
 
@@ -583,10 +579,11 @@ async fn clean_up<K: Declared>(object: &K, context: &Context) -> Result<Action, 
 async fn report_blocked_deletion<K: Declared>(
     object: &K,
     context: &Context,
-    why: Blocked,
+    why: &str,
 ) -> Result<Action, ReconcileError> {
-    let message = deletion_blocked(&why.message);
-    let updates = vec![ConditionUpdate::new("Ready", false, why.reason, message.clone())];
+    let message = deletion_blocked(why);
+    let updates =
+        vec![ConditionUpdate::new("Ready", false, Reason::DeletionWaits, message.clone())];
     let before = own_status(object);
     let generation = object.meta().generation;
     let conditions = merge_known(before.observed().1, updates, generation, Timestamp::now());

@@ -202,6 +202,11 @@ impl Health {
         *self.reached.lock() = Some(now);
     }
 
+    /// Returns true while this replica holds the lease.
+    pub fn leads(&self) -> bool {
+        self.leads.load(Ordering::Relaxed)
+    }
+
     /// Returns why this replica is not ready. One that does not lead is ready if it could take
     /// over.
     pub fn why_not_ready(&self, now: Instant) -> Option<&'static str> {
@@ -209,8 +214,7 @@ impl Health {
         if reached.is_none_or(|at| now.saturating_duration_since(at) > REACHED_FOR) {
             return Some("the API server does not respond");
         }
-        let knows =
-            !self.leads.load(Ordering::Relaxed) || self.has_seen_all.load(Ordering::Relaxed);
+        let knows = !self.leads() || self.has_seen_all.load(Ordering::Relaxed);
         (!knows).then_some("the resources are still being read")
     }
 

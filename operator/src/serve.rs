@@ -295,7 +295,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 pub async fn health(listener: TcpListener, health: Arc<Health>, timeout: Duration) {
     let for_ready = health.clone();
     let ready = async move || match for_ready.why_not_ready(Instant::now()) {
-        None => (StatusCode::OK, "ready\n".to_owned()),
+        None if for_ready.leads() => (StatusCode::OK, "ready\n".to_owned()),
+        None => (StatusCode::OK, "ready; waiting for the lease\n".to_owned()),
         Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")),
     };
     let routes = Router::new()

@@ -173,7 +173,7 @@ async fn a_broker_reloads_once_the_certificate_or_its_clock_is_corrected() -> Re
         site.change(CLUSTER, with_secret("partners")).await?;
         ensure!(site.shows(CLUSTER, "CertificateInvalid").await?.contains("not valid"));
         ensure!(failures().await? > before);
-        site.logs(&["ERROR", "listener.partners.crt"]).await
+        site.logs(&["ERROR", "listener partners: certificate"]).await
     };
 
     fail().await?;

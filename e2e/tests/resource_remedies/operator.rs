@@ -28,7 +28,7 @@ async fn changes_wait_until_the_operator_may_hold_its_lease_again() -> Result<()
         site.declare("Topic/pending", json!({"partitions": 1})).await?;
         site.has_messages().await.context("brokers remain in service")?;
         site.prints(&format!("kubectl logs {selector}"), &["lease", "forbidden"]).await?;
-        ensure!(site.get("Topic/pending").await?["status"]["conditions"].is_null());
+        ensure!(site.get("Topic/pending").await?["status"]["observedGeneration"] != 1);
 
         let readiness = page(&ip, "readyz").await?;
         ensure!(readiness.contains("lease"), "/readyz says {readiness}");

@@ -22,6 +22,7 @@ pub mod render;
 pub mod security;
 mod shell;
 pub mod steps;
+pub mod upgrade;
 pub mod volumes;
 
 pub use shell::shell;

@@ -1,7 +1,8 @@
 //! A shell for the commands that the manual prints.
 
-use crate::tool;
-use anyhow::ensure;
+use crate::{LONG, tool};
+use anyhow::{Context as _, ensure};
+use std::process::Stdio;
 use tokio::process::Command;
 
 /// Runs a script in an empty folder, with `kubectl`, `kubectl weir`, `helm` and `weir` on the PATH,
@@ -16,7 +17,8 @@ pub async fn shell(script: &str) -> anyhow::Result<String> {
     let folder = tempfile::tempdir()?;
     let mut bash = Command::new("bash");
     bash.args(["-ec", script]).env("PATH", path).current_dir(&folder).kill_on_drop(true);
-    let output = bash.output().await?;
+    let output = tokio::time::timeout(2 * LONG, bash.stdin(Stdio::null()).output()).await;
+    let output = output.with_context(|| format!("{script} does not end"))??;
 
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     let messages = String::from_utf8_lossy(&output.stderr);

@@ -2,6 +2,7 @@
 
 use weir_e2e::{Kubernetes, NAMESPACE, causes, plugin};
 
+/// Drill: PodRefused; VolumeUnbound; Unschedulable; ImagePullFailed; Crashed
 #[tokio::test]
 #[ignore = "needs Kubernetes: make e2e-causes"]
 async fn a_cluster_says_why_it_does_not_start_and_helm_waits_until_it_has() -> anyhow::Result<()> {

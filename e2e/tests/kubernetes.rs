@@ -51,6 +51,7 @@ async fn a_cluster_from_installation_to_removal() -> anyhow::Result<()> {
     steps::run(k, steps).await
 }
 
+/// Drill: VersionTooOld
 #[tokio::test]
 #[ignore = "needs a Kubernetes: make e2e"]
 async fn an_open_cluster_is_secured_and_its_feature_level_is_raised() -> anyhow::Result<()> {

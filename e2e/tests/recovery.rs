@@ -62,6 +62,7 @@ async fn run_as_printed(words: &str) -> anyhow::Result<String> {
     shell(&block.trim_start_matches("sh").replace("IMAGE", &std::env::var("WEIR_IMAGE")?)).await
 }
 
+/// Drill: AcceptsDataLoss
 #[tokio::test]
 #[ignore = "needs Kubernetes: make e2e-recovery"]
 async fn accepting_the_loss_of_two_volumes_works_as_the_manual_prints_it() -> anyhow::Result<()> {

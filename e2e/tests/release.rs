@@ -6,7 +6,7 @@ use std::time::Instant;
 use weir_crds::Subscription;
 use weir_crds::access::{AccessPolicy, StreamUser};
 use weir_e2e::load::Load;
-use weir_e2e::{Kubernetes, LONG, NAMESPACE, container, invalid};
+use weir_e2e::{Kubernetes, LONG, NAMESPACE, container, invalid, upgrade};
 
 /// A version of Weir.
 struct Version {
@@ -33,16 +33,23 @@ impl Version {
     }
 }
 
+/// Runs a command of the manual with the version of Helm under test.
+fn helm_as_printed(k: &Kubernetes, command: &str) -> anyhow::Result<String> {
+    k.helm(&Vec::from_iter(command.split_whitespace().skip(1)))
+}
+
 fn variable(name: &str) -> anyhow::Result<String> {
     std::env::var(name).with_context(|| format!("{name} is set by `make e2e-upgrade`"))
 }
 
+/// Drill: With Kubernetes; Returning to the old version
 #[tokio::test]
 #[ignore = "needs a Kubernetes and the last release: make e2e-upgrade"]
 async fn upgrades_and_a_rollback_lose_nothing_with_helm_3() -> anyhow::Result<()> {
     there_and_back("HELM").await
 }
 
+/// Drill: With Kubernetes; Returning to the old version
 #[tokio::test]
 #[ignore = "needs a Kubernetes and the last release: make e2e-upgrade"]
 async fn upgrades_and_a_rollback_lose_nothing_with_helm_4() -> anyhow::Result<()> {
@@ -77,9 +84,10 @@ async fn there_and_back(helm: &str) -> anyhow::Result<()> {
 
     new.deploy(&k, "upgrade", &["--reuse-values", "--set", "podLabels.team=a"])?;
     arrives("upgrade", &new, "a").await?;
-    k.helm(&["rollback", "weir", "-n", NAMESPACE])?;
+    ensure!(k.cluster().await?.status.context("a status")?.downgrade_possible == Some(true));
+    helm_as_printed(&k, &upgrade::rollback_command())?;
     arrives("rollback", &old, "").await?;
-    new.deploy(&k, "upgrade", &["--reset-then-reuse-values"])?;
+    helm_as_printed(&k, &upgrade::command(&new.image)?)?;
     arrives("second-upgrade", &new, "").await?;
     load.verify(&k, "upgrade, rollback and upgrade").await?;
     k.helm(&["test", "weir", "-n", NAMESPACE])?;

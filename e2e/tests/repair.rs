@@ -5,13 +5,18 @@
 use anyhow::{Context as _, ensure};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
 use kube::ResourceExt as _;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use weir_crds::{StreamCluster, Topic};
+use weir_crds::Topic;
 use weir_e2e::invalid::{subscription, topic};
 use weir_e2e::load::Load;
 use weir_e2e::plugin::plugin;
-use weir_e2e::{Kubernetes, LONG, NAMESPACE, faults, volumes};
+use weir_e2e::{Kubernetes, LONG, NAMESPACE, apply, faults, shell, volumes};
+use weir_harness::manual::{Section, section};
+
+fn manual(heading: &str) -> Section {
+    section("operations/repair.md", heading)
+}
 
 /// Installs Weir unless an earlier test has, and starts the load.
 async fn under_load() -> anyhow::Result<(Kubernetes, Load)> {
@@ -63,6 +68,7 @@ async fn replaced(
     Ok(now.into_keys().collect())
 }
 
+/// Drill: Deletion protection
 #[tokio::test]
 #[ignore = "needs Kubernetes: make e2e-repair"]
 async fn deletion_protection_asks_for_an_annotation() -> anyhow::Result<()> {
@@ -85,9 +91,19 @@ async fn deletion_protection_asks_for_an_annotation() -> anyhow::Result<()> {
     kubectl(&k, "annotate streamcluster default weir.dev/allow-deletion-").await?;
     kubectl(&k, "delete subscriptions.weir.dev backlog position").await?;
     kubectl(&k, "delete topic precious retained").await?;
+
+    k.namespace("shop").await?;
+    let spec =
+        "partitions: 1, deletionPolicy: Delete, clusterRef: {name: default, namespace: weir}";
+    apply(&k.client, "shop", &topic("orders", spec)).await?;
+    k.ready_in::<Topic>("shop", "orders").await?;
+    assert_refused(shell("kubectl -n shop delete topic orders").await, "weir.dev/allow-deletion");
+    shell(&manual("Deletion protection").block("annotate")).await?;
+    assert_refused(shell("kubectl -n shop get topic orders").await, "NotFound");
     load.verify(&k, "deletion protection").await.map(drop)
 }
 
+/// Drill: Stopping a cluster
 #[tokio::test]
 #[ignore = "needs Kubernetes: make e2e-repair"]
 async fn hibernation_keeps_ids_and_records_and_defers_deletions() -> anyhow::Result<()> {
@@ -99,9 +115,8 @@ async fn hibernation_keeps_ids_and_records_and_defers_deletions() -> anyhow::Res
     k.run("produce", &produce).await?;
     let before = identities(&k).await?;
     let service = k.api::<Service>().get("default").await?.uid();
-    k.change_cluster(json!({"hibernated": true})).await?;
-    let took = k.reason_is::<StreamCluster>(NAMESPACE, "default", "Hibernated").await?;
-    println!("hibernated after {:.0} s", took.as_secs_f64());
+
+    shell(&manual("Stopping a cluster").block("hibernated")).await?;
     ensure!(k.brokers().await?.is_empty());
     k.reason_is::<Topic>(NAMESPACE, "load", "ClusterHibernated").await?;
     assert_refused(plugin("restart 0 --yes").await, "hibernated");
@@ -119,24 +134,30 @@ async fn hibernation_keeps_ids_and_records_and_defers_deletions() -> anyhow::Res
     load.verify_after_outage(&k, "hibernation").await.map(drop)
 }
 
+/// Drill: Restarting a broker; Replacing a broker
 #[tokio::test]
 #[ignore = "needs Kubernetes: make e2e-repair"]
 async fn restart_keeps_the_volume_and_replace_renews_it() -> anyhow::Result<()> {
     let (k, load) = under_load().await?;
     let before = identities(&k).await?;
-    assert_refused(plugin("replace 1").await, "--yes");
+    let restart = manual("Restarting a broker").block("restart");
+    let replace = manual("Replacing a broker").block("replace");
+    assert_refused(shell(&replace).await, "--yes");
     assert_refused(plugin("replace 7 --yes").await, "no broker 7");
-    let pod = k.api::<Pod>().get("default-broker-0").await?;
-    plugin("restart default-broker-0 --yes").await?;
-    assert_ne!(k.api::<Pod>().get("default-broker-0").await?.uid(), pod.uid());
+
+    let pod = k.api::<Pod>().get("default-broker-1").await?;
+    shell(&format!("{} --yes", restart.trim())).await?;
+    assert_ne!(k.api::<Pod>().get("default-broker-1").await?.uid(), pod.uid());
     k.settled(3, LONG).await?;
     assert_eq!(replaced(&k, &before).await?, [""; 0]);
-    plugin("replace 1 --yes").await?;
+
+    shell(&format!("{} --yes", replace.trim())).await?;
     k.settled(3, LONG).await?;
     assert_eq!(replaced(&k, &before).await?, ["default-broker-1"]);
     load.verify(&k, "restart and replace").await.map(drop)
 }
 
+/// Drill: Another class or a smaller size
 #[tokio::test]
 #[ignore = "needs Kubernetes: make e2e-repair"]
 async fn storage_of_another_class_and_a_smaller_size_replaces_all() -> anyhow::Result<()> {
@@ -160,6 +181,8 @@ async fn storage_of_another_class_and_a_smaller_size_replaces_all() -> anyhow::R
 }
 
 /// This test is the last, because its node does not return.
+///
+/// Drill: Lost volumes; VolumeLost
 #[tokio::test]
 #[ignore = "needs Kubernetes: make e2e-repair"]
 async fn volume_that_is_lost_with_its_node_is_replaced() -> anyhow::Result<()> {
@@ -185,7 +208,9 @@ async fn volume_that_is_lost_with_its_node_is_replaced() -> anyhow::Result<()> {
     let other = before.keys().find(|name| **name != lost).context("another broker")?;
     assert_refused(plugin(&format!("restart {other} --yes")).await, "is away");
     assert_eq!(replaced(&k, &before).await?, [""; 0], "it is off by default");
-    k.change_cluster(json!({"storage": {"replaceLostVolumes": {"after": "5s"}}})).await?;
+
+    let setting = manual("Lost volumes").block("replaceLostVolumes").replace("30m", "5s");
+    k.change_cluster(serde_yaml_ng::from_str::<Value>(&setting)?["spec"].take()).await?;
     k.settled(3, LONG).await?;
     assert_eq!(replaced(&k, &before).await?, [lost]);
     load.verify(&k, "a lost volume").await.map(drop)

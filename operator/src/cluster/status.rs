@@ -103,7 +103,12 @@ pub(super) fn colocated(seen: &Seen, pods: i32, before: &[Condition]) -> Option<
     let shared = |reason, kind: &str, place: fn(&PodSeen) -> Option<&String>| {
         let places = || seen.pods.iter().filter_map(place);
         let mut counted = places().map(|at| (at, places().filter(|other| *other == at).count()));
-        let (at, count) = counted.find(|(_, count)| *count > seen.pods.len() / 2)?;
+        // Half of the brokers count only with two places: four brokers in three cannot do better.
+        let in_halves = counted.clone().filter(|(_, count)| 2 * count == seen.pods.len());
+        let is_split_in_two = in_halves.count() == seen.pods.len();
+        let (at, count) =
+            counted.find(|(_, count)| is_split_in_two || 2 * count > seen.pods.len())?;
+
         let text = format!(
             "{count} of {} brokers are in {kind} {at}, whose failure would stop the cluster; see \
              spec.placement.whenUnsatisfiable",
@@ -128,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_majority_on_one_node_or_in_one_zone_is_reported() {
+    fn a_majority_in_one_place_or_a_split_over_two_is_reported() {
         // one letter for each pod; a space is an unknown place
         let found = |nodes: &str, zones: &str| {
             let place = |letter: char| (letter != ' ').then(|| letter.to_string());
@@ -139,7 +144,16 @@ mod tests {
         };
         assert_eq!(found("aba", "xyx"), Some(Reason::SharedNode));
         assert_eq!(found("abc", "xyy"), Some(Reason::SharedZone));
-        for (nodes, zones) in [("abc", "xyz"), ("abc", "   "), ("aabbc", "xxyyz"), ("a", "x")] {
+        assert_eq!(found("aabb", "xxyy"), Some(Reason::SharedNode));
+        assert_eq!(found("abcd", "xxyy"), Some(Reason::SharedZone));
+        for (nodes, zones) in [
+            ("aabc", "xxyz"),
+            ("abcd", "xx  "),
+            ("abc", "xyz"),
+            ("abc", "   "),
+            ("aabbc", "xxyyz"),
+            ("a", "x"),
+        ] {
             assert_eq!(found(nodes, zones), None, "{nodes} in {zones}");
         }
     }

@@ -12,8 +12,9 @@ set -euo pipefail
 export RUST_LIB_BACKTRACE=0 # errors say what was expected; where they were made helps nobody
 root=$(cd "$(dirname "$0")/.." && pwd) begun=$SECONDS
 export CARGO_MANIFEST_DIR=$root/e2e
-options=(--ignored --exact --nocapture --test-threads=1)
-suite=${SUITE:-kubernetes}
+suite=${SUITE:-kubernetes} threads=1
+[ "$suite" != cluster_remedies ] || threads=6 # its tests have their own StreamClusters, and mostly wait
+options=(--ignored --exact --nocapture "--test-threads=$threads")
 # The lanes run at once; more than two overload two cores. The groups of a lane, separated by commas, run in turn, each on a
 # cluster of its own. The first lane ends first, and the suites that need no nodes follow it.
 lanes=(a_cluster_from "local_,an_open_cluster")

@@ -57,6 +57,22 @@ pub fn container(pod: &Pod) -> Option<&ContainerStatus> {
     pod.status.as_ref()?.container_statuses.as_ref()?.first()
 }
 
+/// Returns true if a cluster has this number of brokers, all are ready, and nothing changes.
+pub fn is_settled(cluster: &StreamCluster, brokers: i32) -> bool {
+    let Some(status) = &cluster.status else { return false };
+    let is = |kind: &str, status_: &str| {
+        status.conditions.iter().any(|c| c.type_ == kind && c.status == status_)
+    };
+    let active = status.members.iter().filter(|m| m.phase == "active").count() as i32;
+
+    status.observed_generation == cluster.metadata.generation
+        && (status.brokers, status.ready_brokers) == (Some(brokers), Some(brokers))
+        && (active, status.members.len() as i32) == (brokers, brokers)
+        && is("Ready", "True")
+        && is("Progressing", "False")
+        && is("Degraded", "False")
+}
+
 /// Current folder of the repository, which may differ from the one at compile time.
 pub fn repository() -> PathBuf {
     let here = std::env::var_os("CARGO_MANIFEST_DIR").expect("run by cargo");
@@ -130,7 +146,7 @@ impl Kubernetes {
         this.mount_token();
         if let Some(home) = &this.home {
             volumes::make_class(&this.client, "folder", true).await?;
-            tokio::spawn(volumes::look_after(this.client.clone(), home.clone()));
+            tokio::spawn(volumes::look_after(this.client.clone(), home.clone(), volumes::DRIVER));
         }
         Ok(this)
     }
@@ -221,19 +237,7 @@ impl Kubernetes {
     /// progress.
     pub async fn settled(&self, brokers: i32, within: Duration) -> anyhow::Result<Duration> {
         self.until(&format!("{brokers} brokers settled"), within, async || {
-            let cluster = self.cluster().await.ok()?;
-            let status = cluster.status.as_ref()?;
-            let is = |kind: &str, status_: &str| {
-                status.conditions.iter().any(|c| c.type_ == kind && c.status == status_)
-            };
-            let active = status.members.iter().filter(|m| m.phase == "active").count() as i32;
-            let whole = status.observed_generation == cluster.metadata.generation
-                && (status.brokers, status.ready_brokers) == (Some(brokers), Some(brokers))
-                && (active, status.members.len() as i32) == (brokers, brokers)
-                && is("Ready", "True")
-                && is("Progressing", "False")
-                && is("Degraded", "False");
-            whole.then_some(())
+            is_settled(&self.cluster().await.ok()?, brokers).then_some(())
         })
         .await
     }

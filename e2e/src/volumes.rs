@@ -9,7 +9,8 @@ use serde_json::json;
 use std::path::PathBuf;
 use std::time::Duration;
 
-const PROVISIONER: &str = "e2e.weir.dev/folder";
+/// Provisioner of the classes of [`make_class`].
+pub const DRIVER: &str = "e2e.weir.dev/folder";
 
 /// Creates a storage class.
 pub async fn make_class(client: &Client, name: &str, is_default: bool) -> Result<(), kube::Error> {
@@ -17,7 +18,7 @@ pub async fn make_class(client: &Client, name: &str, is_default: bool) -> Result
         "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass",
         "metadata": {"name": name,
             "annotations": {"storageclass.kubernetes.io/is-default-class": is_default.to_string()}},
-        "provisioner": PROVISIONER, "volumeBindingMode": "WaitForFirstConsumer",
+        "provisioner": DRIVER, "volumeBindingMode": "WaitForFirstConsumer",
         "allowVolumeExpansion": true,
     });
     let api: Api<StorageClass> = Api::all(client.clone());
@@ -25,23 +26,28 @@ pub async fn make_class(client: &Client, name: &str, is_default: bool) -> Result
     Ok(())
 }
 
-/// Provides volumes for claims until the test ends.
-pub async fn look_after(client: Client, home: PathBuf) {
+/// Provides volumes for the claims of a provisioner until the test ends.
+pub async fn look_after(client: Client, home: PathBuf, driver: &str) {
     loop {
         // fails while a test has stopped the API server, and is repeated
-        let _ = look(&client, &home).await;
+        let _ = look(&client, &home, driver).await;
         tokio::time::sleep(Duration::from_millis(250)).await;
     }
 }
 
-async fn look(client: &Client, home: &std::path::Path) -> Result<(), kube::Error> {
+async fn look(client: &Client, home: &std::path::Path, driver: &str) -> Result<(), kube::Error> {
     let claims: Api<PersistentVolumeClaim> = Api::all(client.clone());
     let volumes: Api<PersistentVolume> = Api::all(client.clone());
     for claim in claims.list(&ListParams::default()).await? {
+        let provisioner = claim.annotations().get("volume.kubernetes.io/storage-provisioner");
+        if provisioner.is_none_or(|name| name != driver) {
+            continue;
+        }
+
         let phase = claim.status.as_ref().and_then(|s| s.phase.as_deref());
         let node = claim.annotations().get("volume.kubernetes.io/selected-node");
         match (phase, node) {
-            (Some("Pending"), Some(node)) => provide(&volumes, &claim, node, home).await?,
+            (Some("Pending"), Some(node)) => provide(&volumes, &claim, node, home, driver).await?,
             (Some("Bound"), _) => grow(client, &volumes, &claim).await?,
             _ => {}
         }
@@ -62,6 +68,7 @@ async fn provide(
     claim: &PersistentVolumeClaim,
     node: &str,
     home: &std::path::Path,
+    driver: &str,
 ) -> Result<(), kube::Error> {
     let name = format!("pvc-{}", claim.uid().unwrap_or_default());
     let folder = home.join(node).join("volumes").join(&name);
@@ -71,7 +78,7 @@ async fn provide(
     let spec = claim.spec.clone().unwrap_or_default();
     let volume = json!({
         "apiVersion": "v1", "kind": "PersistentVolume",
-        "metadata": {"name": name, "annotations": {"pv.kubernetes.io/provisioned-by": PROVISIONER}},
+        "metadata": {"name": name, "annotations": {"pv.kubernetes.io/provisioned-by": driver}},
         "spec": {
             "capacity": spec.resources.and_then(|r| r.requests), "accessModes": spec.access_modes,
             "storageClassName": spec.storage_class_name, "persistentVolumeReclaimPolicy": "Retain",

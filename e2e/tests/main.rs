@@ -3,6 +3,7 @@
 mod causes;
 mod cert_manager;
 mod chart;
+mod cluster_remedies;
 mod dashboards;
 mod helm;
 mod install;

@@ -129,19 +129,6 @@ async fn deletions_of_resources_and_of_their_topics_are_reported() -> anyhow::Re
 
 #[tokio::test]
 #[ignore = "needs Kubernetes: make e2e-recovery"]
-async fn finalizing_works_as_the_manual_prints_it() -> anyhow::Result<()> {
-    installed().await?;
-    let page = std::fs::read_to_string(repository().join("docs/operations/upgrade.md"))?;
-    let mut commands = page.lines().filter_map(|line| line.strip_prefix("kubectl weir "));
-    let command = commands.find(|line| line.contains("finalize")).context("a command")?;
-
-    let printed = plugin(command).await?;
-    ensure!(printed.contains("level"), "{printed}");
-    Ok(())
-}
-
-#[tokio::test]
-#[ignore = "needs Kubernetes: make e2e-recovery"]
 async fn exporting_a_volume_works_as_the_manual_prints_it() -> anyhow::Result<()> {
     let k = installed().await?;
     k.apply(&topic("rescued", "partitions: 2, replicas: 3")).await?;

@@ -1,0 +1,50 @@
+//! Evaluates the chart's alerts on the metrics of the operator and of one cluster.
+
+use super::cluster::Cluster;
+use anyhow::{Context as _, ensure};
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt as _;
+use kube::api::ListParams;
+use serde_json::{Value, json};
+use weir_e2e::prometheus::Prometheus;
+use weir_e2e::{LONG, NAMESPACE, chart};
+use weir_harness::try_eventually;
+
+pub(super) struct Alerts(Prometheus);
+
+impl Alerts {
+    /// Scrapes the pods that run now, with the labels of the chart's PodMonitors.
+    pub(super) async fn watch(cluster: &Cluster<'_>) -> anyhow::Result<Self> {
+        let operators = ListParams::default().labels("app.kubernetes.io/name=weir-operator");
+        let operators = cluster.k.api::<Pod>().list(&operators).await?;
+
+        let mut targets = Vec::new();
+        for pod in cluster.pods().await?.into_iter().chain(operators) {
+            let name = pod.labels().get("weir.dev/cluster").cloned().unwrap_or_default();
+            let labels =
+                json!({"namespace": NAMESPACE, "pod": pod.name_any(), "weir_cluster": name});
+            let ip = pod.status.and_then(|status| status.pod_ip).context("an address")?;
+            targets.push((format!("{ip}:9464"), labels));
+        }
+        Prometheus::scraping(&targets, false).map(Self)
+    }
+
+    /// Waits until the expression of an alert has this number of series.
+    pub(super) async fn count_is(&self, alert: &str, count: usize) -> anyhow::Result<()> {
+        let expression = expression(alert)?;
+        try_eventually(LONG, async || {
+            let series = self.0.query(&expression)?;
+            ensure!(series.len() == count, "{alert} has the series {series:?}");
+            Ok(())
+        })
+        .await
+    }
+}
+
+fn expression(alert: &str) -> anyhow::Result<String> {
+    let file: Value = serde_yaml_ng::from_slice(&std::fs::read(chart().join("rules.yaml"))?)?;
+    let groups = file["groups"].as_array().context("groups")?;
+    let mut rules = groups.iter().filter_map(|group| group["rules"].as_array()).flatten();
+    let rule = rules.find(|rule| rule["alert"] == alert).context("the alert")?;
+    Ok(rule["expr"].as_str().context("an expression")?.to_owned())
+}

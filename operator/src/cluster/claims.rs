@@ -18,7 +18,7 @@ pub enum Step {
     Discard(ClaimSeen),
     /// Deletes the claim. Kubernetes keeps it until no pod uses it.
     Delete(ClaimSeen),
-    /// Deletes the pod that keeps a deleted claim in use.
+    /// Deletes the pod of a claim that is given up.
     Release(PodSeen),
 }
 
@@ -76,6 +76,16 @@ fn remove(claim: &ClaimSeen, pod: Option<&PodSeen>, is_wanted: bool) -> Option<S
     if pod.is_some() && !is_wanted {
         return None;
     }
+    // A pod without a node keeps no claim in use. It would get the new one, and keep its request.
+    let keeps_request = |pod: &&PodSeen| {
+        pod.is_pending
+            && pod.node.is_none()
+            && pod.asks_replacement_of.is_some()
+            && !pod.terminating
+    };
+    if let Some(pod) = pod.filter(keeps_request) {
+        return Some(Step::Release(pod.clone()));
+    }
     if !claim.terminating {
         return Some(Step::Delete(claim.clone()));
     }
@@ -93,4 +103,19 @@ pub(super) fn retained(seen: &Seen) -> i32 {
         claim.ordinal == *ordinal && claim.is_bound && !claim.terminating
     };
     (0..).zip(&seen.claims).take_while(is_retained).count() as i32
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unscheduled_pod_does_not_outlive_the_replacement_that_it_asked_for() {
+        let claim = ClaimSeen::default();
+        let successor = PodSeen { is_pending: true, ..Default::default() };
+        let asking = PodSeen { asks_replacement_of: Some("1".into()), ..successor.clone() };
+
+        assert_eq!(remove(&claim, Some(&asking), true), Some(Step::Release(asking)));
+        assert_eq!(remove(&claim, Some(&successor), true), Some(Step::Delete(claim)));
+    }
 }

@@ -41,7 +41,8 @@ pub(super) const OUTDATED_ANNOTATION: &str = "weir.dev/outdated";
 /// Label with the name of an exposed listener on the Services of single brokers.
 pub(super) const LISTENER_LABEL: &str = "weir.dev/listener";
 /// Annotation of the StatefulSet with the `spec.storage` for which it was created. Its template may
-/// differ from that, because admission webhooks can change it.
+/// differ from that, because admission webhooks can change it. Claims have a copy while the
+/// StatefulSet is replaced.
 pub(super) const STORAGE_ANNOTATION: &str = "weir.dev/storage";
 /// Label with the name of the cluster on each object that it owns.
 pub const CLUSTER_LABEL: &str = "weir.dev/cluster";

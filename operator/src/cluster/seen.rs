@@ -101,6 +101,8 @@ pub struct ClaimSeen {
     pub replacement: Option<Replacement>,
     /// It is older than a change of the class or a smaller size.
     pub predates_change: bool,
+    /// Volumes in the template of a StatefulSet that is being replaced.
+    pub former_template: Option<Storage>,
     /// Name of its volume.
     pub volume: Option<String>,
     /// The node to which its volume is bound, if that no longer exists.
@@ -271,6 +273,8 @@ impl ClaimSeen {
             replacement: annotation(REPLACEMENT_ANNOTATION)
                 .and_then(|text| serde_json::from_str(text).ok()),
             predates_change: annotation(OUTDATED_ANNOTATION).is_some(),
+            former_template: annotation(STORAGE_ANNOTATION)
+                .and_then(|text| serde_json::from_str(text).ok()),
             volume,
             lost_node: None,
             loss: annotation(LOST_ANNOTATION).and_then(|text| serde_json::from_str(text).ok()),

@@ -10,7 +10,7 @@
 //! kept from an earlier cluster may differ from the spec, and stays.
 
 use super::claims::Step;
-use super::names::{Names, OUTDATED_ANNOTATION};
+use super::names::{Names, OUTDATED_ANNOTATION, STORAGE_ANNOTATION};
 use super::seen::{ClaimSeen, Seen};
 use super::status::human_bytes;
 use crate::reason::{Blocked, Reason};
@@ -68,11 +68,12 @@ pub(super) fn is_outdated(wanted: &Storage, seen: &Seen, claim: &ClaimSeen) -> b
     let changes = |template: &Storage| {
         differs(wanted, &template.class_name, quantity::bytes(&template.size).ok())
     };
-    let predates = claim.predates_change || seen.template_storage.as_ref().is_some_and(changes);
+    let template = seen.template_storage.as_ref().or(claim.former_template.as_ref());
+    let predates = claim.predates_change || template.is_some_and(changes);
     predates && !claim.is_blank && differs(wanted, &claim.class, claim.requested_bytes)
 }
 
-/// Returns the steps that annotate the outdated claims, and no others.
+/// Returns the steps that mark the outdated claims, and record the template in the others.
 pub(super) fn marks(wanted: &Storage, seen: &Seen) -> Vec<Step> {
     let step = |claim: &ClaimSeen| {
         let is_outdated = is_outdated(wanted, seen, claim);
@@ -80,7 +81,24 @@ pub(super) fn marks(wanted: &Storage, seen: &Seen) -> Vec<Step> {
         (is_outdated != claim.predates_change)
             .then(|| Step::annotate(claim, OUTDATED_ANNOTATION, value))
     };
-    seen.claims.iter().filter(|claim| !claim.terminating).filter_map(step).collect()
+    let marks = seen.claims.iter().filter(|claim| !claim.terminating).filter_map(step);
+    marks.chain(template_records(wanted, seen)).collect()
+}
+
+/// Returns the steps that keep the template in the claims while the StatefulSet is replaced.
+/// Otherwise a change of the spec between two StatefulSets would have nothing to be compared with.
+fn template_records(wanted: &Storage, seen: &Seen) -> Vec<Step> {
+    let Some(template) = &seen.template_storage else { return Vec::new() };
+    let record = (plan(wanted, seen) != SetStep::Apply).then_some(template);
+    let value = record.map(|template| serde_json::json!(template).to_string());
+
+    let kept = seen
+        .claims
+        .iter()
+        .filter(|claim| claim.is_bound && !claim.terminating && !is_outdated(wanted, seen, claim));
+    kept.filter(|claim| claim.former_template.as_ref() != record)
+        .map(|claim| Step::annotate(claim, STORAGE_ANNOTATION, value.clone()))
+        .collect()
 }
 
 /// Describes the first volume that is smaller than its claim. The reason is `VolumeCannotGrow` if
@@ -118,6 +136,27 @@ mod tests {
             "status": {"phase": "Pending"}});
         change(&mut claim);
         ClaimSeen::new(&serde_json::from_value(claim).unwrap(), &Names::new("shop", "a")).unwrap()
+    }
+
+    #[test]
+    fn a_change_of_the_class_between_two_stateful_sets_outdates_the_claims() {
+        let former = Storage { size: "1Gi".into(), ..Default::default() };
+        let larger = Storage { size: "2Gi".into(), ..Default::default() };
+        let other = Storage { class_name: Some("other".into()), ..larger.clone() };
+        let record =
+            |seen: &Seen, value| Step::annotate(&seen.claims[0], STORAGE_ANNOTATION, value);
+        let claims = vec![ClaimSeen { is_bound: true, ..Default::default() }];
+        let mut seen =
+            Seen { claims, template_storage: Some(former.clone()), ..Default::default() };
+        let text = serde_json::json!(former).to_string();
+        assert_eq!(marks(&larger, &seen), [record(&seen, Some(text))]);
+
+        seen.claims[0].former_template = seen.template_storage.take();
+        assert!(!is_outdated(&larger, &seen, &seen.claims[0]));
+        assert!(is_outdated(&other, &seen, &seen.claims[0]));
+
+        seen.template_storage = Some(larger.clone());
+        assert_eq!(marks(&larger, &seen), [record(&seen, None)]);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! StatefulSet that has their template.
 
 use super::claims::Step;
-use super::names::Names;
+use super::names::{Names, STORAGE_ANNOTATION};
 use super::seen::{ClaimSeen, PodSeen, Seen};
 use super::storage::SetStep;
 use super::{ClusterError, kube};
@@ -75,6 +75,10 @@ pub(super) async fn mark(
         let name = names.claim(claim.ordinal);
         match api(context, names).patch(&name, &PatchParams::default(), &patch).await {
             Ok(_) => {}
+            // A webhook that refuses changes of claims must not block the other steps.
+            Err(error) if *key == STORAGE_ANNOTATION => {
+                tracing::info!(%error, claim = %name, "cannot record the template of the volumes");
+            }
             Err(kube::Error::Api(e)) if e.code == 404 || e.code == 409 => {
                 return Err(ClusterError::Outdated(e.message));
             }

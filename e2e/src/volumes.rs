@@ -8,6 +8,7 @@ use kube::{Api, Client, ResourceExt as _};
 use serde_json::json;
 use std::path::PathBuf;
 use std::time::Duration;
+use tokio::sync::Mutex;
 
 /// Provisioner of the classes of [`make_class`].
 pub const DRIVER: &str = "e2e.weir.dev/folder";
@@ -28,7 +29,10 @@ pub async fn make_class(client: &Client, name: &str, is_default: bool) -> Result
 
 /// Provides volumes for the claims of a provisioner until the test ends.
 pub async fn look_after(client: Client, home: PathBuf, driver: &str) {
+    // Tests that run at once take turns, so that they do not multiply the requests.
+    static TURN: Mutex<()> = Mutex::const_new(());
     loop {
+        let _turn = TURN.lock().await;
         // fails while a test has stopped the API server, and is repeated
         let _ = look(&client, &home, driver).await;
         tokio::time::sleep(Duration::from_millis(250)).await;

@@ -17,6 +17,7 @@ async fn a_stuck_roll_continues_with_another_spec_or_without_its_cause() -> anyh
         let before = cluster.pod_uids().await?;
         let template = broker_template(json!({"envFrom": [{"secretRef": {"name": name}}]}));
         cluster.change(json!({"template": template})).await?;
+        cluster.shows("PodNotStarted", "secret").await?;
         cluster.shows("RollStuck", &format!("{name}-broker-{}", brokers - 1)).await?;
         anyhow::Ok((cluster, before))
     };

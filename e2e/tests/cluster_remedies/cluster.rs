@@ -6,7 +6,7 @@ use kube::ResourceExt as _;
 use kube::api::{ListParams, Patch, PatchParams};
 use serde_json::{Value, json};
 use std::process::Command;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use weir_crds::{StreamCluster, StreamClusterStatus};
 use weir_e2e::invalid::topic;
 use weir_e2e::{Kubernetes, LONG, NAMESPACE, is_settled, shell, tool};
@@ -14,6 +14,9 @@ use weir_harness::try_eventually;
 
 /// Prints the messages of a cluster's topic.
 const MESSAGES: &str = "seq 100";
+
+/// Keeps the drills that wait at once from occupying the API server.
+const POLL_PAUSE: Duration = Duration::from_secs(1);
 
 /// Field manager of [`Cluster::change`].
 pub(super) const MANAGER: &str = "an-administrator";
@@ -127,6 +130,7 @@ impl<'a> Cluster<'a> {
     ) -> anyhow::Result<()> {
         let begun = Instant::now();
         let attempt = async || {
+            tokio::time::sleep(POLL_PAUSE).await;
             let cluster = self.get().await?;
             let status = cluster.status.as_ref().context("a status")?;
             let is_observed = status.observed_generation == cluster.metadata.generation;

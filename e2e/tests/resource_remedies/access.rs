@@ -17,12 +17,13 @@ fn reading_orders(subject: &Value) -> Value {
 
 /// Applies the policies that the command of a section suggests, and waits until they are in force.
 pub(super) async fn apply_suggestions(site: &Site, heading: &str) -> Result<()> {
-    let suggest = runbook(heading).command("weir access suggest");
+    let cluster = format!("{}/default", site.namespace);
+    let suggest =
+        runbook(heading).command("weir access suggest").replace("NAMESPACE/NAME", &cluster);
     let script = format!(
-        "{suggest} --cluster {}/default > policies.yaml\n\
+        "{suggest} > policies.yaml\n\
          kubectl apply -f policies.yaml\n\
-         kubectl wait -f policies.yaml --for condition=Ready --timeout 3m",
-        site.namespace
+         kubectl wait -f policies.yaml --for condition=Ready --timeout 3m"
     );
     site.run(&script).await.map(drop)
 }

@@ -1,5 +1,6 @@
 //! Checks of the repository's files.
 
+mod drills;
 mod imports;
 mod links;
 mod names;

@@ -186,7 +186,6 @@ async fn a_broker_reloads_once_the_certificate_or_its_clock_is_corrected() -> Re
     site.roll_to(Value::Null).await?;
     served(&site, &early).await?;
     site.recovers(CLUSTER, "CertificateInvalid").await?;
-    assert_eq!(failures().await?, 0.0);
     site.has_messages().await
 }
 

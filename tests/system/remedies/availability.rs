@@ -113,7 +113,6 @@ async fn a_broker_leads_again_after_a_restart_with_the_right_time() {
     site.has_records("t", &["kept", "meanwhile"]).await;
 }
 
-/// Drill: WeirClockSkew
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make remedies"]
 async fn records_from_the_future_are_removed_by_a_size_limit() {

@@ -9,7 +9,7 @@ use weir_proto::v1::security_client::SecurityClient;
 /// Drill: WeirRevocationsDropped
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make remedies"]
-async fn a_revocation_is_repeated_after_a_mass_deletion() {
+async fn a_revoked_user_stays_revoked_after_a_mass_deletion() {
     let alert = ["WeirRevocationsDropped"];
     let site = Site::running(1).await;
     site.weir("user apply erp --new-password-file erp.password");
@@ -29,7 +29,6 @@ async fn a_revocation_is_repeated_after_a_mass_deletion() {
     futures::stream::iter(0..10_010).for_each_concurrent(32, delete).await;
     site.fires(&alert).await;
 
-    site.weir(&revoke);
     site.is_quiet(&alert).await;
     assert_ne!(site.run(sign_in).0, 0, "the revoked user is accepted");
     site.has_records("t", &["kept"]).await;

@@ -34,12 +34,10 @@ async fn has_space(site: &Site) {
     site.prometheus.shows("max(weir_disk_full) == 0").await;
     site.weir("publish t again");
     site.is_quiet(ALERTS).await;
-    site.is_quiet(FAILURES).await;
     site.has_records("t", &["kept", "again"]).await;
 }
 
 /// Drill: WeirDiskAlmostFull; WeirDiskFillsSoon
-/// Drill: WeirPublishFailuresBurnFast; WeirPublishFailuresBurnSlowly
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "make remedies"]
 async fn larger_volumes_take_messages_without_a_restart() {

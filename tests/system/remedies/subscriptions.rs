@@ -22,7 +22,6 @@ async fn a_full_backlog_is_skipped() {
     eventually("publishers are accepted", async || publish().0 == 0).await;
 }
 
-/// Drill: WeirSubscriptionDropsMessages
 #[tokio::test(flavor = "multi_thread")]
 async fn dropped_messages_are_delivered_after_a_seek() {
     let cluster = secure().await;

@@ -10,6 +10,7 @@ use weir_e2e::invalid::topic;
 use weir_e2e::load::Load;
 use weir_e2e::plugin::plugin;
 use weir_e2e::{Kubernetes, LONG, NAMESPACE, faults, repository, shell};
+use weir_harness::manual::section;
 
 const VALUES: [&str; 4] = [
     "operator.replicas=1",
@@ -141,6 +142,19 @@ async fn exporting_a_volume_works_as_the_manual_prints_it() -> anyhow::Result<()
     let has_records = |line: &str| line.contains("weir/rescued") && line.contains("1234");
     ensure!(printed.lines().any(has_records), "{printed}");
     k.change_cluster(json!({"hibernated": false})).await
+}
+
+/// Drill: Damaged data
+#[tokio::test]
+#[ignore = "needs Kubernetes: make e2e-recovery"]
+async fn scrubbing_works_as_the_manual_prints_it() -> anyhow::Result<()> {
+    let k = installed().await?;
+    shell(&section("operations/repair.md", "Damaged data").block("scrub")).await?;
+
+    let has_ended = async || {
+        shell("kubectl -n weir logs default-broker-1 | grep 'has read all logs'").await.map(drop)
+    };
+    k.until_ok("the end of the scrub", LONG, has_ended).await.map(drop)
 }
 
 #[tokio::test]

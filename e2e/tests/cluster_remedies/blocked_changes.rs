@@ -91,8 +91,8 @@ async fn warnings_end_once_a_corrected_cluster_is_resumed() -> anyhow::Result<()
     let resources = json!({"requests": {"memory": "512Mi"}, "limits": {"memory": "1Gi"}});
     cluster.change(json!({"paused": true, "resources": resources})).await?;
     cluster.shows("Paused", "spec.paused").await?;
-    let get = runbook("Paused").command("kubectl get");
-    let printed = shell(&format!("{get} -n weir streamcluster warned")).await?;
+    let get = runbook("Paused").command("kubectl get").replace("NAME", "warned");
+    let printed = shell(&format!("{get} -n weir")).await?;
     let mut entries = printed.split("- apiVersion");
     ensure!(
         entries.any(|entry| entry.contains("f:paused") && entry.contains(MANAGER)),

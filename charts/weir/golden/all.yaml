@@ -5901,7 +5901,7 @@ spec:
             runbook_url: https://runbook.example/weir#weirclusternotready
         - alert: WeirReplicaDamaged
           # Damage that a start finds is counted before the first scrape, so it shows no increase.
-          expr: ((weir_damaged_replicas_total unless weir_damaged_replicas_total offset 1h) or increase(weir_damaged_replicas_total[1h])) > 0
+          expr: ((weir_damaged_replicas_total unless weir_damaged_replicas_total offset 1h) or increase(weir_damaged_replicas_total[1h]) or weir_store_damaged) > 0
           for: 0m
           labels:
             severity: warning
@@ -5937,7 +5937,8 @@ spec:
             description: "{{ $labels.pod }} found batches whose records cannot be decoded. Readers skip them. The broker logs one batch per minute for each subscription."
             runbook_url: https://runbook.example/weir#weirundecodablebatches
         - alert: WeirMessagesUnfiltered
-          expr: sum by (namespace, subscription) (increase(weir_unfiltered_messages_total[1h])) > 0
+          # A backlog is counted before the first scrape of its series, so it shows no increase.
+          expr: sum by (namespace, subscription) ((weir_unfiltered_messages_total unless weir_unfiltered_messages_total offset 1h) or increase(weir_unfiltered_messages_total[1h])) > 0
           for: 0m
           labels:
             severity: warning

@@ -315,6 +315,11 @@ pub async fn open(
     Ok(Opened { store: Arc::new(store), rebuilt: false })
 }
 
+/// Returns true if [`open`] will give up synced writes, because `accepted` names the last one.
+pub(crate) fn accepts_loss(data: &Path, accepted: Option<u64>) -> bool {
+    synced::read(&database(data)).is_some_and(|mark| Some(mark.sequence) == accepted)
+}
+
 /// Asks twice. Another broker with a damaged store may have stopped at the same time, and counts as
 /// running until the others notice its silence.
 async fn stays_replaceable(can_replace: &CanReplace) -> bool {
@@ -349,7 +354,7 @@ fn remedy(data: &Path) -> String {
     let accept = synced::read(&path).map_or(String::new(), |mark| {
         format!(
             ", start once with --accept-loss {} to continue without the records that are lost \
-             (in a cluster, read the runbook first: this can lose records that a stopped broker has)",
+             (a cluster then treats the volume as rolled back; see the runbook)",
             mark.sequence
         )
     });

@@ -4,8 +4,9 @@ use crate::data_dir::{self, CanReplace};
 use prost::Message as _;
 use std::path::PathBuf;
 use std::sync::Arc;
+use weir_core::ids::{BrokerId, Incarnation};
 use weir_core::machine::metadata::state::Broker;
-use weir_core::storage::StoreError;
+use weir_core::storage::{Store as _, StoreError, WriteOp};
 use weir_peer::dial::{Target, hello};
 use weir_peer::formation::{Formation, Identity};
 use weir_store::keys::incarnations::IDENTITY;
@@ -29,6 +30,17 @@ pub(crate) fn open(
     })?;
     let save = move |identity: &Identity| store.put_own(IDENTITY, &identity.encode_to_vec());
     Ok(Formation::new(me, peers, expected, identity.unwrap_or_default(), Box::new(save), dialer))
+}
+
+/// Dates a store that has lost synced writes back to before its last start, so that it does not
+/// vote. Incarnations rise only once a second, and the others would not notice a shorter loss.
+pub(crate) fn mark_rolled_back(store: &RocksStore, broker: BrokerId) -> Result<(), StoreError> {
+    let own = store.incarnations()?.into_iter().find(|(of, _)| *of == broker);
+    let Some((_, own)) = own else { return Ok(()) };
+
+    let incarnation = Incarnation((own.start() << 32).saturating_sub(1));
+    store.write(&[WriteOp::Incarnation { broker, incarnation }])?;
+    store.sync()
 }
 
 /// Returns a function that asks the other members whether they can replace the data of the broker

@@ -3,7 +3,7 @@
 #![deny(clippy::print_stdout, clippy::print_stderr)] // see `weir_broker::output`
 
 use anyhow::Context as _;
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
@@ -31,7 +31,7 @@ static MEMORY: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 )]
 struct Program {
     #[command(subcommand)]
-    command: Option<Tool>,
+    _tool: Option<Tool>,
     #[command(flatten)]
     config: Option<Config>,
     /// Folder with one file for each variable, such as WEIR_PEERS. The environment has precedence.
@@ -79,10 +79,13 @@ impl Tool {
 }
 
 fn main() -> ExitCode {
-    let program = Program::parse();
-    if let Some(tool) = program.command {
+    // A tool ignores the broker's variables, which would otherwise begin an incomplete `Config`.
+    let matches = Program::command().get_matches();
+    if let Ok(tool) = Tool::from_arg_matches(&matches) {
         return tool.run();
     }
+
+    let program = Program::parse();
     // parsing again reports which arguments are missing
     let mut config = program.config.unwrap_or_else(Config::parse);
     if program.dual_stack {
@@ -146,7 +149,6 @@ async fn serve(config: Config, memory_limit: Option<u64>) -> anyhow::Result<()> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::CommandFactory as _;
 
     #[test]
     fn the_reference_is_current() {

@@ -51,6 +51,7 @@ pub(crate) fn request_scrub(data: &Path) -> bool {
     let section = weir_harness::manual::section("operations/repair.md", "Damaged data");
     let line = section.command("weir-broker scrub").replace("DATA", data.to_str().unwrap());
     let mut broker = Command::new(programs().join("weir-broker"));
+    broker.env("WEIR_NAME", "weir-0"); // as in the container of a broker
     broker.args(line.split(' ').skip(1)).status().unwrap().success()
 }
 

@@ -35,7 +35,7 @@ pub(super) const FAILURES: &[&str] =
 /// Drill: WeirPartitionUnderReplicated; WeirPartitionLeaderless
 /// Drill: WeirPublishFailuresBurnFast; WeirPublishFailuresBurnSlowly
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn publishes_and_replicas_return_with_their_brokers() {
     let mut site = Site::running(3).await;
     let load = Load::start(&site, 100).await;
@@ -73,7 +73,7 @@ async fn with_a_lagging_follower() -> (Site, Load, usize) {
 
 /// Drill: WeirReplicaDoesNotCatchUp; WeirPartitionUnderReplicated
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_follower_catches_up_with_a_faster_disk() {
     let (site, load, follower) = with_a_lagging_follower().await;
     site.machines[follower].power.limit_writes(None);
@@ -83,7 +83,7 @@ async fn a_follower_catches_up_with_a_faster_disk() {
 
 /// Drill: WeirReplicaDoesNotCatchUp; WeirPartitionUnderReplicated
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_follower_catches_up_while_publishers_pause() {
     let (site, load, _) = with_a_lagging_follower().await;
     load.stop();
@@ -93,7 +93,7 @@ async fn a_follower_catches_up_while_publishers_pause() {
 
 /// Drill: WeirClockSkew
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_broker_leads_again_after_a_restart_with_the_right_time() {
     let mut site = Site::running(3).await;
     preferred_replicas_lead(&site.client, Some("t")).await;
@@ -114,7 +114,7 @@ async fn a_broker_leads_again_after_a_restart_with_the_right_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn records_from_the_future_are_removed_by_a_size_limit() {
     let mut site = Site::running(1).await;
     site.restart_in(3 * 86_400).await;
@@ -130,7 +130,7 @@ async fn records_from_the_future_are_removed_by_a_size_limit() {
 
 /// Drill: WeirPublishFailuresBurnFast; WeirPublishFailuresBurnSlowly
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn an_overloaded_broker_accepts_a_lower_load() {
     let site = Site::running(1).await;
     let load = Load::start(&site, 1_000_000).await;

@@ -50,7 +50,7 @@ async fn is_whole(site: &Site, records: &[&str]) {
 
 /// Drill: Damaged data; WeirReplicaDamaged
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_requested_scrub_repairs_a_suspect_disk_that_is_then_replaced() {
     let mut site = stopped_with_payloads().await;
     site.start(0..3).await;
@@ -67,7 +67,7 @@ async fn a_requested_scrub_repairs_a_suspect_disk_that_is_then_replaced() {
 
 /// Drill: WeirReplicaDamaged
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_replica_for_which_no_copy_fits_is_rebuilt() {
     let mut site = Site::running(3).await;
     publish_payloads(&site).await;
@@ -85,7 +85,7 @@ async fn a_replica_for_which_no_copy_fits_is_rebuilt() {
 
 /// Drill: WeirReplicaDamaged; WeirRecordsUnrepaired
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn damage_is_repaired_once_the_broker_with_the_good_copy_returns() {
     let mut site = stopped_with_payloads().await;
     for at in 0..2 {
@@ -103,7 +103,7 @@ async fn damage_is_repaired_once_the_broker_with_the_good_copy_returns() {
 
 /// Drill: WeirReplicaDamaged
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_restart_opens_a_replica_that_could_not_be_read() {
     let mut site = Site::running(3).await;
     publish_payloads(&site).await;
@@ -120,7 +120,7 @@ async fn a_restart_opens_a_replica_that_could_not_be_read() {
 
 /// Drill: WeirReplicaDamaged
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_leader_whose_reads_keep_failing_is_drained() {
     let mut site = stopped_with_payloads().await;
     site.start(0..3).await;
@@ -140,7 +140,7 @@ async fn a_leader_whose_reads_keep_failing_is_drained() {
 
 /// Drill: WeirScrubOverdue
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn an_overdue_scrub_completes_once_reads_succeed() {
     let mut site = stopped_with_payloads().await;
     // The scrub counts running time, which no clock can skip. This pass has been stuck for six days.
@@ -160,7 +160,7 @@ async fn an_overdue_scrub_completes_once_reads_succeed() {
 
 /// Drill: BrokerRebuilt; WeirReplicaDamaged
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn the_earlier_store_of_a_rebuilt_broker_is_deleted() {
     let mut site = Site::running(3).await;
     let id = site.id(2).await;

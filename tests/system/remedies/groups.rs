@@ -39,7 +39,7 @@ async fn behind() -> (Site, Spawned) {
 
 /// Drill: WeirConsumerGroupBehind
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_group_catches_up_with_a_further_member() {
     let (site, _member) = behind().await;
     let mut further = member(&site, "t");
@@ -49,7 +49,7 @@ async fn a_group_catches_up_with_a_further_member() {
 
 /// Drill: WeirConsumerGroupBehind
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn the_offsets_of_a_topic_that_is_no_longer_read_are_deleted() {
     let mut tool = foreign::java(&Kafka::jars(), "-Xmx256m");
     let (site, _member) = behind().await;

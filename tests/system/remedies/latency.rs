@@ -7,7 +7,7 @@ use weir_harness::manual::runbook;
 
 /// Drill: WeirSyncSlow; WeirPublishSlow; WeirPublishLatencyBurnsFast; WeirPublishLatencyBurnsSlowly
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn publishes_are_fast_again_once_the_syncs_are() {
     let alerts = [
         "WeirSyncSlow",
@@ -42,7 +42,7 @@ async fn with_a_slow_disk() -> (Site, Load, usize) {
 
 /// Drill: WeirDiskSlow
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_broker_leads_again_after_its_disk_has_recovered() {
     let (site, load, slow) = with_a_slow_disk().await;
     site.machines[slow].power.delay_syncs(0);
@@ -53,7 +53,7 @@ async fn a_broker_leads_again_after_its_disk_has_recovered() {
 
 /// Drill: WeirDiskSlow
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_broker_whose_disk_stays_slow_is_drained() {
     let (mut site, load, slow) = with_a_slow_disk().await;
     let drain = runbook("WeirDiskSlow").command("weir cluster drain");
@@ -67,7 +67,7 @@ async fn a_broker_whose_disk_stays_slow_is_drained() {
 
 /// Drill: WeirClientsThrottled
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn clients_stop_waiting_with_a_higher_quota_or_less_load() {
     let alert = ["WeirClientsThrottled"];
     let site = Site::running(1).await;

@@ -9,7 +9,7 @@ use weir_records::{Compression, of_encoded};
 
 /// Drill: WeirUndecodableBatches
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn an_undecodable_batch_is_named_moved_and_published_again() {
     let alert = ["WeirUndecodableBatches"];
     let batch = of_encoded(&[0xff; 60], Compression::None, 3).unwrap();
@@ -57,7 +57,7 @@ fn delivered(site: &Site, key_bytes: usize) -> String {
 
 /// Drill: WeirMessagesUnfiltered
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn messages_are_filtered_with_shorter_keys_or_a_simpler_filter() {
     let site = with_a_costly_filter().await;
     assert_eq!(delivered(&site, 10), "wanted\n");
@@ -72,7 +72,7 @@ async fn messages_are_filtered_with_shorter_keys_or_a_simpler_filter() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn an_unfiltered_message_for_the_first_consumer_raises_the_alert() {
     let site = with_a_costly_filter().await;
     site.prometheus.shows("weir_subscription_backlog_messages").await;

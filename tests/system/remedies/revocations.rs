@@ -8,7 +8,7 @@ use weir_proto::v1::security_client::SecurityClient;
 
 /// Drill: WeirRevocationsDropped
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_revoked_user_stays_revoked_after_a_mass_deletion() {
     let alert = ["WeirRevocationsDropped"];
     let site = Site::running(1).await;

@@ -39,7 +39,7 @@ async fn has_space(site: &Site) {
 
 /// Drill: WeirDiskAlmostFull; WeirDiskFillsSoon
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn larger_volumes_take_messages_without_a_restart() {
     let (site, disks, load) = filled(3, &[]).await;
     disks.iter().for_each(|disk| disk.resize(2048));
@@ -49,7 +49,7 @@ async fn larger_volumes_take_messages_without_a_restart() {
 
 /// Drill: WeirDiskAlmostFull; WeirDiskFillsSoon
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_shorter_retention_frees_a_full_disk() {
     let (site, _disks, _) = filled(1, &[]).await;
     site.weir("topic alter load --retention-time 1s");
@@ -58,7 +58,7 @@ async fn a_shorter_retention_frees_a_full_disk() {
 
 /// Drill: WeirDiskAlmostFull; WeirDiskFillsSoon
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn deleting_a_topic_frees_a_full_disk() {
     let (site, _disks, _) = filled(1, &[]).await;
     site.weir("topic delete load --yes");
@@ -67,7 +67,7 @@ async fn deleting_a_topic_frees_a_full_disk() {
 
 /// Drill: WeirDiskAlmostFull; WeirDiskFillsSoon
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn deleting_an_unread_subscription_frees_a_full_disk() {
     let unread = ["subscription create s --topic load", "topic alter load --retention-time 1s"];
     let (site, _disks, _) = filled(1, &unread).await;
@@ -106,7 +106,7 @@ async fn too_full_to_free_space() -> (Site, Small, Load) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_disk_that_is_too_full_to_free_space_is_enlarged() {
     let (site, disk, load) = too_full_to_free_space().await;
     disk.resize(768);
@@ -117,7 +117,7 @@ async fn a_disk_that_is_too_full_to_free_space_is_enlarged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_broker_that_is_too_full_to_free_space_is_replaced() {
     let (mut site, _disk, load) = too_full_to_free_space().await;
     site.replace(2, "cluster drain ID").await;

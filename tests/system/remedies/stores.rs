@@ -47,7 +47,7 @@ async fn is_rebuilt(site: &Site, at: usize) {
 
 /// Drill: A broker refuses to start: acknowledged records are lost
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_cut_log_is_rebuilt_once_the_other_brokers_run() {
     let mut site = Site::running(3).await;
     cut_logs(&mut site, &[2]).await;
@@ -62,7 +62,7 @@ async fn a_cut_log_is_rebuilt_once_the_other_brokers_run() {
 
 /// Drill: A broker refuses to start: acknowledged records are lost
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_cut_log_is_rebuilt_once_its_only_replica_is_exported_and_deleted() {
     let (mut site, holder) = with_an_only_replica().await;
     cut_logs(&mut site, &[holder]).await;
@@ -81,7 +81,7 @@ async fn a_cut_log_is_rebuilt_once_its_only_replica_is_exported_and_deleted() {
 
 /// Drill: A broker refuses to start: acknowledged records are lost
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_cluster_with_cut_logs_on_most_brokers_accepts_both_losses_at_one_start() {
     let mut site = Site::running(3).await;
     site.restart_in(0).await;
@@ -101,7 +101,7 @@ async fn a_cluster_with_cut_logs_on_most_brokers_accepts_both_losses_at_one_star
 
 /// Drill: WeirReplicaDamaged
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_damaged_store_is_rebuilt_once_its_only_replica_has_copies() {
     let (mut site, holder) = with_an_only_replica().await;
     site.stop([holder]);

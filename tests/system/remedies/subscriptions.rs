@@ -56,7 +56,7 @@ async fn dead_letters_move_once_their_topic_is_declared() {
 
 /// Drill: WeirSubscriptionBehind; WeirSubscriptionHasNoConsumers
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn an_old_backlog_ends_with_a_consumer_or_with_its_subscription() {
     let alerts = ["WeirSubscriptionBehind", "WeirSubscriptionHasNoConsumers"];
     let mut site = Site::running(3).await;
@@ -75,7 +75,7 @@ async fn an_old_backlog_ends_with_a_consumer_or_with_its_subscription() {
 
 /// Drill: WeirSubscriptionHasNoConsumers; WeirSubscriptionDropsMessages
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn an_unread_subscription_is_limited_expires_and_is_created_again() {
     let drops = ["WeirSubscriptionDropsMessages"];
     let begun = (weir_proto::now_ms() - 60_000).to_string();
@@ -105,7 +105,7 @@ async fn an_unread_subscription_is_limited_expires_and_is_created_again() {
 
 /// Drill: WeirSubscriptionBacklogFull
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_full_backlog_ends_with_a_consumer_a_seek_or_a_higher_quota() {
     let alert = ["WeirSubscriptionBacklogFull"];
     let site = Site::running(3).await;
@@ -126,7 +126,7 @@ async fn a_full_backlog_ends_with_a_consumer_a_seek_or_a_higher_quota() {
 
 /// Drill: WeirDeadLetterTopicMissing; WeirDeadLettersStay
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn dead_letters_stay_until_their_topic_is_declared_or_corrected() {
     let alerts = ["WeirDeadLetterTopicMissing", "WeirDeadLettersStay"];
     let remedies = [
@@ -148,7 +148,7 @@ async fn dead_letters_stay_until_their_topic_is_declared_or_corrected() {
 
 /// Drill: WeirDeadLettersStay
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn dead_letters_move_once_their_topic_accepts_them() {
     let site = with_dead_letters().await;
     let quota = "--backlog-quota-messages 1 --backlog-quota-when-full refusePublish";

@@ -53,7 +53,7 @@ fn run_printed(site: &Site, verb: &str, id: &str) {
 
 /// Drill: WeirHalfMessagesParked
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn parked_half_messages_are_committed_rolled_back_or_resumed() {
     let alert = ["WeirHalfMessagesParked"];
     let verbs = ["commit", "rollback", "resume"];
@@ -76,7 +76,7 @@ async fn parked_half_messages_are_committed_rolled_back_or_resumed() {
 
 /// Drill: WeirHalfMessageUndecided
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn old_half_messages_are_decided_by_a_command_or_a_checker() {
     let alert = ["WeirHalfMessageUndecided"];
     let mut site = Site::running(3).await;
@@ -94,7 +94,7 @@ async fn old_half_messages_are_decided_by_a_command_or_a_checker() {
 
 /// Drill: WeirTransactionUnconfirmed
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_commit_is_confirmed_once_its_partition_has_a_leader() {
     let alert = ["WeirTransactionUnconfirmed"];
     let mut site = Site::running(3).await;

@@ -100,7 +100,7 @@ async fn start_damaged(site: &mut Site) {
 
 /// Drill: WeirRecordsUnrepaired
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_shorter_copy_restores_the_file_that_the_log_names() {
     let mut site = Site::running(1).await;
     publish_payloads(&site).await;
@@ -120,7 +120,7 @@ async fn a_shorter_copy_restores_the_file_that_the_log_names() {
 
 /// Drill: WeirRecordsUnrepaired
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_reader_continues_after_a_lost_batch_and_a_trim_ends_the_alert() {
     let mut site = Site::running(1).await;
     publish_payloads(&site).await;
@@ -138,7 +138,7 @@ async fn a_reader_continues_after_a_lost_batch_and_a_trim_ends_the_alert() {
 
 /// Drill: WeirRecordsUnrepaired
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_partition_that_cannot_be_opened_is_restored_from_an_export() {
     let mut site = Site::running(1).await;
     publish_payloads(&site).await;

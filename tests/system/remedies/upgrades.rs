@@ -36,7 +36,7 @@ async fn finalize(site: &Site, heading: &str) {
 
 /// Drill: Without Kubernetes; A broker that is too old
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn brokers_can_return_to_the_release_until_the_upgrade_is_finalized() {
     let mut site = running_the_release().await;
     let load = Load::start(&site, 100).await;
@@ -63,7 +63,7 @@ async fn brokers_can_return_to_the_release_until_the_upgrade_is_finalized() {
 
 /// Drill: A broker that is too old
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn an_empty_broker_joins_only_with_the_newer_version() {
     let mut site = Site::running(3).await;
     site.stop([2]);
@@ -81,7 +81,7 @@ async fn an_empty_broker_joins_only_with_the_newer_version() {
 
 /// Drill: Without Kubernetes
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_broker_starts_once_its_quota_of_zero_is_removed() {
     let mut site = Site::stopped(3);
     Recording::named("0.1.0").unpack(site.data.path());
@@ -98,7 +98,7 @@ async fn a_broker_starts_once_its_quota_of_zero_is_removed() {
 
 /// Drill: WeirRecordsUnrepaired
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn damage_is_repaired_once_the_upgrade_is_finished() {
     let mut site = running_the_release().await;
     publish_payloads(&site).await;
@@ -119,7 +119,7 @@ async fn damage_is_repaired_once_the_upgrade_is_finished() {
 
 /// Drill: From builds before 0.1.0; What differs
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn the_data_of_c185fc4_is_upgraded_and_its_old_schedule_is_deleted() {
     /// The time at which the recording's scheduled message is due, seconds since the epoch.
     const DUE: i64 = 1_971_083_040;

@@ -61,7 +61,7 @@ async fn continues_with(site: &Site, records: &[&str]) {
 
 /// Drill: WeirVolumesRolledBack
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn one_rolled_back_broker_is_rebuilt_and_keeps_its_old_data() {
     let mut site = stopped_with_copies().await;
     swap(&site, 0);
@@ -76,7 +76,7 @@ async fn one_rolled_back_broker_is_rebuilt_and_keeps_its_old_data() {
 
 /// Drill: WeirVolumesRolledBack
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_rolled_back_majority_gets_its_newest_volumes_again() {
     let mut site = with_a_rolled_back_majority().await;
     site.stop(0..2);
@@ -87,7 +87,7 @@ async fn a_rolled_back_majority_gets_its_newest_volumes_again() {
 
 /// Drill: WeirVolumesRolledBack
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn all_volumes_are_restored_from_one_instant() {
     let mut site = with_a_rolled_back_majority().await;
     site.stop(0..3);
@@ -101,7 +101,7 @@ async fn all_volumes_are_restored_from_one_instant() {
 
 /// Drill: WeirVolumesRolledBack
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn an_accepted_loss_continues_from_the_newest_volume() {
     let mut site = with_a_rolled_back_majority().await;
     site.stop(0..3);
@@ -113,7 +113,7 @@ async fn an_accepted_loss_continues_from_the_newest_volume() {
 
 /// Drill: WeirCommittedLogLost
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn records_that_the_leader_lacks_are_exported_and_published_again() {
     let mut site = stopped_with_copies().await;
     // Nobody notices the older volumes while the third broker is away.
@@ -163,7 +163,7 @@ async fn refusing_to_start() -> (Site, String) {
 
 /// Drill: A broker refuses to start: acknowledged records are lost
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_lone_broker_loses_nothing_with_its_restored_log() {
     let (mut site, _) = refusing_to_start().await;
     for log in files(&site.file("copy"), "log") {
@@ -175,7 +175,7 @@ async fn a_lone_broker_loses_nothing_with_its_restored_log() {
 
 /// Drill: A broker refuses to start: acknowledged records are lost
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "make remedies"]
+#[ignore = "needs Prometheus: make remedies"]
 async fn a_lone_broker_starts_once_with_the_flag_that_its_error_names() {
     let (mut site, add_flag) = refusing_to_start().await;
     site.spawn(0, &add_flag);

@@ -23,6 +23,7 @@ fn every_remedy_has_a_drill_and_every_drill_a_section() {
     remedies.extend(sections("docs/operations/repair.md", ""));
     remedies.extend(sections("docs/operations/upgrade.md", ""));
     remedies.remove("What continues to work"); // it asks for no action
+    remedies.remove("WeirScheduledRefused"); // only a fault of Weir causes it
     let untried = Vec::from_iter(remedies.difference(&drilled));
     assert!(untried.is_empty(), "no test has the line `/// Drill: HEADING` for {untried:#?}");
 

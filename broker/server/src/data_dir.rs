@@ -19,8 +19,8 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use weir_core::ids::METADATA_GROUP;
 use weir_core::storage::StoreError;
-use weir_engine::Engine;
 use weir_engine::metrics::Metrics;
+use weir_engine::runtime::driver::Driver;
 use weir_engine::runtime::exit;
 use weir_store::rocks::RocksStore;
 use weir_store::{space, synced, torn};
@@ -371,10 +371,16 @@ fn remedy(data: &Path) -> String {
 
 /// Monitors the store for damage. Once other brokers can replace it, the process exits, and the
 /// next start renames the store. Until then the broker serves what can be read.
-pub async fn watch(store: Weak<RocksStore>, engine: Engine, can_replace: CanReplace) {
-    let metrics = &engine.metrics;
+pub async fn watch(
+    store: Weak<RocksStore>,
+    driver: Driver,
+    metrics: Arc<Metrics>,
+    can_replace: CanReplace,
+) {
     let mut reported = false;
-    while let Some(store) = store.upgrade() {
+    while driver.inspect(|_| ()).await.is_ok()
+        && let Some(store) = store.upgrade()
+    {
         let used = store.memory_used();
         metrics.memory.used.with_label_values(&["memtables"]).set(used.memtables as i64);
         metrics.memory.used.with_label_values(&["block_cache"]).set(used.block_cache as i64);
@@ -390,7 +396,7 @@ pub async fn watch(store: Weak<RocksStore>, engine: Engine, can_replace: CanRepl
             if !reported {
                 reported = true;
                 metrics.store_damaged(what);
-                engine.driver.report_damage(METADATA_GROUP, StoreError::Corrupt(what.clone()));
+                driver.report_damage(METADATA_GROUP, StoreError::Corrupt(what.clone()));
 
                 // Two damaged brokers that stop together both have to keep their stores.
                 tokio::time::sleep(ASK_EVERY.mul_f64(fastrand::f64())).await;

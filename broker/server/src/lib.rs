@@ -337,7 +337,7 @@ fn spawn_monitors(
     exit::spawn("the collector of payload files", collector);
     exit::spawn("the scrub", scrub::run(engine.clone(), store(), data.to_owned()));
     exit::spawn("the disk-space monitor", reserve.watch(driver(), store(), metrics()));
-    exit::spawn("the store monitor", data_dir::watch(store(), engine.clone(), can_replace));
+    exit::spawn("the store monitor", data_dir::watch(store(), driver(), metrics(), can_replace));
     let audited = metrics();
     exit::spawn("the audit log", async move { audited.audit.write_counts().await });
     let earlier = data_dir::watch_renamed(data.to_owned(), metrics());

@@ -77,8 +77,7 @@ async fn each_replica_has_the_only_copy_of_a_record(bytes: usize, stop: fn(Clust
     for broker in 0..3 {
         repaired(&cluster, broker, 2).await;
         let copied = cluster.metric(broker, "weir_repaired_bytes_total").await;
-        // An entry may be written twice, which is far less than the whole log.
-        assert!(copied < 5.0 * bytes as f64, "two entries took {copied} bytes");
+        assert!(copied < 3.0 * bytes as f64, "two entries took {copied} bytes");
     }
     readable(&client, "t", COUNT).await;
 }

@@ -356,6 +356,11 @@ impl World {
         self.hosts.get_mut(&at).expect("a host").slow_until = u64::MAX;
     }
 
+    /// A broker's disk finishes no further write, until [`World::heal`].
+    pub fn hang_disk(&mut self, at: BrokerId) {
+        self.hosts.get_mut(&at).expect("a host").stalled_until = u64::MAX;
+    }
+
     /// No disk finishes a write that begins in the next `ms`, as if all used one storage system.
     pub fn stall_disks(&mut self, ms: u64) {
         let until = self.now + ms;

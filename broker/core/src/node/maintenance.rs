@@ -63,6 +63,8 @@ impl Node {
         }
         if is_due(ANNOUNCE_TICKS, tick) {
             self.announce_all();
+            // A group may have become quiescent while no follower was fit to take it over.
+            self.recheck_all |= self.disk.is_low() || self.holds_back();
         }
         if is_due(PACE_TICKS, tick) {
             self.adjust_paces();
@@ -94,6 +96,7 @@ impl Node {
     /// Compares this broker's disk and clock with those of the others.
     fn compare_with_others(&mut self) {
         let before = self.holds_back();
+        self.syncs.round_waiting_ms = self.rounds.waiting_ms(self.now.mono_ms);
         self.syncs.compare(self.now.mono_ms);
         self.find_skew();
         self.recheck_all |= before != self.holds_back();
@@ -255,16 +258,20 @@ impl Node {
         let holds_back = self.holds_back();
         let may_delete = self.may_delete_replicas(id, &assignment);
         let Some(group) = self.groups.get_mut(&id) else { return };
-        let is_unfit = self.disk.is_low() && group.profile().needs_space || holds_back;
+        let lacks_space = self.disk.is_low() && group.profile().needs_space;
         let term = group.term();
         // The successor of this replica starts here without data. Until it has caught up, a replica
         // on another broker must lead.
         let is_replaced =
             assignment.replica_on(self.broker).is_some_and(|r| r.id != group.replica().0);
-        let resigns = (self.resigning || is_unfit || is_replaced) && {
+        let resigns = (self.resigning || lacks_space || holds_back || is_replaced) && {
             // A replica that leaves the group would transfer leadership back at once.
             let leaving = assignment.leaving.iter().map(|r| r.id).filter(|_| !self.resigning);
-            resign(group, &avoided.iter().copied().chain(leaving).collect::<Vec<_>>())
+            let full =
+                assignment.replicas.iter().filter(|r| self.disk.is_low_at(BrokerId(r.broker)));
+            // A leader that holds back still accepts publishes, and a full one does not.
+            resign(group, &Vec::from_iter(avoided.iter().copied().chain(leaving.clone())))
+                || lacks_space && resign(group, &Vec::from_iter(full.map(|r| r.id).chain(leaving)))
         };
         // An earlier leader may have added members that the metadata here lacks yet.
         let is_known = |id: &u64| *id <= self.meta.last_id;

@@ -22,6 +22,9 @@ const SLOW_MS_MIN: u32 = 50;
 const SLOW_FACTOR: u32 = 10;
 /// A slow disk stays slow as long as its syncs take this many times as long as the others'.
 const STAYS_SLOW_FACTOR: u32 = 4;
+/// A disk that answers nothing for this long is slow even if the others have no syncs to compare
+/// with, ms. Followers have nothing to write while the disk of their leader hangs.
+const HUNG_MS: u32 = 5_000;
 /// Time for which a disk must be slow before leadership moves, ms.
 const SLOW_FOR_MS: u64 = 1_500;
 /// Time without a slow sync after which a disk is no longer slow, ms.
@@ -42,6 +45,8 @@ struct Other {
 pub(super) struct Syncs {
     /// Rounds that are being synced, with their start, ms.
     under_way: VecDeque<(u64, u64)>,
+    /// Time for which the disk has worked on one round, with or without a sync, ms.
+    pub(super) round_waiting_ms: u64,
     /// End and duration of the last syncs, ms.
     done: VecDeque<(u64, u32)>,
     others: BTreeMap<BrokerId, Other>,
@@ -94,8 +99,9 @@ impl Syncs {
         }
         // A sync may also never end.
         let waits = self.under_way.front().map_or(0, |(_, since)| now_ms.saturating_sub(*since));
-        if waits >= WINDOW_MS {
-            return Some(waits.min(u64::from(u32::MAX)) as u32);
+        let longest = waits.max(self.round_waiting_ms);
+        if longest >= WINDOW_MS {
+            return Some(longest.min(u64::from(u32::MAX)) as u32);
         }
         if waits >= u64::from(SLOW_MS_MIN) {
             list.push(waits as u32);
@@ -122,7 +128,9 @@ impl Syncs {
     pub(super) fn compare(&mut self, now_ms: u64) -> bool {
         let before = self.slow;
         let last = self.done.back().map_or(0, |(ended_ms, _)| *ended_ms);
-        let is_quiet = self.under_way.is_empty() && now_ms.saturating_sub(last) > WINDOW_MS;
+        let is_quiet = self.under_way.is_empty()
+            && self.round_waiting_ms < WINDOW_MS
+            && now_ms.saturating_sub(last) > WINDOW_MS;
         if is_quiet && last == self.compared_ms {
             // Without a new sync, nothing confirms that the disk is still slow.
             self.slow &= now_ms.saturating_sub(self.seen_ms) < OVER_AFTER_MS;
@@ -134,7 +142,8 @@ impl Syncs {
         let others = median(reported.map(|o| o.median_ms).collect());
         let beyond = |factor: u32| match (self.median_ms(now_ms), others) {
             (Some(mine), Some(others)) => mine >= SLOW_MS_MIN.max(others.saturating_mul(factor)),
-            _ => false,
+            (Some(mine), None) => mine >= HUNG_MS && self.others.values().any(|o| is_recent(&o)),
+            (None, _) => false,
         };
         if beyond(if self.slow { STAYS_SLOW_FACTOR } else { SLOW_FACTOR }) {
             let since = *self.since_ms.get_or_insert(now_ms);

@@ -137,6 +137,49 @@ fn a_leader_whose_disk_is_slow_gives_leadership_away_and_does_not_get_it_back() 
     }
 }
 
+fn assert_another_leads(world: &World, former: BrokerId, seed: u64) {
+    let leaders = world.leaders();
+    let informed = leaders.iter().filter(|(_, _, leader)| *leader != former);
+    assert_eq!(informed.count(), 3, "seed {seed}: {leaders:?}");
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_is_replaced_also_if_the_other_disks_sync_nothing() {
+    for seed in 0..16 {
+        let topic = TopicSpec { quorum_memory: seed % 2 == 1, ..Default::default() };
+        let limits = Limits { rounds_max: 1 + seed as usize / 8 * 31, ..Default::default() };
+        let mut world = World::with(seed, 3, topic, limits);
+        world.run(7_000, Faults::None);
+        world.lull(40_000);
+        world.run(40_000, Faults::None);
+
+        let (_, leader) = world.claims()[0];
+        world.hang_disk(leader);
+        world.run(1_000, Faults::None);
+        if seed % 4 < 2 {
+            world.lower_disk_space(leader);
+        }
+        world.run(11_000, Faults::None);
+        assert_another_leads(&world, leader, seed);
+        world.finish();
+    }
+}
+
+#[test]
+fn a_full_leader_gives_way_also_to_followers_that_hold_back() {
+    for seed in 0..10 {
+        let mut world = healthy(seed, 7_000);
+        let (_, leader) = world.claims()[0];
+        world.slow_disk(BrokerId(1 + leader.0 % 3));
+        world.report_damaged_table(BrokerId(1 + (leader.0 + 1) % 3));
+        world.run(6_000, Faults::None);
+
+        world.lower_disk_space(leader);
+        world.run(15_000, Faults::None);
+        assert_another_leads(&world, leader, seed);
+    }
+}
+
 #[test]
 fn leadership_does_not_move_if_all_disks_are_equally_slow() {
     for seed in 0..10 {

@@ -403,6 +403,7 @@ mutate "repair: a damaged store keeps leading" scenarios/a_broker_with_a_damaged
 mutate "repair: blocked moves hold up the others" core/metadata:: $moves '!blocked.contains(id)' '!blocked.contains(id) || true'
 mutate "disks: a hung leader with idle followers keeps leading" scenarios/whose_disk_hangs $core/node/sync_times.rs 'mine >= HUNG_MS' 'mine / 1_000 >= HUNG_MS'
 mutate "disks: a full leader passes over slow followers" scenarios/a_full_leader_gives $core/node/maintenance.rs 'lacks_space && resign(' 'false && resign('
+mutate "repair: an entry is copied again before its write" scenarios/not_repaired_again $core/node/repair.rs 'repair.index == index' 'repair.index > index'
 mutate "a move never returns to its source" core/metadata:: $moves 'group.replicas.len() >= 3 &&' 'false &&'
 mutate "repair: one request for a successor displaces another" scenarios/every_replica_of_a $core/node/controller.rs 'self.damaged.insert(' 'self.damaged.retain(|other| other.0 != group); self.damaged.insert('
 mutate "store: a start overlooks a short file" store/a_start_names $store/rocks/collect.rs 'place.position + place.record_bytes() >' 'place.position >'

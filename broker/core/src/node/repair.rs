@@ -6,7 +6,7 @@ use crate::entry::entry_bytes;
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
 use crate::machine::metadata::state::Assignment;
 use crate::node::Node;
-use crate::node::repair_state::{Attempt, HeldLog, Search};
+use crate::node::repair_state::{Attempt, HeldLog, Search, UnsyncedRepair};
 use crate::repair::choice::{Cleaning, Unfit, Wanted};
 use crate::repair::message::{EntryCopy, RepairMessage};
 use crate::repair::reads::{Readable, RepairOutcome, RepairRead, Unreadable};
@@ -108,7 +108,7 @@ impl Node {
     /// Takes the next step for a replica that has no attempt.
     fn continue_repair(&mut self, id: RaftGroupId) -> Option<()> {
         let log = self.held_log(id)?;
-        self.repairs.unsynced.retain(|(round, _)| !self.rounds.is_synced(*round));
+        self.repairs.unsynced.retain(|repair| !self.rounds.is_synced(repair.round));
         let may_begin = self.may_begin_attempt(id);
 
         let list = self.repairs.worklists.get_mut(&id)?;
@@ -127,12 +127,16 @@ impl Node {
         }
 
         let indexes = may_begin.then(|| list.next(low, self.ticks))??;
+        let index = indexes.start;
+        if self.repairs.unsynced.iter().any(|repair| repair.group == id && repair.index == index) {
+            return None; // a check could still read the damaged entry
+        }
+
         self.repairs.budget.take(ATTEMPT_BYTES);
         self.repairs.last_group = id;
         self.repairs.last_attempt += 1;
 
         let attempt = self.repairs.last_attempt;
-        let index = indexes.start;
         let is_committed = index <= log.commit;
         self.repairs
             .attempts
@@ -143,7 +147,7 @@ impl Node {
     }
 
     fn may_begin_attempt(&mut self, id: RaftGroupId) -> bool {
-        let unsynced: u64 = self.repairs.unsynced.iter().map(|(_, bytes)| bytes).sum();
+        let unsynced: u64 = self.repairs.unsynced.iter().map(|repair| repair.bytes).sum();
         self.takes_part()
             && self.repairs.attempts.len() < ATTEMPTS_MAX
             && unsynced < UNSYNCED_BYTES_MAX
@@ -332,12 +336,13 @@ impl Node {
 
         self.cleaner.interrupt(id);
         self.ops.push(WriteOp::Rewrite { group: id, entries: vec![entry] });
-        self.repairs.unsynced.push_back((self.rounds.next_id(), bytes));
+        let round = self.rounds.next_id();
+        self.repairs.unsynced.push_back(UnsyncedRepair { round, group: id, index, bytes });
         self.out.damage.push(Damage::Repaired { error, bytes });
 
         let list = self.repairs.worklists.entry(id).or_default();
         list.remove(index..index + 1);
-        list.last_round = self.rounds.next_id();
+        list.last_round = round;
     }
 
     fn postpone(

@@ -29,8 +29,8 @@ pub(super) struct Repairs {
     pub(super) damaged_stores: BTreeSet<BrokerId>,
     /// Bytes that checks may read and repairs may write.
     pub(super) budget: Bucket,
-    /// Rounds with a repaired entry that may not be synced yet, and the size of that entry.
-    pub(super) unsynced: VecDeque<(u64, u64)>,
+    /// Repaired entries that may not be synced yet.
+    pub(super) unsynced: VecDeque<UnsyncedRepair>,
     /// Number of the reads for other brokers that have not ended.
     pub(super) lending: usize,
     /// Group of the last attempt; they take turns.
@@ -67,6 +67,14 @@ impl Repairs {
         self.to_replace.remove(&group);
         self.verified.remove(&group);
     }
+}
+
+/// A repaired entry on its way to the disk.
+pub(super) struct UnsyncedRepair {
+    pub(super) round: u64,
+    pub(super) group: RaftGroupId,
+    pub(super) index: u64,
+    pub(super) bytes: u64,
 }
 
 /// The check of some entries, and then the search for a copy of the first one.

@@ -30,6 +30,21 @@ fn replicas_that_are_all_damaged_repair_each_other_and_copy_each_entry_once() {
     }
 }
 
+#[test]
+fn an_entry_is_not_repaired_again_while_its_copy_waits_for_the_disk() {
+    let limits = Limits { rounds_max: 1, ..Default::default() };
+    let mut world = World::with(0, 3, TopicSpec::default(), limits);
+    world.run(3_000, Faults::None);
+    let [_, follower, _] = roles(&world);
+    world.hang_disk(follower);
+    world.run(500, Faults::None);
+
+    world.damage(follower, 10, Part::Payload);
+    world.run(5_000, Faults::None);
+    world.finish();
+    assert_eq!(world.faults["repaired entry"], 1);
+}
+
 /// No replica has stored that its last entry is committed, and the damaged rows have lost their term.
 #[test]
 fn two_replicas_that_start_without_their_last_entry_get_it_from_the_third() {

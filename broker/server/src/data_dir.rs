@@ -315,11 +315,6 @@ pub async fn open(
     Ok(Opened { store: Arc::new(store), rebuilt: false })
 }
 
-/// Returns true if [`open`] will give up synced writes, because `accepted` names the last one.
-pub(crate) fn accepts_loss(data: &Path, accepted: Option<u64>) -> bool {
-    synced::read(&database(data)).is_some_and(|mark| Some(mark.sequence) == accepted)
-}
-
 /// Asks twice. Another broker with a damaged store may have stopped at the same time, and counts as
 /// running until the others notice its silence.
 async fn stays_replaceable(can_replace: &CanReplace) -> bool {

@@ -37,6 +37,9 @@ pub(crate) fn open(
 pub(crate) fn mark_rolled_back(store: &RocksStore, broker: BrokerId) -> Result<(), StoreError> {
     let own = store.incarnations()?.into_iter().find(|(of, _)| *of == broker);
     let Some((_, own)) = own else { return Ok(()) };
+    if own.next_mark() == own.next_start() {
+        return Ok(()); // an interrupted start has dated it back already
+    }
 
     let incarnation = Incarnation((own.start() << 32).saturating_sub(1));
     store.write(&[WriteOp::Incarnation { broker, incarnation }])?;

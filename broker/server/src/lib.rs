@@ -140,15 +140,16 @@ async fn open_and_serve(config: Config, budget: Budget) -> anyhow::Result<Runnin
         memtables: budget.memtables.limit() as u64,
         block_cache: budget.block_cache.limit(),
     };
-    let rolls_back = peers.len() > 1 && data_dir::accepts_loss(&config.data, config.accept_loss);
+    let has_peers = peers.len() > 1;
     let data_dir::Opened { store, rebuilt } =
         data_dir::open(&config.data, config.accept_loss, memory, can_replace.clone()).await?;
     let expected = expected_cluster_id(&config);
     let me = own_entry(&config, &ports);
     let formation = Arc::new(identity::open(me.clone(), peers, expected, store.clone(), dialer)?);
-    if rolls_back {
-        identity::mark_rolled_back(&store, BrokerId(formation.identity().broker_id))?;
-    }
+    store.handle_accepted_loss(|| {
+        let broker = BrokerId(formation.identity().broker_id);
+        if has_peers { identity::mark_rolled_back(&store, broker) } else { Ok(()) }
+    })?;
     let for_peers = Arc::new(OnceLock::new());
     report_recovery(&store, rebuilt, &metrics);
     let service = PeerService { formation: formation.clone(), context: for_peers.clone() };

@@ -67,6 +67,14 @@ use weir_core::storage::{
 
 /// Name of the file that notes damage in a database's folder.
 const DAMAGED: &str = "DAMAGED";
+/// Name of the file that notes an accepted loss of synced writes, until the broker has acted on it.
+const LOSS_ACCEPTED: &str = "LOSS_ACCEPTED";
+
+/// Creates an empty file that survives a power loss.
+fn create_marker(folder: &Path, name: &str) -> std::io::Result<()> {
+    std::fs::File::create(folder.join(name))?;
+    std::fs::File::open(folder)?.sync_all()
+}
 
 /// A store in a RocksDB database.
 pub struct RocksStore {
@@ -170,6 +178,10 @@ impl RocksStore {
         let cache = Cache::new_hyper_clock_cache(memory.block_cache, 0);
         let db = DB::open_cf_descriptors(&options, path, families(damage.is_some(), sizes, &cache))
             .map_err(io)?;
+        if accepts {
+            // Before the first write, after which the store may look complete.
+            create_marker(path, LOSS_ACCEPTED).map_err(failed)?;
+        }
         let removal = Removal::of(path).map_err(|e| StoreError::Io(format!("a thread: {e}")))?;
         let mut store = Self::of(db, path, logs, damage)?;
         store.removal = Some(removal);
@@ -268,6 +280,23 @@ impl RocksStore {
     /// Returns the damage that was noted in a database's folder earlier.
     pub fn noted_damage(path: &Path) -> Option<String> {
         std::fs::read_to_string(path.join(DAMAGED)).ok().map(|text| text.trim().to_owned())
+    }
+
+    /// Calls `handle` if an opening has accepted the loss of synced writes. Until that call has
+    /// succeeded, the loss is remembered across restarts.
+    pub fn handle_accepted_loss(
+        &self,
+        handle: impl FnOnce() -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        let marker = self.path.join(LOSS_ACCEPTED);
+        let failed = |error| file_error(&marker, &error);
+        if !marker.try_exists().map_err(failed)? {
+            return Ok(());
+        }
+
+        handle()?;
+        std::fs::remove_file(&marker).map_err(failed)?;
+        std::fs::File::open(&self.path).and_then(|folder| folder.sync_all()).map_err(failed)
     }
 
     /// Notes damage of the whole store, also for the next start.

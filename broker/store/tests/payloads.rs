@@ -353,6 +353,22 @@ fn an_accepted_loss_of_the_write_ahead_log_leaves_a_rewritten_entry_readable() {
 }
 
 #[test]
+fn an_accepted_loss_is_remembered_until_it_is_handled() {
+    let folder = tempfile::tempdir().unwrap();
+    fill(&begin(folder.path()), 1..=5);
+    let fails = || Err(StoreError::Io("interrupted".into()));
+    open(folder.path()).handle_accepted_loss(fails).unwrap();
+
+    drop(open_without_log(folder.path()));
+    for _ in 0..2 {
+        open(folder.path()).handle_accepted_loss(fails).unwrap_err();
+    }
+
+    open(folder.path()).handle_accepted_loss(|| Ok(())).unwrap();
+    open(folder.path()).handle_accepted_loss(fails).unwrap();
+}
+
+#[test]
 fn more_references_than_one_step_examines_are_counted_and_swept() {
     let folder = tempfile::tempdir().unwrap();
     let store = begin(folder.path());

@@ -6,7 +6,6 @@ use crate::keys::payloads::{NEXT_FILE, REFERENCES, Reference, SWEEPS, Sweep, enc
 use crate::payloads::read::is_damage;
 use rocksdb::{Direction, IteratorMode, ReadOptions, WriteBatch};
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::ops::Range;
 use std::path::Path;
 use weir_core::ids::RaftGroupId;
@@ -77,8 +76,7 @@ impl RocksStore {
     /// Makes all openings repair the references until one has finished that. Column families are
     /// flushed separately, so after the loss of a write-ahead log, an entry may lack its reference.
     pub(super) fn request_repair(folder: &Path) -> std::io::Result<()> {
-        File::create(folder.join(REPAIR))?;
-        File::open(folder)?.sync_all()
+        super::create_marker(folder, REPAIR)
     }
 
     /// If that was requested, adds the missing references of all entries, and sweeps all groups.

@@ -77,6 +77,16 @@ async fn deleting_an_unread_subscription_frees_a_full_disk() {
     has_space(&site).await;
 }
 
+/// Drill: WeirDiskAlmostFull; WeirDiskFillsSoon
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Prometheus: make remedies"]
+async fn deleting_the_file_of_another_program_frees_a_full_disk() {
+    let (site, _disks, load) = filled(1, &[]).await;
+    std::fs::remove_file(site.volume(0).join("ballast")).unwrap();
+    has_space(&site).await;
+    load.verify(&site).await;
+}
+
 /// Another program takes the reserve of the third broker, which then cannot free a deleted topic.
 async fn too_full_to_free_space() -> (Site, Small, Load) {
     let mut site = Site::stopped(3);

@@ -41,11 +41,13 @@ test: ## the checks of CI in stages: fast, build, unit, system; the first failur
 	done
 
 # Needs no RocksDB, so failures are reported before its C++ code is compiled.
-fast: lint cargo-deny ## check format, lint, licences, the patterns of the mutations and the table of suites
+fast: lint cargo-deny ## check format, lint, licences, the patterns of the mutations, the table of suites and the manual's examples
 	cargo fmt --all --check
 	./tests/mutants.sh --check
 	./tests/suites.py check
+	./tests/includes.py
 	python3 -B tests/test_suites.py
+	python3 -B tests/test_includes.py
 	cargo deny --locked --log-level error check licenses bans sources
 
 build: deps rocksdb ## build the optimized programs into target/release
@@ -162,10 +164,11 @@ docs: ## build the documentation as a book: target/book/index.html
 	mdbook build docs
 
 generate: export WEIR_BLESS := 1
-generate: check-generated ## write the gRPC code, the resource definitions and the tables of the book's reference
+generate: check-generated ## write the gRPC code, the resource definitions and the manual's tables and examples
 	./clients/generate.sh
 	./tests/differential/intended.py
 check-generated: rocksdb
+	./tests/includes.py
 	./tests/suites.py check
 	$(TEST) --test generated
 	$(TEST) --test crds --test security generated::

@@ -41,17 +41,17 @@ disk:
   command: make bench WHAT=disk ROUNDS=5 SCALE=0.4
   table:
   - measurement | Weir
-  - a plain file that is synced every MiB, MB/s | 308 (220 to 414)
-  - one broker takes records of 1 KiB, MB/s | 239 (205 to 255)
-  - the broker's rate, divided by that of the file | 0.83 (0.61 to 0.93)
+  - write to a plain file with a sync per MiB, MB/s | 308 (220 to 414)
+  - publish 1 KiB to one broker, MB/s | 239 (205 to 255)
+  - ratio of broker throughput to file throughput | 0.83 (0.61 to 0.93)
   - bytes written per published byte | 1.01 (1.01 to 1.01)
   - broker CPU time per record, µs | 3.17 (3.12 to 3.73)
   - peak memory of a broker, MiB | 147 (143 to 160)
-  - one sync of the idle disk, p99 µs | 576 (383 to 1,137)
-  - three plain files take 10,000 records of 1 KiB a second, p99 µs | 242,278 (188,796 to 294,958)
-  - three brokers take the same, p99 µs | 115,839 (14,423 to 220,671)
-  - the brokers' p99, divided by that of one sync | 194 (28.2 to 204)
-  - the brokers' p99, divided by that of the files | 0.61 (0.05 to 0.78)
+  - sync latency of the idle disk, p99 µs | 576 (383 to 1,137)
+  - write latency of three plain files at 10,000 × 1 KiB/s, p99 µs | 242,278 (188,796 to 294,958)
+  - publish latency of three brokers at 10,000 × 1 KiB/s, p99 µs | 115,839 (14,423 to 220,671)
+  - ratio of broker p99 to idle sync p99 | 194 (28.2 to 204)
+  - ratio of broker p99 to file p99 | 0.61 (0.05 to 0.78)
 embedded:
   commit: b8ab2129 with changes
   machine: 2 cores, 24 GiB, a disk with 300 µs and 291 MB/s
@@ -60,7 +60,7 @@ embedded:
   - measurement | Weir | libzmq | median of ratios
   - start and first message, ms | 11.6 | 0.85 | 15.4 (11.7 to 17.8)
   - memory of the idle process, MiB | 20.8 | 5.43 | 3.85 (3.73 to 4.01)
-  - the same without the program's files, MiB | 3.78 | 0.52 | 7.29 (7.22 to 7.38)
+  - idle memory without mapped files, MiB | 3.78 | 0.52 | 7.29 (7.22 to 7.38)
   - one message at a time, p50 µs | 69.2 | 10.7 | 6.47 (5.48 to 7.43)
   - pipelined, messages/s | 559,820 | 1,973,688 | 0.28 (0.26 to 0.69)
 idle:
@@ -77,15 +77,15 @@ jms-client:
   command: make bench WHAT=jms-client
   table:
   - measurement | Weir | ActiveMQ | median of ratios
-  - one broker takes 100 B, records/s | 4,349 | 1,736 | 2.50 (2.50 to 2.93)
-  - one broker serves 100 B, records/s | 10,689 | 2,661 | 4.07 (3.62 to 4.42)
-  - one broker takes 1 KiB, records/s | 4,304 | 2,085 | 1.84 (1.36 to 2.45)
-  - one broker serves 1 KiB, records/s | 12,488 | 3,232 | 3.30 (2.45 to 5.53)
+  - one broker, publish 100 B, records/s | 4,349 | 1,736 | 2.50 (2.50 to 2.93)
+  - one broker, consume 100 B, records/s | 10,689 | 2,661 | 4.07 (3.62 to 4.42)
+  - one broker, publish 1 KiB, records/s | 4,304 | 2,085 | 1.84 (1.36 to 2.45)
+  - one broker, consume 1 KiB, records/s | 12,488 | 3,232 | 3.30 (2.45 to 5.53)
   - peak memory of a broker, MiB | 139 | 493 | 0.28 (0.28 to 0.29)
-  - 'beside OpenWire: one broker takes 100 B, records/s | 4,349 | 2,461 | 1.87 (1.46 to 2.16)'
-  - 'beside OpenWire: one broker serves 100 B, records/s | 10,689 | 9,071 | 1.13 (0.99 to 1.24)'
-  - 'beside OpenWire: one broker takes 1 KiB, records/s | 4,304 | 2,480 | 1.72 (1.13 to 2.03)'
-  - 'beside OpenWire: one broker serves 1 KiB, records/s | 12,488 | 11,045 | 1.06 (0.80 to 1.61)'
+  - 'vs. OpenWire: one broker, publish 100 B, records/s | 4,349 | 2,461 | 1.87 (1.46 to 2.16)'
+  - 'vs. OpenWire: one broker, consume 100 B, records/s | 10,689 | 9,071 | 1.13 (0.99 to 1.24)'
+  - 'vs. OpenWire: one broker, publish 1 KiB, records/s | 4,304 | 2,480 | 1.72 (1.13 to 2.03)'
+  - 'vs. OpenWire: one broker, consume 1 KiB, records/s | 12,488 | 11,045 | 1.06 (0.80 to 1.61)'
 kafka-tools:
   commit: ebbf8031
   machine: 2 cores, 24 GiB, a disk with 224 µs and 441 MB/s
@@ -124,11 +124,11 @@ nats:
   command: make bench WHAT=nats ROUNDS=5 SCALE=0.3
   table:
   - 'measurement | Weir | NATS | NATS with `sync_interval: always`'
-  - three brokers acknowledge one record, p50 µs | 774 (750 to 842) | 542 (453 to 568) | 1,224 (1,059 to 1,596)
+  - publish latency, three brokers, p50 µs | 774 (750 to 842) | 542 (453 to 568) | 1,224 (1,059 to 1,596)
   - publish 1 KiB to three brokers, records/s | 99,941 (82,856 to 110,445) | 37,666 (31,491 to 54,102) | 19,919 (19,014 to 23,318)
   - broker CPU time per record, µs | 12.2 (10.8 to 14.7) | 39.3 (27.5 to 47.7) | 60.5 (49.5 to 63.5)
   - peak memory of a broker, MiB | 116 (115 to 118) | 103 (101 to 109) | 99.2 (96.4 to 102)
-  - Weir's time for one record, times that of NATS |  | 1.39 (1.35 to 1.86) | 0.62 (0.47 to 0.79)
+  - ratio of Weir's latency to NATS's |  | 1.39 (1.35 to 1.86) | 0.62 (0.47 to 0.79)
 queues:
   commit: d27d10d1
   machine: 2 cores, 24 GiB, a disk with 163 µs and 344 MB/s
@@ -137,9 +137,9 @@ queues:
   - measurement | result
   - memory of a broker, MiB | 429
   - CPU use of a broker, % of a core | 4.90
-  - queues that are declared and get a consumer, 1/s | 518
-  - after the kill of a broker, others lead all queues, s | 9.15
-  - after its restart, all replicas are in sync, s | 9.00
+  - declare queues and start their consumers, queues/s | 518
+  - failover of all queues after a broker is killed, s | 9.15
+  - catch-up of all replicas after the broker restarts, s | 9.00
 rabbitmq-client:
   commit: d27d10d1
   machine: 2 cores, 24 GiB, a disk with 370 µs and 205 MB/s
@@ -156,7 +156,7 @@ rabbitmq-client:
   - '100 exclusive queues, 100 B: CPU time per message, µs | 32.0 | 79.1 | 0.45 (0.32 to 0.46)'
   - 'transient queue, 1,000 messages/s: p50, µs | 402 | 463 | 0.88 (0.75 to 1.01)'
   - 'transient queue, 1,000 messages/s: p99, µs | 12,637 | 13,926 | 1.03 (0.20 to 1.94)'
-  - exclusive queues that are declared, bound and deleted, 1/s | 364 | 108 | 3.95 (2.18 to 4.15)
+  - declare, bind and delete exclusive queues, queues/s | 364 | 108 | 3.95 (2.18 to 4.15)
   - peak memory of a single broker, MiB | 129 | 192 | 0.65 (0.64 to 0.70)
 rocketmq-client:
   commit: f1847096
@@ -184,7 +184,7 @@ temporary-queues:
   command: make bench WHAT=temporary-queues SCALE=0.3
   table:
   - measurement | in each period of 18 s
-  - temporary queues, 1/s | 100.0; 100.0; 100.0; 100.0; 100.0
+  - temporary queues per second | 100.0; 100.0; 100.0; 100.0; 100.0
   - CPU use of the busiest broker, % of a core | 26.7; 29.7; 26.6; 27.7; 27.2
   - memory of the largest broker, MiB | 46.0; 50.8; 53.5; 54.0; 55.8
 topics:
@@ -201,14 +201,14 @@ transactions:
   command: make bench WHAT=transactions
   table:
   - measurement | result | compared with | median of ratios
-  - a commit of three topics and one acknowledgement against a publish, without a pause, p50 µs | 4,046 | 863 | 4.67 (4.44 to 4.81)
-  - a commit of three topics and one acknowledgement against a publish, 3 ms apart, p50 µs | 4,383 | 1,780 | 2.47 (1.76 to 2.76)
-  - delivery of one record with an open half message against none, p50 µs | 1,259 | 1,270 | 0.98 (0.96 to 1.06)
-  - produce 100 B in transactions of 100 ms against Kafka 4.3.1, records/s | 265,844 | 174,948 | 1.62 (1.51 to 3.24)
-  - produce 1 KiB in transactions of 100 ms against Kafka 4.3.1, records/s | 55,188 | 37,213 | 1.46 (1.10 to 1.93)
-  - transactions of two records in each minute, thousands | 184; 169; 159; 160; 166; 176; 169; 184; 171; 167 | |
+  - commit (three topics, one acknowledgement) vs. plain publish, without a pause, p50 µs | 4,046 | 863 | 4.67 (4.44 to 4.81)
+  - commit (three topics, one acknowledgement) vs. plain publish, 3 ms apart, p50 µs | 4,383 | 1,780 | 2.47 (1.76 to 2.76)
+  - end-to-end latency with vs. without an open half message, p50 µs | 1,259 | 1,270 | 0.98 (0.96 to 1.06)
+  - produce 100 B in 100 ms transactions vs. Kafka 4.3.1, records/s | 265,844 | 174,948 | 1.62 (1.51 to 3.24)
+  - produce 1 KiB in 100 ms transactions vs. Kafka 4.3.1, records/s | 55,188 | 37,213 | 1.46 (1.10 to 1.93)
+  - two-record transactions in each minute, thousands | 184; 169; 159; 160; 166; 176; 169; 184; 171; 167 | |
   - memory of the largest broker after each minute, MiB | 245; 246; 242; 246; 244; 246; 246; 236; 242; 251 | |
-  - transactions in all coordinators after each minute, KiB | 326; 295; 166; 255; 355; 345; 265; 268; 258; 352 | |
+  - transaction data in all coordinators after each minute, KiB | 326; 295; 166; 255; 355; 345; 265; 268; 258; 352 | |
 weir:
   commit: 5c263ae8
   machine: 2 cores, 24 GiB, a disk with 260 µs and 200 MB/s
@@ -217,20 +217,20 @@ weir:
   - measurement | Weir
   - publish 100 B to three brokers, records/s | 870,471 (774,127 to 973,509)
   - publish 1 KiB to three brokers, records/s | 97,872 (89,809 to 100,348)
-  - three brokers acknowledge one record, p50 µs | 885 (838 to 982)
-  - the same without a sync, p50 µs | 410 (404 to 414)
-  - 10,000 records of 1 KiB a second, p99 µs | 12,055 (11,087 to 12,511)
-  - the same while a lost disk is rebuilt, p99 µs | 70,399 (50,495 to 93,439)
+  - publish latency, three brokers, p50 µs | 885 (838 to 982)
+  - publish latency, three brokers, no sync, p50 µs | 410 (404 to 414)
+  - publish latency at 10,000 × 1 KiB/s, p99 µs | 12,055 (11,087 to 12,511)
+  - publish latency at that rate during a disk rebuild, p99 µs | 70,399 (50,495 to 93,439)
   - peak memory of a broker, MiB | 151 (147 to 152)
   - memory of an idle broker, MiB | 41.2 (41.1 to 41.8)
   - publish 100 B to one broker, records/s | 2,177,618 (2,118,326 to 2,326,510)
   - publish 1 KiB to one broker, records/s | 234,839 (224,869 to 235,322)
   - read 100 B from one broker, records/s | 5,634,313 (5,271,484 to 5,664,709)
   - read 1 KiB from one broker, records/s | 838,051 (830,015 to 883,882)
-  - publishing beside a reader of a backlog, % of alone | 84.3 (83.8 to 84.8)
-  - one broker delivers one record without a sync, p50 µs | 177 (168 to 195)
-  - the same over a Unix socket, p50 µs | 147 (135 to 152)
-  - the same within a process, p50 µs | 46.5 (42.8 to 47.2)
+  - publish rate while a backlog is read, % of normal | 84.3 (83.8 to 84.8)
+  - end-to-end latency, one broker, no sync, p50 µs | 177 (168 to 195)
+  - end-to-end latency over a Unix socket, p50 µs | 147 (135 to 152)
+  - end-to-end latency within a process, p50 µs | 46.5 (42.8 to 47.2)
 zmq-proxy:
   commit: 9ac6b7b6
   machine: 2 cores, 24 GiB, a disk with 229 µs and 286 MB/s

@@ -63,7 +63,7 @@ static void print_memory(void) {
   FILE *file = fopen("/proc/self/statm", "r");
   assert(file && fscanf(file, "%*d %ld %ld", &resident, &of_files) == 2 && fclose(file) == 0);
   printf("memory of the idle process, MiB | %f\n", resident * mib);
-  printf("the same without the program's files, MiB | %f\n", (resident - of_files) * mib);
+  printf("idle memory without mapped files, MiB | %f\n", (resident - of_files) * mib);
 }
 
 int main(int argc, char **argv) {

@@ -53,9 +53,9 @@ fn throughput(
     drop(weir);
     let of_file = earlier.unwrap_or_else(plain_file)?;
     let of_broker = cost.rate * bytes as f64 / 1e6;
-    out.put("a plain file that is synced every MiB, MB/s", of_file);
-    out.put("one broker takes records of 1 KiB, MB/s", of_broker);
-    out.put("the broker's rate, divided by that of the file", of_broker / of_file);
+    out.put("write to a plain file with a sync per MiB, MB/s", of_file);
+    out.put("publish 1 KiB to one broker, MB/s", of_broker);
+    out.put("ratio of broker throughput to file throughput", of_broker / of_file);
     out.put("bytes written per published byte", cost.disk_bytes / bytes as f64);
     out.put(costs::SERVERS_US, cost.cpu_us);
     out.put(native::PEAK_MEMORY, peak_mib);
@@ -73,11 +73,11 @@ fn latency(load: &Load, brokers: Builder, out: &mut Figures) -> anyhow::Result<(
     let of_record = number(&native::paced(&weir, load)?, "/latency_us/p99")?;
     drop(weir);
     let of_files = p99_us(paced_files(native::paced_records(load))?);
-    out.put("one sync of the idle disk, p99 µs", of_sync);
-    out.put("three plain files take 10,000 records of 1 KiB a second, p99 µs", of_files);
-    out.put("three brokers take the same, p99 µs", of_record);
-    out.put("the brokers' p99, divided by that of one sync", of_record / of_sync);
-    out.put("the brokers' p99, divided by that of the files", of_record / of_files);
+    out.put("sync latency of the idle disk, p99 µs", of_sync);
+    out.put("write latency of three plain files at 10,000 × 1 KiB/s, p99 µs", of_files);
+    out.put("publish latency of three brokers at 10,000 × 1 KiB/s, p99 µs", of_record);
+    out.put("ratio of broker p99 to idle sync p99", of_record / of_sync);
+    out.put("ratio of broker p99 to file p99", of_record / of_files);
     Ok(())
 }
 

@@ -14,8 +14,8 @@ pub(crate) const PACED: &str = "paced";
 /// Records per second of [`paced`].
 pub(crate) const PACED_RATE: u64 = 10_000;
 // Figures that other systems have, too.
-pub(crate) const ACKNOWLEDGED: &str = "three brokers acknowledge one record, p50 µs";
-pub(crate) const DELIVERED: &str = "one broker delivers one record without a sync, p50 µs";
+pub(crate) const ACKNOWLEDGED: &str = "publish latency, three brokers, p50 µs";
+pub(crate) const DELIVERED: &str = "end-to-end latency, one broker, no sync, p50 µs";
 pub(crate) const PEAK_MEMORY: &str = "peak memory of a broker, MiB";
 pub(crate) const FAILOVER: &str = "longest pause after the leader's kill, ms";
 
@@ -26,7 +26,7 @@ pub(crate) fn figures(load: &Load) -> anyhow::Result<Figures> {
     let took =
         weir_bench::Embedded::start("bench", 1)?.one_by_one("memory", load.singles(), true)?;
     let us = median(took.iter().map(|took| took.as_secs_f64() * 1e6));
-    out.put("the same within a process, p50 µs", us.context("SCALE is too small")?);
+    out.put("end-to-end latency within a process, p50 µs", us.context("SCALE is too small")?);
     Ok(out)
 }
 
@@ -44,7 +44,10 @@ fn three_brokers(load: &Load, out: &mut Figures) -> anyhow::Result<()> {
         weir.consume(&topic, records)?;
     }
     out.put(ACKNOWLEDGED, weir.latency("latency", load.singles(), "acked")?);
-    out.put("the same without a sync, p50 µs", weir.latency("memory", load.singles(), "acked")?);
+    out.put(
+        "publish latency, three brokers, no sync, p50 µs",
+        weir.latency("memory", load.singles(), "acked")?,
+    );
     out.put(PEAK_MEMORY, largest(weir.processes(), Process::peak_mib));
     // while retention deletes and memtables are flushed
     let mut measure = |name: &str| {
@@ -53,9 +56,9 @@ fn three_brokers(load: &Load, out: &mut Figures) -> anyhow::Result<()> {
         out.put(format!("{name}, p99.9 µs"), number(&done, "/latency_us/p999")?);
         anyhow::Ok(())
     };
-    measure("10,000 records of 1 KiB a second")?;
+    measure("publish latency at 10,000 × 1 KiB/s")?;
     weir.lose_disk("weir-2")?;
-    measure("the same while a lost disk is rebuilt")?;
+    measure("publish latency at that rate during a disk rebuild")?;
     out.put(FAILOVER, weir.failover("latency", weir.until_whole()?, 3)?);
     Ok(())
 }
@@ -99,9 +102,12 @@ fn one_broker(load: &Load, out: &mut Figures) -> anyhow::Result<()> {
         let beside = publish();
         reader.join().map_err(|_| anyhow::anyhow!("the reader has panicked"))?.and(beside)
     })?;
-    out.put("publishing beside a reader of a backlog, % of alone", beside / alone * 100.0);
+    out.put("publish rate while a backlog is read, % of normal", beside / alone * 100.0);
     out.put(DELIVERED, weir.latency("memory", load.singles(), "read")?);
     weir.cluster.servers = format!("unix:{}", socket.display());
-    out.put("the same over a Unix socket, p50 µs", weir.latency("memory", load.singles(), "read")?);
+    out.put(
+        "end-to-end latency over a Unix socket, p50 µs",
+        weir.latency("memory", load.singles(), "read")?,
+    );
     Ok(())
 }

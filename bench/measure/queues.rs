@@ -111,7 +111,7 @@ pub(crate) fn compare(load: &Load) -> anyhow::Result<Table> {
         out.put("transient queue, 1,000 messages/s: p99, µs", slowest);
         let address = system.address();
         let rate = block_on(temporary_rate(&address, load.scaled(500)).map_err(failure))?;
-        out.put("exclusive queues that are declared, bound and deleted, 1/s", rate);
+        out.put("declare, bind and delete exclusive queues, queues/s", rate);
         out.put(
             "peak memory of a single broker, MiB",
             largest(system.processes(), Process::peak_mib),
@@ -147,9 +147,12 @@ pub(crate) fn idle(load: &Load) -> anyhow::Result<Table> {
     let restarted = Instant::now();
     weir.until_whole()?;
     let rows = [
-        ("queues that are declared and get a consumer, 1/s", rate),
-        ("after the kill of a broker, others lead all queues, s", failover.as_secs_f64()),
-        ("after its restart, all replicas are in sync, s", restarted.elapsed().as_secs_f64()),
+        ("declare queues and start their consumers, queues/s", rate),
+        ("failover of all queues after a broker is killed, s", failover.as_secs_f64()),
+        (
+            "catch-up of all replicas after the broker restarts, s",
+            restarted.elapsed().as_secs_f64(),
+        ),
     ];
     table.extend(once(rows).into_iter().skip(1));
     Ok(table)
@@ -174,7 +177,7 @@ pub(crate) fn churn(load: &Load) -> anyhow::Result<Table> {
         Ok(())
     };
     let names = [
-        "temporary queues, 1/s",
+        "temporary queues per second",
         "CPU use of the busiest broker, % of a core",
         "memory of the largest broker, MiB",
     ];

@@ -93,7 +93,7 @@ mod tests {
     const HEADLINES: [(&str, &str); 6] = [
         ("weir", "publish 100 B to three brokers, records/s"),
         ("weir", "publish 1 KiB to three brokers, records/s"),
-        ("weir", "three brokers acknowledge one record, p50 µs"),
+        ("weir", "publish latency, three brokers, p50 µs"),
         ("weir", "read 100 B from one broker, records/s"),
         ("kills", "longest pause after a kill, median"),
         ("kills", "longest pause after a kill, worst"),
@@ -124,14 +124,14 @@ mod tests {
         ],
         [
             "jms-client",
-            "beside OpenWire: one broker takes 1 KiB, records/s",
+            "vs. OpenWire: one broker, publish 1 KiB, records/s",
             "ActiveMQ",
             "JMS producers, 1 KiB",
             "Qpid JMS against OpenWire; both sync",
         ],
         [
             "jms-client",
-            "beside OpenWire: one broker serves 1 KiB, records/s",
+            "vs. OpenWire: one broker, consume 1 KiB, records/s",
             "ActiveMQ",
             "JMS consumer, 1 KiB",
             "Qpid JMS against OpenWire",

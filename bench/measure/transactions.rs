@@ -124,7 +124,7 @@ fn commit(load: &Load) -> anyhow::Result<Table> {
     let mut table = Table::new();
     // Without a pause, a commit competes with the four writes that complete the one before it.
     for (pause_ms, pace) in [(0, "without a pause"), (3, "3 ms apart")] {
-        let what = "a commit of three topics and one acknowledgement against a publish";
+        let what = "commit (three topics, one acknowledgement) vs. plain publish";
         let row = format!("{what}, {pace}, p50 µs");
         table.extend(compared(load, &row, ["commit", "publish"], |at| match at {
             0 => weir.produce(INPUT, 100, times, "").and_then(|_| block_on(commits(pause_ms))),
@@ -159,7 +159,7 @@ fn reader(load: &Load) -> anyhow::Result<Table> {
         Ok(took)
     };
     let mut ids = (0..).map(|number: u32| number.to_string());
-    let row = "delivery of one record with an open half message against none, p50 µs";
+    let row = "end-to-end latency with vs. without an open half message, p50 µs";
     compared(load, row, ["half message", "none"], |at| {
         block_on(turn(ids.next().filter(|_| at == 0)))
     })
@@ -185,7 +185,7 @@ fn kafka(load: &Load) -> anyhow::Result<Table> {
         };
         turn(0)?;
         turn(1)?; // warms up Kafka's JVMs
-        let row = format!("produce {size} in transactions of 100 ms against {theirs}, records/s");
+        let row = format!("produce {size} in 100 ms transactions vs. {theirs}, records/s");
         table.extend(compared(load, &row, ["Weir", &theirs], turn)?);
     }
     Ok(table)
@@ -210,9 +210,9 @@ async fn commit_steadily(
 /// Returns rows with a value for each minute of the steady load, which lasts ten times SCALE.
 async fn watch(weir: &Weir, load: &Load, committed: &Cell<u32>) -> anyhow::Result<Table> {
     let mut rows = [
-        ("transactions of two records in each minute, thousands", Vec::new()),
+        ("two-record transactions in each minute, thousands", Vec::new()),
         ("memory of the largest broker after each minute, MiB", Vec::new()),
-        ("transactions in all coordinators after each minute, KiB", Vec::new()),
+        ("transaction data in all coordinators after each minute, KiB", Vec::new()),
     ];
     let mut from = Instant::now();
     let end = from + MINUTE.mul_f64(10.0 * load.scale);

@@ -37,9 +37,9 @@ fn drive(
     // ActiveMQ handles a few thousand records a second, so the usual number would take an hour.
     let records = 6 * load.singles();
     for (size, bytes, _) in load.sizes() {
-        for (verb, mode) in [("takes", "sends"), ("serves", "reads")] {
+        for (verb, mode) in [("publish", "sends"), ("consume", "reads")] {
             let rate = client(&format!("load-{bytes}"), bytes, records, mode)?;
-            out.put(format!("one broker {verb} {size}, records/s"), rate);
+            out.put(format!("one broker, {verb} {size}, records/s"), rate);
         }
     }
     if one_by_one {
@@ -75,6 +75,6 @@ pub(crate) fn compare(load: &Load) -> anyhow::Result<Table> {
         drive(load, &url, false, weir.processes())
     })?;
     let beside = |at: usize| summary(&["Weir", "ActiveMQ"], &[turns[0].clone(), turns[at].clone()]);
-    let own = beside(2).into_iter().skip(1).map(|row| format!("beside OpenWire: {row}"));
+    let own = beside(2).into_iter().skip(1).map(|row| format!("vs. OpenWire: {row}"));
     Ok(beside(1).into_iter().chain(own).collect())
 }

@@ -30,7 +30,7 @@ pub(crate) fn figures(load: &Load) -> anyhow::Result<Figures> {
         out.put(format!("three brokers serve {size}, records/s"), tools.consume(&topic, records)?);
     }
     tools.topic("latency", 1, 3)?;
-    out.put("three brokers deliver one record, p50 µs", tools.latency("latency", load.singles())?);
+    out.put("end-to-end latency, three brokers, p50 µs", tools.latency("latency", load.singles())?);
     for (size, bytes, records) in load.sizes() {
         let topic = format!("one-{bytes}");
         tools.topic(&topic, 1, 1)?;

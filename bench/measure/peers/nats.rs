@@ -43,7 +43,7 @@ pub(crate) fn compare(load: &Load) -> anyhow::Result<Table> {
     for nats in others {
         for (ours, theirs) in weir.iter().zip(nats) {
             let ratio = latency(ours)? / latency(theirs)?;
-            theirs.put("Weir's time for one record, times that of NATS", ratio);
+            theirs.put("ratio of Weir's latency to NATS's", ratio);
         }
     }
     Ok(summary(&names, &turns))

@@ -54,15 +54,15 @@ pub(crate) fn figures(load: &Load) -> anyhow::Result<Figures> {
     };
     let mut out = Figures::default();
     for (size, bytes, records) in load.sizes() {
-        for (verb, mode) in [("takes", "batches"), ("serves", "reads")] {
+        for (verb, mode) in [("publish", "batches"), ("consume", "reads")] {
             let rate = client(&format!("load-{bytes}"), bytes, records / 2, mode)?;
-            out.put(format!("one broker {verb} {size}, records/s"), rate);
+            out.put(format!("one broker, {verb} {size}, records/s"), rate);
         }
         let rate = client("singles", bytes, 20 * load.singles(), "singles")?;
         out.put(format!("publish {size} singly to one broker, records/s"), rate);
     }
     let latency = client("latency", 100, load.singles(), "latency")?;
-    out.put("one broker acknowledges one record without a sync, p50 µs", latency);
+    out.put("publish latency, one broker, no sync, p50 µs", latency);
     out.put(PEAK_MEMORY, largest(rocket.servers.processes(), Process::peak_mib));
     Ok(out)
 }

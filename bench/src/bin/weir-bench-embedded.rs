@@ -20,7 +20,7 @@ async fn main() -> anyhow::Result<()> {
     println!("the start alone, ms | {}", started.as_secs_f64() * 1e3);
     tokio::time::sleep(Duration::from_secs(2)).await;
     println!("memory of the idle process, MiB | {}", status_mib("VmRSS:")?);
-    println!("the same without the program's files, MiB | {}", status_mib("RssAnon:")?);
+    println!("idle memory without mapped files, MiB | {}", status_mib("RssAnon:")?);
     // in tasks, because the main thread is no worker of the runtime
     tokio::spawn(latency(bus.clone())).await??;
     tokio::spawn(rate(bus.clone(), count)).await??;

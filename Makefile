@@ -1,6 +1,8 @@
 # Commands for CI and developers. Each installs its dependencies; `make help` lists them.
 SHELL := /bin/bash
 PACKAGES := clang libclang-dev cmake make g++ pkg-config iproute2 iptables jq valgrind curl kcat rsync shellcheck python3-venv xz-utils
+# pip compiles the tests' Qpid Proton client, with TLS.
+PACKAGES += python3-dev libssl-dev
 PACKAGES_E2E := containerd runc containernetworking-plugins etcd-server conntrack ipset iptables iproute2 prometheus openssl kcat
 RUNS ?= 1000
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
@@ -196,6 +198,7 @@ toolchains:
 	command -v cargo > /dev/null || needs Rust https://rustup.rs; \
 	go version 2> /dev/null | grep -qE 'go1\.(2[6-9]|[3-9][0-9])' || needs 'Go 1.26 or newer' https://go.dev; \
 	command -v micromamba > /dev/null || command -v npm > /dev/null || needs 'micromamba or npm' https://mamba.readthedocs.io; \
+	! command -v python3 > /dev/null || python3 -c 'import tomllib' 2> /dev/null || needs 'Python 3.11 or newer' https://python.org; \
 	exit $$status
 
 lint: toolchains deps ## run clippy, and the linters and type checkers of the other languages

@@ -120,8 +120,7 @@ processor = $(subst amd64,x86_64,$(subst arm64,aarch64,$1))
 target = $(call processor,$1)-unknown-linux-gnu
 programs = $(if $(filter $1,$(NATIVE)),$(WEIR_BIN_DIR),$(TARGET_DIR)/$(call target,$1)/release)
 
-dist: $(ARCHES:%=programs-%) cargo-about ## write a release into DIST (dist): programs, image, chart and clients; ARCHES='amd64 arm64' selects
-	@command -v helm > /dev/null || ./.ci/tool helm 3.15.1 $(TOOLS)
+dist: $(ARCHES:%=programs-%) cargo-about helm ## write a release into DIST (dist): programs, image, chart and clients; ARCHES='amd64 arm64' selects
 	./packaging/dist.sh $(DIST) $(foreach arch,$(ARCHES),$(arch)=$(call programs,$(arch)))
 
 # The programs for this machine are those that the tests have started. Those for another processor are cross-compiled.
@@ -135,6 +134,12 @@ $(filter-out programs-$(NATIVE),programs-amd64 programs-arm64): programs-%: deps
 
 cargo-about:
 	@./.ci/tool cargo-about 0.9.3 $(TOOLS)
+
+helm:
+	@command -v helm > /dev/null || ./.ci/tool helm 3.15.1 $(TOOLS)
+
+cosign:
+	@./.ci/tool cosign 3.0.4 $(TOOLS)
 
 image: build cargo-about ## build only the image, for this machine's processor, as the OCI archive weir.tar; needs no container engine
 	rm -rf $(TARGET_DIR)/licenses && ./packaging/licenses.sh $(TARGET_DIR)/licenses

@@ -42,6 +42,7 @@ cp -r "$repository/charts/weir" "$work/chart"
 cp "$repository"/{LICENSE,NOTICE} "$work/chart"
 "${HELM:-helm}" package "$work/chart" --destination "$release" > /dev/null
 "$here/sbom.sh" > "$release/$name.cdx.json"
+"$here/provenance.sh" "$version" "${builds[@]%%=*}" > "$release/$name.provenance.json"
 "$repository/clients/package.sh" "$release"
 git -C "$repository" ls-files -z examples | tar -C "$repository" --null --files-from=- -c | tar -C "$release" --no-same-owner -x
 cp "$here/push.sh" "$release"

@@ -7,12 +7,8 @@ arches=("${@:-$native}")
 work=$(mktemp -d); trap 'rm -rf "$work"' EXIT
 chmod 755 "$work"
 cd "$work"
-fail() { echo "packaging/test.sh: $*" >&2; exit 1; }
-expect() { [ "$2" = "$3" ] || fail "$1: expected '$3', found '$2'"; } # WHAT FOUND EXPECTED
-refuses() { # TEXT COMMAND…
-  ! "${@:2}" > said 2>&1 || fail "${*:2} succeeded"
-  grep -qF -- "$1" said || fail "${*:2} did not say '$1': $(cat said)"
-}
+# shellcheck source=packaging/assertions.sh
+. "$here/assertions.sh"
 compile() { # ARCH FOLDER FLAG…
   local processor=${1/amd64/x86_64}
   mkdir "$2"

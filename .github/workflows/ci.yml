@@ -1,5 +1,5 @@
 # Runs the stages of .ci/run for every change. For a tag vVERSION, it also releases the programs that were tested: the files of `make dist` as a
-# release, and the image and the chart in the owner's registry at ghcr.io.
+# release, and the image and the chart in the owner's registry at ghcr.io, signed and with provenance.
 name: CI
 
 on:
@@ -63,6 +63,7 @@ jobs:
     permissions:
       contents: write
       packages: write
+      id-token: write # cosign signs with the workflow's identity
     env:
       GH_TOKEN: ${{ github.token }}
     steps:
@@ -72,12 +73,15 @@ jobs:
       - run: tar -xf dist.tar
       - name: Check that the tag names the version
         run: test -f "dist/weir-${GITHUB_REF_NAME#v}.tgz"
-      - name: Push the image and the chart
+      - uses: sigstore/cosign-installer@v4.0.0
+        with:
+          cosign-release: v3.0.4 # as in the Makefile
+      - name: Push and sign the image and the chart
         run: |
-          for tool in skopeo "helm registry"; do
+          for tool in skopeo "helm registry" cosign; do
             $tool login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$GH_TOKEN"
           done
-          dist/push.sh "ghcr.io/${GITHUB_REPOSITORY_OWNER,,}"
+          dist/push.sh "ghcr.io/${GITHUB_REPOSITORY_OWNER,,}" --sign-keyless
       - name: Publish the whole folder, and the programs and packages singly
         run: |
           gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --verify-tag \

@@ -53,7 +53,7 @@ install() { # GREP-ARGUMENT…: runs the README's line with cargo install that t
 part_python() {
   python3 -m venv venv
   venv/bin/pip install --quiet --disable-pip-version-check "git+$REPOSITORY#subdirectory=clients/python"
-  printed 'Next steps' python > shop.py
+  printed 'Connect a service' python > shop.py
   serve "$WEIR_BIN_DIR/weir"
   start shop.log 'two coffees' 120 venv/bin/python -u shop.py
   grep -qx "b'two coffees'" shop.log || fail "$(cat shop.log)"
@@ -88,7 +88,7 @@ part_laptop() {
   ! (: < /dev/tcp/127.0.0.1/7420) 2> /dev/null || fail "the port 7420 is in use; stop that broker first"
   git clone --quiet "$REPOSITORY" .
   local run publish
-  run=$(printed 'Run on a laptop' sh | grep '^make run')
+  run=$(printed 'Try it on a laptop' sh | grep '^make run')
   publish=$(grep -o 'echo hello | target/[^`]*' "$checkout/README.md")
   start run.log 'It keeps serving' 7200 env -u CARGO_TARGET_DIR -u WEIR_BIN_DIR -u MAKEFLAGS bash -c "$run"
   bash -exc "$publish"

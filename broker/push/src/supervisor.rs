@@ -3,8 +3,8 @@
 
 use super::connections::Connections;
 use super::consumers::Consumers;
+use super::partition::{CHECK_EVERY, PAUSE_MIN, PushedPartition};
 use super::targets::{Addresses, Targets};
-use super::{CHECK_EVERY, PAUSE_MIN, PushedPartition};
 use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
 use std::ops::Bound::Unbounded;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderName, HeaderValue, Request};
 use http_body_util::Full;
-use std::fmt::Write as _;
+use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use weir_engine::subscribe::response::Message;
 
 /// Limit of headers in a message; a message with more is refused.
@@ -13,30 +13,32 @@ const HEADERS_MAX: usize = 256;
 /// there, which endpoints would refuse.
 const CODINGS: [&str; 9] =
     ["identity", "gzip", "x-gzip", "deflate", "compress", "br", "zstd", "snappy", "lz4"];
+/// The ASCII characters that CloudEvents percent-encodes in a header value.
+const ESCAPED_IN_VALUES: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'%');
+/// A header name also cannot contain the delimiters of RFC 9110.
+const ESCAPED_IN_NAMES: &AsciiSet = &ESCAPED_IN_VALUES
+    .add(b'(')
+    .add(b')')
+    .add(b',')
+    .add(b'/')
+    .add(b':')
+    .add(b';')
+    .add(b'<')
+    .add(b'=')
+    .add(b'>')
+    .add(b'?')
+    .add(b'@')
+    .add(b'[')
+    .add(b'\\')
+    .add(b']')
+    .add(b'{')
+    .add(b'}');
 
-/// Encodes bytes as text: all that are not plain become %XX.
-fn escaped(bytes: &[u8], is_plain: impl Fn(u8) -> bool) -> String {
-    let mut out = String::with_capacity(bytes.len());
-    for &byte in bytes {
-        if is_plain(byte) && byte != b'%' {
-            out.push(char::from(byte));
-        } else {
-            let _ = write!(out, "%{byte:02X}");
-        }
-    }
-    out
-}
-
-/// Encodes the value of a header as CloudEvents does. Printable ASCII characters stay, except for
-/// space, quote and percent.
+/// Encodes a header value as CloudEvents does.
 fn encoded(value: impl AsRef<[u8]>) -> HeaderValue {
-    let text = escaped(value.as_ref(), |byte| byte.is_ascii_graphic() && byte != b'"');
+    let mut text = String::with_capacity(value.as_ref().len());
+    text.extend(percent_encode(value.as_ref(), ESCAPED_IN_VALUES));
     HeaderValue::try_from(text).expect("printable ASCII")
-}
-
-/// Returns true if the name of an HTTP header may contain a character (`tchar` in RFC 9110).
-fn is_name_char(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte)
 }
 
 /// Returns the attribute of a CloudEvent that a header in lower case holds: `ce_NAME` as in the
@@ -130,7 +132,7 @@ pub fn to_request(
                 continue;
             }
         }
-        let name = format!("x-weir-{}", escaped(lower.as_bytes(), is_name_char));
+        let name = format!("x-weir-{}", percent_encode(lower.as_bytes(), ESCAPED_IN_NAMES));
         let name = HeaderName::try_from(name)
             .map_err(|_| "the name of a header is too long to be pushed".to_owned())?;
         headers.append(name, encoded(value));
@@ -210,6 +212,21 @@ mod tests {
         assert_eq!(get("x-weir-content-type"), Some("a%0A"));
         assert_eq!(get("x-weir-bad%20name%25"), Some("x"));
         assert_eq!((get("ce-subject"), get("x-weir-key")), (None, Some("%80k")));
+    }
+
+    #[test]
+    fn a_byte_is_percent_encoded_only_where_it_is_not_allowed() {
+        for byte in 0..=u8::MAX {
+            let expected = |is_plain: bool| {
+                if is_plain { char::from(byte).to_string() } else { format!("%{byte:02X}") }
+            };
+
+            let fits_value = byte.is_ascii_graphic() && !b"\"%".contains(&byte);
+            assert_eq!(encoded([byte]), expected(fits_value));
+
+            let fits_name = byte.is_ascii_alphanumeric() || b"!#$&'*+-.^_`|~".contains(&byte);
+            assert_eq!(percent_encode(&[byte], ESCAPED_IN_NAMES).to_string(), expected(fits_name));
+        }
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //! wait for its effect; what ends a link, a drain or a transaction waits for the earlier ones.
 
 use crate::client::{Client, Shared};
-use crate::codec::{Frame, codes};
+use crate::codec::{Composite, Frame, codes, write};
 use crate::errors::{End, Fault, ILLEGAL_STATE, NOT_IMPLEMENTED, Result};
 use crate::handshake::{self, CHANNEL_MAX, Input, send};
 use crate::session::Session;
@@ -72,8 +72,10 @@ impl Conversation for Frames<'_> {
 
     async fn finish(self, end: End) {
         match &end {
-            End::Asked => send(self.output, codes::CLOSE, &[]),
-            End::Refused(why) if self.is_logged_in => send(self.output, codes::CLOSE, &[why]),
+            End::Asked => send(self.output, &write::Close::default()),
+            End::Refused(why) if self.is_logged_in => {
+                send(self.output, &write::Close { error: Some(why) })
+            }
             End::Refused(_) | End::Lost => {}
         }
         tokio::join!(self.output.finish(), self.input.discard());
@@ -101,27 +103,33 @@ impl Connection {
     }
 
     async fn handle(&mut self, code: u64, frame: &Frame<'_>) -> Result {
-        let Frame { channel, fields, .. } = frame;
+        let Frame { channel, fields, payload, .. } = frame;
         let client = &mut self.client;
         match (code, self.sessions.get_mut(channel)) {
             (codes::BEGIN, None) if *channel <= CHANNEL_MAX => {
-                self.sessions.insert(*channel, Session::begin(client, *channel, fields)?);
+                self.sessions.insert(*channel, Session::begin(client, *channel, &fields.into())?);
                 Ok(())
             }
-            (codes::TRANSFER, Some(session)) => session.transfer(client, frame).await,
-            (codes::DISPOSITION, Some(session)) => session.dispose(client, fields),
-            (codes::FLOW, Some(session)) => session.flow(fields).await,
-            (codes::ATTACH, Some(session)) => Box::pin(session.attach(client, fields)).await,
-            (codes::DETACH, Some(session)) => Box::pin(session.detach(client, fields)).await,
+            (codes::TRANSFER, Some(session)) => {
+                session.transfer(client, &fields.into(), payload).await
+            }
+            (codes::DISPOSITION, Some(session)) => session.dispose(client, &fields.into()),
+            (codes::FLOW, Some(session)) => session.flow(&fields.into()).await,
+            (codes::ATTACH, Some(session)) => {
+                Box::pin(session.attach(client, &fields.into())).await
+            }
+            (codes::DETACH, Some(session)) => {
+                Box::pin(session.detach(client, &fields.into())).await
+            }
             (codes::END, Some(_)) => {
                 client.transactions.roll_back(|(of, _)| of == *channel);
                 if let Some(session) = self.sessions.remove(channel) {
                     Box::pin(session.close(Some(&client.common), Leaving::Asked)).await;
                 }
                 client.output.check()?;
-                client.output.push(None, |out| {
-                    crate::codec::write_frame(*channel, codes::END, &[], &[], out)
-                });
+                client
+                    .output
+                    .push(None, |out| write::End::default().write_frame(*channel, &[], out));
                 Ok(())
             }
             (codes::OPEN..=codes::END, _) => Err(Fault::new(

@@ -1,6 +1,6 @@
 //! Conditions, and the table from the engine's errors to them.
 
-use crate::codec::{Described, Encode, List, Malformed, Map, Symbol, codes};
+use crate::codec::{Encode, Malformed, Map, Symbol, write};
 use weir_engine::error::{Class, Error, ErrorKind};
 use weir_queues::ConnectionError;
 
@@ -95,8 +95,13 @@ impl Encode for Fault {
         let text = &self.text[..self.text.floor_char_boundary(TEXT_BYTES_MAX)];
         let field = self.field.map(Symbol);
         let info: [(&str, &dyn Encode); 1] = [("invalid-field", &field)];
-        let info = field.map(|_| Map(&info));
-        Described(codes::ERROR, List(&[&Symbol(self.condition), &text, &info])).encode(out);
+
+        let error = write::Error {
+            condition: Some(Symbol(self.condition)),
+            description: Some(text),
+            info: field.map(|_| Map(&info)),
+        };
+        error.encode(out);
     }
 }
 

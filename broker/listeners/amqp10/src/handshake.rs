@@ -2,8 +2,8 @@
 
 use crate::client::{Client, Shared};
 use crate::codec::{
-    Encode, FRAME_BYTES_MIN, Frame, HEADER, HEARTBEAT, Map, SASL_HEADER, Symbols, codes,
-    write_frame,
+    Composite, FRAME_BYTES_MIN, Frame, HEADER, HEARTBEAT, Map, SASL_HEADER, Symbols, codes, read,
+    write,
 };
 use crate::errors::{End, Fault, ILLEGAL_STATE, INVALID_FIELD, Result, mandatory};
 use crate::outbox::DEFERRED_BYTES_MAX;
@@ -33,8 +33,19 @@ const CAPABILITIES: [&str; 4] =
 
 pub(crate) type Input = weir_queues::Input<ReadHalf<Box<dyn Stream>>>;
 
-pub(crate) fn send(output: &Output<Fault>, code: u64, fields: &[&dyn Encode]) {
-    output.push(None, |out| write_frame(0, code, fields, &[], out));
+pub(crate) fn send(output: &Output<Fault>, performative: &impl Composite) {
+    output.push(None, |out| performative.write_frame(0, &[], out));
+}
+
+/// The result of a login, as `sasl-outcome` reports it.
+enum SaslCode {
+    Ok = 0,
+    Auth = 1,
+    SysTemp = 4,
+}
+
+fn send_sasl_outcome(output: &Output<Fault>, code: SaslCode) {
+    send(output, &write::SaslOutcome { code: Some(code as u8), ..Default::default() });
 }
 
 /// Waits for the next frame, which must have a performative.
@@ -69,12 +80,14 @@ pub(crate) async fn log_in(
         output.push(None, |out| out.extend(if login.is_ok() { HEADER } else { SASL_HEADER }));
         return login.map(|login| named(login, Credential::None, None)).map_err(End::from);
     }
+
     let offered = broker.authenticator.simple_mechanisms(&on.origin);
     output.push(None, |out| out.extend(SASL_HEADER));
-    send(output, codes::SASL_MECHANISMS, &[&Symbols(&offered)]);
-    let fields = expect(input, codes::SASL_INIT).await?.fields;
-    let (mechanism, response) =
-        (fields[0].text().unwrap_or_default(), fields[1].binary().unwrap_or_default());
+    send(output, &write::SaslMechanisms { sasl_server_mechanisms: Some(Symbols(&offered)) });
+
+    let init = read::SaslInit::from(&expect(input, codes::SASL_INIT).await?.fields);
+    let mechanism = init.mechanism.unwrap_or_default();
+    let response = init.initial_response.unwrap_or_default();
     let pair = read_plain(response).filter(|_| mechanism == "PLAIN");
     let (presented, credential) = match pair {
         Some((user, password)) => (response, Credential::of_password(user, password)),
@@ -83,12 +96,13 @@ pub(crate) async fn log_in(
     };
     let login =
         broker.authenticator.authenticate(on, presented, credential).await.map_err(|why| {
-            let code: u8 = if why.kind.class() == Class::Unauthenticated { 1 } else { 4 }; // auth, sys-temp
-            send(output, codes::SASL_OUTCOME, &[&code]);
+            let is_refused = why.kind.class() == Class::Unauthenticated;
+            send_sasl_outcome(output, if is_refused { SaslCode::Auth } else { SaslCode::SysTemp });
             End::from(why)
         })?;
     let found = named(login, credential, pair.map(|(user, _)| user));
-    send(output, codes::SASL_OUTCOME, &[&0_u8]);
+
+    send_sasl_outcome(output, SaslCode::Ok);
     output.push(None, |out| out.extend(HEADER));
     if input.exactly().await? == HEADER { Ok(found) } else { Err(End::Lost) }
 }
@@ -103,56 +117,53 @@ pub(crate) async fn open(
     user: String,
 ) -> Result<Client, End> {
     let admitted = async {
-        let fields = expect(input, codes::OPEN).await?.fields;
-        let container = mandatory(fields[0].text(), "container-id")?.to_owned();
-        let namespace = fields[1].text().and_then(namespace_of);
+        let open = read::Open::from(&expect(input, codes::OPEN).await?.fields);
+        let container = mandatory(open.container_id, "container-id")?.to_owned();
+        let namespace = open.hostname.and_then(namespace_of);
         let mut common =
             QueueClient::open(&server.gateway, &server.transaction_ids, on, login, namespace)?;
-        // Qpid JMS begins the ids that it generates so
-        if fields[8].has_symbol(SOLE_CONNECTION) && !container.starts_with("ID:") {
+
+        // The client ids that Qpid JMS generates begin with `ID:`.
+        if open.desired_capabilities.has_symbol(SOLE_CONNECTION) && !container.starts_with("ID:") {
             claim(&mut common, &container).await?;
         }
-        if let Some(ms @ 1..) = fields[4].integer::<u64>() {
+        if let Some(ms @ 1..) = open.idle_time_out {
             output.set_heartbeat(Duration::from_millis(ms.max(IDLE_MS_MIN)), HEARTBEAT);
         }
-        let frame_max = fields[2].integer().unwrap_or(u32::MAX).clamp(FRAME_BYTES_MIN, FRAME_MAX);
-        let (transactions, links, incomplete) = Default::default();
+        let frame_max = open.max_frame_size.unwrap_or(u32::MAX).clamp(FRAME_BYTES_MIN, FRAME_MAX);
+
         Ok(Client {
             common,
             user,
             container,
             output: output.clone(),
             frame_max,
-            transactions,
-            links,
-            incomplete,
+            transactions: Default::default(),
+            links: Arc::default(),
+            incomplete: Arc::default(),
             deferrable: Arc::new(Semaphore::new(DEFERRED_BYTES_MAX)),
         })
     };
     let admitted: Result<Client, End> = admitted.await;
+
     let properties = Map(&[
         ("product", &"Weir"),
         ("version", &env!("CARGO_PKG_VERSION")),
         ("amqp:connection-establishment-failed", &true),
     ]);
     let properties = Map(&properties.0[..if admitted.is_ok() { 2 } else { 3 }]);
-    let (id, idle_ms) = (server.gateway.broker().cluster_id(), IDLE_TIME.as_millis() as u32);
-    send(
-        output,
-        codes::OPEN,
-        &[
-            &&*id,
-            &(),
-            &FRAME_MAX,
-            &CHANNEL_MAX,
-            &idle_ms,
-            &(),
-            &(),
-            &Symbols(&CAPABILITIES),
-            &(),
-            &properties,
-        ],
-    );
+    let cluster_id = server.gateway.broker().cluster_id();
+    let reply = write::Open {
+        container_id: Some(&cluster_id),
+        max_frame_size: Some(FRAME_MAX),
+        channel_max: Some(CHANNEL_MAX),
+        idle_time_out: Some(IDLE_TIME.as_millis() as u32),
+        offered_capabilities: Some(Symbols(&CAPABILITIES)),
+        properties: Some(properties),
+        ..Default::default()
+    };
+    send(output, &reply);
+
     input.open(Some(IDLE_TIME));
     admitted
 }

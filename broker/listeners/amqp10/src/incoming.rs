@@ -1,7 +1,7 @@
 //! A link on which the client sends: messages, or the requests of a transaction.
 
 use crate::client::Client;
-use crate::codec::{Binary, Described, Encode, Fields, Frame, Item, List, Symbols, codes};
+use crate::codec::{Binary, Described, Encode, Item, List, Symbols, codes, read, write};
 use crate::errors::{Fault, INVALID_FIELD, NOT_FOUND, NOT_IMPLEMENTED, Result, mandatory};
 use crate::message::{Message, read_message};
 use crate::nodes::{Tied, create_queue};
@@ -22,11 +22,18 @@ const ACCEPTED: Described<List<'_>> = Described(codes::ACCEPTED, List(&[]));
 
 /// Settles the deliveries of the client from one id to another.
 fn dispose(outbox: &Outbox, (first, last): (u32, u32), state: &dyn Encode) {
-    outbox.send(codes::DISPOSITION, &[&true, &first, &last, &true, state]);
+    outbox.send(&write::Disposition {
+        is_receiver: Some(true),
+        first: Some(first),
+        last: Some(last),
+        settled: Some(true),
+        state: Some(state),
+        ..Default::default()
+    });
 }
 
 fn reject(outbox: &Outbox, id: u32, why: &Fault) {
-    dispose(outbox, (id, id), &Described(codes::REJECTED, List(&[why])));
+    dispose(outbox, (id, id), &write::Rejected { error: Some(why) });
 }
 
 /// Tells the client the outcomes of its messages. Those that it has settled itself have no id.
@@ -55,7 +62,9 @@ impl Report<Option<u32>> for Outcomes {
     }
 
     fn flush(&mut self) {
-        self.stored.take().into_iter().for_each(|ids| dispose(&self.outbox, ids, &ACCEPTED));
+        if let Some(ids) = self.stored.take() {
+            dispose(&self.outbox, ids, &ACCEPTED);
+        }
     }
 }
 
@@ -75,22 +84,29 @@ struct Delivery {
     transaction: Option<Vec<u8>>,
 }
 
-/// See the module.
+/// A message whose last transfer has not arrived yet.
+struct PartialTransfer {
+    delivery: Delivery,
+    body: Body,
+    /// Counts the message in [`Client::incomplete`].
+    _counted: Arc<()>,
+}
+
+/// A link on which the client sends, with its target and its credit.
 pub(crate) struct Incoming {
     handle: u32,
     target: Target,
     delivery_count: u32,
     credit: u32,
-    /// A message that is incomplete.
-    partial: Option<Box<(Delivery, Body, Arc<()>)>>,
+    partial: Option<Box<PartialTransfer>>,
     pub(crate) tied: Option<Tied>,
 }
 
 /// The id of the transaction that a transfer names.
-pub(crate) fn transaction_of(transfer: &Fields<'_>) -> Result<Option<Vec<u8>>> {
-    let Some((codes::TRANSACTIONAL, state)) = transfer[7].composite() else { return Ok(None) };
+pub(crate) fn transaction_of(transfer: &read::Transfer<'_>) -> Result<Option<Vec<u8>>> {
+    let Some((codes::TRANSACTIONAL, state)) = transfer.state.composite() else { return Ok(None) };
     // longer ids are unknown, too
-    let id = mandatory(state[0].binary(), "txn-id")?;
+    let id = mandatory(read::TransactionalState::from(&state).txn_id, "txn-id")?;
     Ok(Some(id[..id.len().min(32)].to_vec()))
 }
 
@@ -103,9 +119,9 @@ impl Incoming {
     pub(crate) async fn open(
         client: &mut Client,
         handle: u32,
-        attach: &Fields<'_>,
+        attach: &read::Attach<'_>,
     ) -> Result<(Self, Vec<u8>)> {
-        let asked = Terminus::of(attach[6])
+        let asked = Terminus::of(attach.target)
             .ok_or_else(|| Fault::new(INVALID_FIELD, "the link has no target"))?;
         let (mut tied, mut answer) = (None, Vec::new());
         let target = if asked.is_coordinator() {
@@ -114,7 +130,7 @@ impl Incoming {
                 "amqp:multi-txns-per-ssn",
                 "amqp:multi-ssns-per-txn",
             ]);
-            Described(codes::COORDINATOR, List(&[&offered])).encode(&mut answer);
+            write::Coordinator { capabilities: Some(offered) }.encode(&mut answer);
             Target::Coordinator
         } else if asked.is_dynamic() {
             // a temporary topic is a key that nobody can guess
@@ -150,23 +166,29 @@ impl Incoming {
             answer = asked.answer(None);
             Target::Relay
         };
-        let delivery_count = attach[9].integer().unwrap_or(0);
+
+        let delivery_count = attach.initial_delivery_count.unwrap_or(0);
         Ok((Self { handle, target, delivery_count, credit: 0, partial: None, tied }, answer))
     }
 
     pub(crate) fn holds_memory_since(&self) -> Option<Instant> {
-        self.partial.as_ref()?.1.holds_memory_since()
+        self.partial.as_ref()?.body.holds_memory_since()
     }
 
     /// The transaction of the message that is incomplete.
     pub(crate) fn transaction(&self) -> Option<Vec<u8>> {
-        self.partial.as_ref()?.0.transaction.clone()
+        self.partial.as_ref()?.delivery.transaction.clone()
     }
 
     /// Renews the credit of the client.
     pub(crate) fn grant(&mut self, outbox: &Outbox) {
         self.credit = CREDIT;
-        outbox.send_flow(Some([self.handle, self.delivery_count, CREDIT]));
+        outbox.send_flow(write::Flow {
+            handle: Some(self.handle),
+            delivery_count: Some(self.delivery_count),
+            link_credit: Some(CREDIT),
+            ..Default::default()
+        });
     }
 
     /// Takes a transfer of a message that belongs to `transaction`. An error ends the link.
@@ -174,14 +196,15 @@ impl Incoming {
         &mut self,
         client: &mut Client,
         (outbox, pending): (&Arc<Outbox>, &mut Confirmations<Option<u32>>),
-        Frame { fields, payload, .. }: &Frame<'_>,
+        transfer: &read::Transfer<'_>,
+        payload: &[u8],
         transaction: Option<&[u8]>,
     ) -> Result {
         let mut partial = self.partial.take();
         let mut first = Delivery::default();
         if partial.is_none() {
-            first.id = mandatory(fields[1].integer(), "delivery-id")?;
-            if fields[3].integer::<u32>().is_some_and(|format| format != 0) || fields[8].is_true() {
+            first.id = mandatory(transfer.delivery_id, "delivery-id")?;
+            if transfer.message_format.is_some_and(|format| format != 0) || transfer.resume {
                 return Err(Fault::new(
                     NOT_IMPLEMENTED,
                     "other message formats and resumed deliveries are not offered",
@@ -193,24 +216,31 @@ impl Incoming {
                 self.grant(outbox);
             }
         }
-        if fields[9].is_true() {
-            return Ok(()); // aborted
+        if transfer.aborted {
+            return Ok(());
         }
-        let delivery = partial.as_mut().map_or(&mut first, |partial| &mut partial.0);
-        delivery.is_settled |= fields[4].is_true();
+
+        let delivery = partial.as_mut().map_or(&mut first, |partial| &mut partial.delivery);
+        delivery.is_settled |= transfer.settled;
         delivery.transaction = transaction.map(<[u8]>::to_vec);
-        let has_more = fields[5].is_true();
-        if partial.is_none() && !has_more {
+        if partial.is_none() && !transfer.more {
             return self.complete(client, (outbox, pending), &first, payload).await;
         }
-        let mut partial = partial
-            .unwrap_or_else(|| Box::new((first, Body::default(), client.incomplete.clone())));
-        partial.1.extend(payload, client.common.broker(), &client.common.session).await?;
-        if has_more {
+
+        let mut partial = partial.unwrap_or_else(|| {
+            Box::new(PartialTransfer {
+                delivery: first,
+                body: Body::default(),
+                _counted: client.incomplete.clone(),
+            })
+        });
+        partial.body.extend(payload, client.common.broker(), &client.common.session).await?;
+        if transfer.more {
             self.partial = Some(partial);
             return Ok(());
         }
-        Box::pin(self.complete(client, (outbox, pending), &partial.0, partial.1.bytes())).await
+        Box::pin(self.complete(client, (outbox, pending), &partial.delivery, partial.body.bytes()))
+            .await
     }
 
     async fn complete(
@@ -238,20 +268,21 @@ impl Incoming {
                     Ok(())
                 }
                 (Ok(_), Some(_)) if is_settled => Ok(()),
-                (Ok(_), Some(of)) => {
-                    dispose(
-                        outbox,
-                        (id, id),
-                        &Described(codes::TRANSACTIONAL, List(&[&Binary(of), &ACCEPTED])),
-                    );
+                (Ok(_), Some(txn_id)) => {
+                    let state = write::TransactionalState {
+                        txn_id: Some(Binary(txn_id)),
+                        outcome: Some(&ACCEPTED),
+                    };
+                    dispose(outbox, (id, id), &state);
                     Ok(())
                 }
-                (Err(why), of) => {
-                    client.transactions.doom(of.as_deref(), &why);
+                (Err(why), _) => {
+                    client.transactions.doom(transaction.as_deref(), &why);
                     Err(why)
                 }
             },
         };
+
         let Err(why) = outcome else { return Ok(()) };
         client.common.broker().metrics().rejected.with_label_values(&[why.reason]).inc();
         if is_settled {
@@ -316,14 +347,16 @@ impl Incoming {
                 break request.composite();
             }
         };
+
         match request {
-            Some((codes::DECLARE, fields)) if fields[0].is_null() => {
+            Some((codes::DECLARE, fields)) if read::Declare::from(&fields).global_id.is_null() => {
                 let declared = client.transactions.declare((outbox.channel, self.handle))?;
-                dispose(outbox, (id, id), &Described(codes::DECLARED, List(&[&Binary(&declared)])));
+                dispose(outbox, (id, id), &write::Declared { txn_id: Some(Binary(&declared)) });
             }
             Some((codes::DISCHARGE, fields)) => {
-                let of = mandatory(fields[0].binary(), "txn-id")?;
-                client.transactions.discharge(&mut client.common, of, fields[1].is_true()).await?;
+                let discharge = read::Discharge::from(&fields);
+                let txn_id = mandatory(discharge.txn_id, "txn-id")?;
+                client.transactions.discharge(&mut client.common, txn_id, discharge.fail).await?;
                 dispose(outbox, (id, id), &ACCEPTED);
             }
             _ => return Err(Fault::new(NOT_IMPLEMENTED, "only local transactions are offered")),

@@ -4,7 +4,7 @@
 //!
 //! | file | owns |
 //! |---|---|
-//! | `codec/` | values and frames |
+//! | `codec/` | values, frames, and the named fields of performatives |
 //! | `handshake.rs`, `client.rs` | the login, and what all sessions know about the client |
 //! | `connection.rs` | the way of a frame to its session, and the end of a connection |
 //! | `session.rs` | the links of a session |

@@ -4,7 +4,7 @@
 //! A leader limits the messages that a consumer holds, and a client limits those that it still
 //! receives. So the leader's window is the sum of both, and shrinks before each settlement.
 
-use crate::codec::{Binary, Encode, codes, write_frame};
+use crate::codec::{Binary, Composite, write};
 use crate::errors::{Fault, LIMIT_EXCEEDED};
 use crate::message::write_message;
 use parking_lot::Mutex;
@@ -150,17 +150,17 @@ impl Outbox {
     }
 
     /// Sends a frame that need not follow the transfers.
-    pub(crate) fn send(&self, code: u64, fields: &[&dyn Encode]) {
-        self.output.push(None, |out| write_frame(self.channel, code, fields, &[], out));
+    pub(crate) fn send(&self, performative: &impl Composite) {
+        self.output.push(None, |out| performative.write_frame(self.channel, &[], out));
     }
 
     /// Sends a frame behind the others of its link.
-    fn send_in_order(&self, wire: &mut Wire, handle: u32, code: u64, fields: &[&dyn Encode]) {
+    fn send_in_order(&self, wire: &mut Wire, handle: u32, performative: &impl Composite) {
         if !wire.has_backlog_of(handle) {
-            return self.send(code, fields);
+            return self.send(performative);
         }
         let mut frame = Vec::new();
-        write_frame(self.channel, code, fields, &[], &mut frame);
+        performative.write_frame(self.channel, &[], &mut frame);
         let bytes = (frame.capacity() + size_of::<Waiting>()) as u32;
         let Ok(memory) = self.deferrable.clone().try_acquire_many_owned(bytes) else {
             let why = Fault::new(LIMIT_EXCEEDED, "the window of a session stays closed");
@@ -176,17 +176,22 @@ impl Outbox {
         wire.next_incoming_id = wire.next_incoming_id.wrapping_add(1);
     }
 
-    /// Sends the state of the session, with the delivery count and the credit of a link on which
-    /// the broker receives.
-    pub(crate) fn send_flow(&self, link: Option<[u32; 3]>) {
-        let wire = &mut self.state.lock().wire;
-        let [handle, count, credit] = link.map_or([None; 3], |link| link.map(Some));
-        let (incoming, outgoing) = (wire.next_incoming_id, wire.id_behind(handle));
-        let fields: [&dyn Encode; 7] =
-            [&incoming, &WINDOW, &outgoing, &WINDOW, &handle, &count, &credit];
-        match handle {
-            Some(handle) => self.send_in_order(wire, handle, codes::FLOW, &fields),
-            None => self.send(codes::FLOW, &fields),
+    /// Sends a `flow`. The caller sets the fields of a link, if any, and this adds the session's.
+    pub(crate) fn send_flow(&self, flow: write::Flow<'_>) {
+        self.send_flow_locked(&mut self.state.lock().wire, flow);
+    }
+
+    fn send_flow_locked(&self, wire: &mut Wire, flow: write::Flow<'_>) {
+        let flow = write::Flow {
+            next_incoming_id: Some(wire.next_incoming_id),
+            incoming_window: Some(WINDOW),
+            next_outgoing_id: Some(wire.id_behind(flow.handle)),
+            outgoing_window: Some(WINDOW),
+            ..flow
+        };
+        match flow.handle {
+            Some(handle) => self.send_in_order(wire, handle, &flow),
+            None => self.send(&flow),
         }
     }
 
@@ -208,10 +213,10 @@ impl Outbox {
     }
 
     /// Answers an `attach`.
-    pub(crate) fn attach(&self, handle: u32, fields: &[&dyn Encode]) {
+    pub(crate) fn attach(&self, handle: u32, reply: &write::Attach<'_>) {
         let State { wire, attached, .. } = &mut *self.state.lock();
         attached.insert(handle);
-        self.send_in_order(wire, handle, codes::ATTACH, fields);
+        self.send_in_order(wire, handle, reply);
     }
 
     /// Returns false once the broker has sent `detach`.
@@ -223,7 +228,9 @@ impl Outbox {
     pub(crate) fn detach(&self, handle: u32, is_closed: bool, why: Option<&Fault>) {
         let State { wire, attached, .. } = &mut *self.state.lock();
         if attached.remove(&handle) {
-            self.send_in_order(wire, handle, codes::DETACH, &[&handle, &is_closed, &why]);
+            let detach =
+                write::Detach { handle: Some(handle), closed: Some(is_closed), error: Some(&why) };
+            self.send_in_order(wire, handle, &detach);
         }
     }
 
@@ -279,23 +286,15 @@ impl Outbox {
             flow.is_draining = false;
             flow.update_window();
         }
-        let (incoming, outgoing) = (wire.next_incoming_id, wire.id_behind(Some(handle)));
-        self.send_in_order(
-            wire,
-            handle,
-            codes::FLOW,
-            &[
-                &incoming,
-                &WINDOW,
-                &outgoing,
-                &WINDOW,
-                &handle,
-                &flow.delivery_count,
-                &flow.credit,
-                &(),
-                &drains,
-            ],
-        );
+
+        let report = write::Flow {
+            handle: Some(handle),
+            delivery_count: Some(flow.delivery_count),
+            link_credit: Some(flow.credit),
+            drain: Some(drains),
+            ..Default::default()
+        };
+        self.send_flow_locked(wire, report);
     }
 
     /// Sends the messages of a consumer, as far as its link has credit.
@@ -368,21 +367,22 @@ impl Outbox {
         let tag = id.to_be_bytes();
         let mut parts = message.chunks(self.frame_max - TRANSFER_BYTES).peekable();
         while let Some(part) = parts.next() {
-            let fields: [&dyn Encode; 6] = [
-                &handle,
-                &(id as u32),
-                &Binary(&tag),
-                &0_u32,
-                &flow.is_presettled,
-                &parts.peek().is_some(),
-            ];
+            let transfer = write::Transfer {
+                handle: Some(handle),
+                delivery_id: Some(id as u32),
+                delivery_tag: Some(Binary(&tag)),
+                message_format: Some(0),
+                settled: Some(flow.is_presettled),
+                more: Some(parts.peek().is_some()),
+                ..Default::default()
+            };
             if wire.window > 0 && wire.backlog.is_empty() {
                 wire.window -= 1;
                 wire.next_outgoing_id = wire.next_outgoing_id.wrapping_add(1);
-                write_frame(self.channel, codes::TRANSFER, &fields, part, out);
+                transfer.write_frame(self.channel, part, out);
             } else {
                 let mut frame = Vec::new();
-                write_frame(self.channel, codes::TRANSFER, &fields, part, &mut frame);
+                transfer.write_frame(self.channel, part, &mut frame);
                 let _held = held.cloned();
                 wire.backlog.push_back(Waiting {
                     handle,

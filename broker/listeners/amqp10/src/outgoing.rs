@@ -2,13 +2,13 @@
 //! durable subscription.
 
 use crate::client::Client;
-use crate::codec::{Described, Encode, Fields, Item, List, Symbol, Symbols, codes};
+use crate::codec::{Encode, Item, Symbol, Symbols, codes, read, write};
 use crate::errors::{Fault, Result};
 use crate::nodes::{self, Node, Tied};
 use crate::outbox::{Feed, Outbox};
 use crate::terminus::Terminus;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::{Answers, Held};
 use weir_gateway::{Credit, ReceivedMessage, Settlement};
@@ -16,6 +16,8 @@ use weir_queues::{Browser, Consumer, Leaving, Sink, is_deletion};
 
 /// The value of `snd-settle-mode` with which messages are settled as they are sent.
 const SETTLED: u8 = 1;
+/// The value of `durable` with which a source keeps its unsettled messages.
+const UNSETTLED_STATE: u32 = 2;
 
 /// The settlement for the outcome of a delivery; `None` for a state that is no outcome.
 pub(crate) fn settlement(outcome: Item<'_>) -> Option<Settlement> {
@@ -23,12 +25,16 @@ pub(crate) fn settlement(outcome: Item<'_>) -> Option<Settlement> {
     Some(match code {
         codes::ACCEPTED => Settlement::Ack,
         codes::REJECTED => {
-            let error = fields[0].composite().map(|(_, error)| error).unwrap_or_default();
-            Settlement::reject(error[1].text().or(error[0].text()).unwrap_or_default())
+            let (_, error) = read::Rejected::from(&fields).error.composite().unwrap_or_default();
+            let error = read::Error::from(&error);
+            Settlement::reject(error.description.or(error.condition).unwrap_or_default())
         }
-        codes::MODIFIED if fields[1].is_true() => Settlement::reject("undeliverable here"),
-        codes::MODIFIED if fields[0].is_true() => Settlement::Nack { delay_ms: None },
-        codes::MODIFIED | codes::RELEASED => Settlement::Release,
+        codes::MODIFIED => match read::Modified::from(&fields) {
+            modified if modified.undeliverable_here => Settlement::reject("undeliverable here"),
+            modified if modified.delivery_failed => Settlement::Nack { delay_ms: None },
+            _ => Settlement::Release,
+        },
+        codes::RELEASED => Settlement::Release,
         _ => return None,
     })
 }
@@ -66,7 +72,7 @@ enum Origin {
     None,
 }
 
-/// See the module.
+/// A link on which the broker sends, and the origin of its messages.
 pub(crate) struct Outgoing {
     handle: u32,
     origin: Origin,
@@ -81,33 +87,29 @@ impl Outgoing {
         client: &Client,
         outbox: &Arc<Outbox>,
         (name, handle): (&str, u32),
-        attach: &Fields<'_>,
+        attach: &read::Attach<'_>,
     ) -> Result<(Self, Vec<u8>)> {
-        let is_presettled = attach[3].integer() == Some(SETTLED);
-        let Some(source) = Terminus::of(attach[5]) else {
-            let (tied, topic) =
-                nodes::resume(client, name, attach[12].has_symbol("global")).await?;
+        let is_presettled = attach.snd_settle_mode == Some(SETTLED);
+        let Some(source) = Terminus::of(attach.source) else {
+            let is_global = attach.desired_capabilities.has_symbol("global");
+            let (tied, topic) = nodes::resume(client, name, is_global).await?;
             outbox.open_flow(handle, None, is_presettled);
+
+            let resumed = write::Source {
+                address: Some(&topic),
+                durable: Some(UNSETTLED_STATE),
+                expiry_policy: Some(Symbol("never")),
+                capabilities: Some(Symbols(&["topic"])),
+                ..Default::default()
+            };
             let mut source = Vec::new();
-            let fields: [&dyn Encode; 11] = [
-                &&*topic,
-                &2_u32,
-                &Symbol("never"),
-                &(),
-                &(),
-                &(),
-                &(),
-                &(),
-                &(),
-                &(),
-                &Symbols(&["topic"]),
-            ];
-            Described(codes::SOURCE, List(&fields)).encode(&mut source);
+            resumed.encode(&mut source);
             return Ok((
                 Self { handle, origin: Origin::None, tied: Some(tied), drains: false },
                 source,
             ));
         };
+
         let Node { queue, mut spec, tied, name, is_browsed } =
             nodes::of_source(client, name, &source).await?;
         let (gateway, answers) = (&client.common.gateway, &client.common.answers);
@@ -120,8 +122,13 @@ impl Outgoing {
             spec.credit = Credit { messages: 0, bytes: None };
             let subscription = queue.subscription.name.clone();
             let outlet = |ledger| {
-                let (credit, is_ending) = Default::default();
-                let feed = Arc::new(Feed { handle, ledger, subscription, credit, is_ending });
+                let feed = Arc::new(Feed {
+                    handle,
+                    ledger,
+                    subscription,
+                    credit: OnceLock::new(),
+                    is_ending: AtomicBool::new(false),
+                });
                 outbox.open_flow(handle, Some(feed.clone()), is_presettled);
                 Outlet(outbox.clone(), feed)
             };
@@ -132,6 +139,7 @@ impl Outgoing {
                 },
             )
         };
+
         match opened {
             Ok(origin) => {
                 Ok((Self { handle, origin, tied, drains: false }, source.answer(name.as_deref())))

@@ -1,7 +1,7 @@
 //! A session: the way of a frame to its link, and the beginning and the end of links.
 
 use crate::client::Client;
-use crate::codec::{Encode, Fields, Frame, Symbols, codes};
+use crate::codec::{Encode, Symbols, codes, read, write};
 use crate::errors::{
     FORCED, Fault, INVALID_FIELD, LIMIT_EXCEEDED, NOT_IMPLEMENTED, Result, mandatory,
 };
@@ -21,6 +21,8 @@ use weir_queues::{Confirmations, Leaving, QueueClient};
 const PROTOCOL: Protocol = Protocol { name: "amqp10", success: "OK" };
 /// Limit of the links of a connection.
 const LINKS_MAX: usize = 4_096;
+/// The value of `rcv-settle-mode` with which the receiver settles without waiting for the sender.
+const SETTLE_FIRST: u8 = 0;
 
 enum Link {
     Incoming(Incoming),
@@ -39,7 +41,7 @@ impl Link {
     }
 }
 
-/// See the module.
+/// The links of one channel, and its publishes that await confirmation.
 pub(crate) struct Session {
     outbox: Arc<Outbox>,
     /// By their handles, which the broker uses as the client does. Each counts for the connection.
@@ -51,15 +53,58 @@ fn unattached(handle: u32) -> Fault {
     Fault::new("amqp:session:unattached-handle", format!("no link has the handle {handle}"))
 }
 
+/// Answers an `attach`. `terminus` is the broker's end of the link; the client's end is echoed.
+fn attach_reply<'a>(attach: &'a read::Attach<'_>, terminus: &'a dyn Encode) -> write::Attach<'a> {
+    let common = write::Attach {
+        name: attach.name,
+        handle: attach.handle,
+        is_receiver: Some(!attach.is_receiver),
+        snd_settle_mode: attach.snd_settle_mode,
+        ..Default::default()
+    };
+
+    if attach.is_receiver {
+        write::Attach {
+            rcv_settle_mode: attach.rcv_settle_mode,
+            source: Some(terminus),
+            target: Some(&attach.target),
+            initial_delivery_count: Some(0),
+            offered_capabilities: Some(Symbols(&["SHARED-SUBS"])),
+            ..common
+        }
+    } else {
+        write::Attach {
+            rcv_settle_mode: Some(SETTLE_FIRST),
+            source: Some(&attach.source),
+            target: Some(terminus),
+            max_message_size: Some(MESSAGE_BYTES_MAX as u64),
+            offered_capabilities: Some(Symbols(&["DELAYED_DELIVERY"])),
+            ..common
+        }
+    }
+}
+
 impl Session {
-    pub(crate) fn begin(client: &Client, channel: u16, fields: &Fields<'_>) -> Result<Self> {
-        let first = (
-            mandatory(fields[1].integer(), "next-outgoing-id")?,
-            mandatory(fields[2].integer(), "incoming-window")?,
+    pub(crate) fn begin(client: &Client, channel: u16, begin: &read::Begin<'_>) -> Result<Self> {
+        let window = (
+            mandatory(begin.next_outgoing_id, "next-outgoing-id")?,
+            mandatory(begin.incoming_window, "incoming-window")?,
         );
-        let (output, deferrable) = (client.output.clone(), client.deferrable.clone());
-        let outbox = Arc::new(Outbox::new(channel, output, client.frame_max, deferrable, first));
-        outbox.send(codes::BEGIN, &[&channel, &0_u32, &WINDOW, &WINDOW]);
+        let outbox = Arc::new(Outbox::new(
+            channel,
+            client.output.clone(),
+            client.frame_max,
+            client.deferrable.clone(),
+            window,
+        ));
+
+        outbox.send(&write::Begin {
+            remote_channel: Some(channel),
+            next_outgoing_id: Some(0),
+            incoming_window: Some(WINDOW),
+            outgoing_window: Some(WINDOW),
+            ..Default::default()
+        });
         Ok(Self { outbox, links: HashMap::new(), pending: Confirmations::default() })
     }
 
@@ -71,9 +116,13 @@ impl Session {
         self.links.values().filter_map(since).min()
     }
 
-    pub(crate) async fn attach(&mut self, client: &mut Client, fields: &Fields<'_>) -> Result {
-        let (name, handle) =
-            (mandatory(fields[0].text(), "name")?, mandatory(fields[1].integer(), "handle")?);
+    pub(crate) async fn attach(
+        &mut self,
+        client: &mut Client,
+        attach: &read::Attach<'_>,
+    ) -> Result {
+        let name = mandatory(attach.name, "name")?;
+        let handle = mandatory(attach.handle, "handle")?;
         if self.links.contains_key(&handle) {
             return Err(Fault::new(
                 "amqp:session:handle-in-use",
@@ -86,46 +135,25 @@ impl Session {
                 format!("a connection may have {LINKS_MAX} links"),
             ));
         }
+
         self.pending.sync().await;
         client.common.catch_up().await?;
         let mut measured = client.common.broker().metrics().requests.begin(PROTOCOL, "attach");
-        let receives = fields[2].is_true();
-        let opened = if fields[7].entries().next().is_some() {
+        let opened = if attach.unsettled.entries().next().is_some() {
             Err(Fault::new(NOT_IMPLEMENTED, "the recovery of links is not offered"))
-        } else if receives {
-            let opened = Outgoing::open(client, &self.outbox, (name, handle), fields).await;
+        } else if attach.is_receiver {
+            let opened = Outgoing::open(client, &self.outbox, (name, handle), attach).await;
             opened.map(|(link, source)| (Link::Outgoing(link), source))
         } else {
-            Incoming::open(client, handle, fields)
+            Incoming::open(client, handle, attach)
                 .await
                 .map(|(link, target)| (Link::Incoming(link), target))
         };
         measured.answer(opened.as_ref().map_or_else(|why| why.condition, |_| PROTOCOL.success));
+
         // a refused link is attached without the broker's terminus, and then detached
-        let own = opened.as_ref().ok().map(|(_, terminus)| terminus);
-        let (source, target): (&dyn Encode, &dyn Encode) =
-            if receives { (&own, &fields[6]) } else { (&fields[5], &own) };
-        let settle_mode = if receives { fields[4].integer::<u8>() } else { Some(0) };
-        let (count, size_max) =
-            (receives.then_some(0_u32), (!receives).then_some(MESSAGE_BYTES_MAX as u64));
-        let offered = Symbols(if receives { &["SHARED-SUBS"] } else { &["DELAYED_DELIVERY"] });
-        self.outbox.attach(
-            handle,
-            &[
-                &name,
-                &handle,
-                &!receives,
-                &fields[3].integer::<u8>(),
-                &settle_mode,
-                source,
-                target,
-                &(),
-                &(),
-                &count,
-                &size_max,
-                &offered,
-            ],
-        );
+        let terminus = opened.as_ref().ok().map(|(_, terminus)| terminus);
+        self.outbox.attach(handle, &attach_reply(attach, &terminus));
         let mut link = match opened {
             Ok((link, _)) => link,
             Err(why) if why.condition == FORCED => return Err(why),
@@ -135,6 +163,7 @@ impl Session {
                 Link::Refused
             }
         };
+
         if let Link::Incoming(link) = &mut link {
             link.grant(&self.outbox);
         }
@@ -142,17 +171,25 @@ impl Session {
         Ok(())
     }
 
-    pub(crate) async fn transfer(&mut self, client: &mut Client, frame: &Frame<'_>) -> Result {
+    pub(crate) async fn transfer(
+        &mut self,
+        client: &mut Client,
+        transfer: &read::Transfer<'_>,
+        payload: &[u8],
+    ) -> Result {
         self.outbox.count_incoming();
-        let handle = mandatory(frame.fields[0].integer(), "handle")?;
+        let handle = mandatory(transfer.handle, "handle")?;
+
         // a transaction must not commit without one of its messages
-        let mut of = transaction_of(&frame.fields)?;
+        let mut txn_id = transaction_of(transfer)?;
         match self.links.get_mut(&handle) {
             Some((Link::Incoming(link), _)) => {
-                of = of.or_else(|| link.transaction());
+                txn_id = txn_id.or_else(|| link.transaction());
                 let answers = (&self.outbox, &mut self.pending);
-                if let Err(why) = link.transfer(client, answers, frame, of.as_deref()).await {
-                    client.transactions.doom(of.as_deref(), &why);
+                if let Err(why) =
+                    link.transfer(client, answers, transfer, payload, txn_id.as_deref()).await
+                {
+                    client.transactions.doom(txn_id.as_deref(), &why);
 
                     Box::pin(self.end_link(client, handle, true, Some(why))).await;
                 }
@@ -160,47 +197,42 @@ impl Session {
             }
             Some((Link::Refused, _)) => {
                 let why = Fault::new("amqp:link:detach-forced", "the link of a message has ended");
-                client.transactions.doom(of.as_deref(), &why);
+                client.transactions.doom(txn_id.as_deref(), &why);
                 Ok(())
             }
             _ => Err(unattached(handle)),
         }
     }
 
-    pub(crate) async fn flow(&mut self, fields: &Fields<'_>) -> Result {
+    pub(crate) async fn flow(&mut self, flow: &read::Flow<'_>) -> Result {
         let was_backed_up = self.outbox.is_backed_up();
-        self.outbox.set_window(
-            fields[0].integer().unwrap_or(0),
-            mandatory(fields[1].integer(), "incoming-window")?,
-        );
-        let (handle, echoes) = (fields[4].integer(), fields[9].is_true());
-        match handle
-            .map(|handle| {
-                self.links
-                    .get_mut(&handle)
-                    .ok_or_else(|| unattached(handle))
-                    .map(|(link, _)| (handle, link))
-            })
-            .transpose()?
-        {
-            None if echoes => self.outbox.send_flow(None),
-            Some((_, Link::Incoming(link))) if echoes => link.grant(&self.outbox),
+        let incoming_window = mandatory(flow.incoming_window, "incoming-window")?;
+        self.outbox.set_window(flow.next_incoming_id.unwrap_or(0), incoming_window);
+
+        let link = flow.handle.map(|handle| match self.links.get_mut(&handle) {
+            Some((link, _)) => Ok((handle, link)),
+            None => Err(unattached(handle)),
+        });
+        match link.transpose()? {
+            None if flow.echo => self.outbox.send_flow(write::Flow::default()),
+            Some((_, Link::Incoming(link))) if flow.echo => link.grant(&self.outbox),
             Some((handle, Link::Outgoing(link))) => {
-                link.drains = fields[8].is_true();
+                link.drains = flow.drain;
                 if link.drains {
                     self.pending.sync().await;
                 }
-                if let Some(credit) = fields[6].integer() {
-                    self.outbox.set_credit(handle, fields[5].integer().unwrap_or(0), credit);
+                if let Some(credit) = flow.link_credit {
+                    self.outbox.set_credit(handle, flow.delivery_count.unwrap_or(0), credit);
                 }
-                let is_answered = link.drains;
+
                 serve(link, &self.outbox, handle).await;
-                if echoes && !is_answered {
+                if flow.echo && !flow.drain {
                     self.outbox.report_flow(handle, false);
                 }
             }
             _ => {}
         }
+
         if was_backed_up {
             for (handle, (link, _)) in &mut self.links {
                 if let Link::Outgoing(link) = link
@@ -214,19 +246,26 @@ impl Session {
     }
 
     /// Takes the outcomes of deliveries to the client. The broker has settled those from it.
-    pub(crate) fn dispose(&self, client: &mut Client, fields: &Fields<'_>) -> Result {
-        if !fields[0].is_true() {
+    pub(crate) fn dispose(
+        &self,
+        client: &mut Client,
+        disposition: &read::Disposition<'_>,
+    ) -> Result {
+        if !disposition.is_receiver {
             return Ok(());
         }
-        let first: u32 = mandatory(fields[1].integer(), "first")?;
-        let (last, is_settled) = (fields[2].integer().unwrap_or(first), fields[3].is_true());
+
+        let first = mandatory(disposition.first, "first")?;
+        let last = disposition.last.unwrap_or(first);
         let further = last.wrapping_sub(first);
         if further > i32::MAX as u32 {
             return Err(Fault::new(INVALID_FIELD, "the last delivery is before the first"));
         }
-        if let Some((codes::TRANSACTIONAL, state)) = fields[4].composite() {
-            let Some(how) = settlement(state[1]) else { return Ok(()) };
-            let open = client.transactions.get(mandatory(state[0].binary(), "txn-id")?)?;
+
+        if let Some((codes::TRANSACTIONAL, state)) = disposition.state.composite() {
+            let state = read::TransactionalState::from(&state);
+            let Some(how) = settlement(state.outcome) else { return Ok(()) };
+            let open = client.transactions.get(mandatory(state.txn_id, "txn-id")?)?;
             let taken = self.outbox.take(first, last);
             if taken.len() <= further as usize && self.outbox.may_have_returned(first) {
                 let text = "a received message has returned to its queue with the end of its link";
@@ -234,21 +273,34 @@ impl Session {
             }
             open.settle(&self.outbox, taken, how);
         } else {
-            let Some(how) = settlement(fields[4]).or(is_settled.then_some(Settlement::Release))
+            let Some(how) = settlement(disposition.state)
+                .or(disposition.settled.then_some(Settlement::Release))
             else {
                 return Ok(());
             };
             self.outbox.settle(&self.outbox.take(first, last), &how);
         }
-        if !is_settled {
-            self.outbox.send(codes::DISPOSITION, &[&false, &first, &last, &true, &fields[4]]);
+
+        if !disposition.settled {
+            self.outbox.send(&write::Disposition {
+                is_receiver: Some(false),
+                first: Some(first),
+                last: Some(last),
+                settled: Some(true),
+                state: Some(&disposition.state),
+                ..Default::default()
+            });
         }
         Ok(())
     }
 
-    pub(crate) async fn detach(&mut self, client: &mut Client, fields: &Fields<'_>) -> Result {
-        let handle = mandatory(fields[0].integer(), "handle")?;
-        self.end_link(client, handle, fields[1].is_true(), None).await;
+    pub(crate) async fn detach(
+        &mut self,
+        client: &mut Client,
+        detach: &read::Detach<'_>,
+    ) -> Result {
+        let handle = mandatory(detach.handle, "handle")?;
+        self.end_link(client, handle, detach.closed, None).await;
         self.links.remove(&handle).map(drop).ok_or_else(|| unattached(handle))
     }
 

@@ -1,6 +1,6 @@
 //! The source and the target of a link: what they name, and the copies that answer them.
 
-use crate::codec::{Described, Encode, Fields, Item, List, codes, write_map};
+use crate::codec::{Described, Encode, Fields, Item, List, codes, position, read, write_map};
 use crate::errors::{Fault, INVALID_FIELD, NOT_IMPLEMENTED, Result};
 use weir_queues::{Address, activemq};
 
@@ -32,29 +32,38 @@ impl<'a> Terminus<'a> {
         item.composite().map(|(code, fields)| Self { code, fields })
     }
 
+    /// A target has the same fields as a source, up to `dynamic_node_properties`.
+    fn as_source(&self) -> read::Source<'a> {
+        read::Source::from(&self.fields)
+    }
+
     pub(crate) fn is_coordinator(&self) -> bool {
         self.code == codes::COORDINATOR
     }
 
     pub(crate) fn name(&self) -> Option<&'a str> {
-        self.fields[0].text()
+        self.as_source().address
     }
 
     pub(crate) fn is_durable(&self) -> bool {
-        self.fields[1].integer::<u32>().is_some_and(|level| level > 0)
+        self.as_source().durable.is_some_and(|level| level > 0)
     }
 
     pub(crate) fn is_dynamic(&self) -> bool {
-        self.fields[4].is_true()
+        self.as_source().dynamic
     }
 
     /// Returns true for the source of a browser.
     pub(crate) fn copies(&self) -> bool {
-        self.fields[6].text() == Some("copy")
+        self.as_source().distribution_mode == Some("copy")
     }
 
     pub(crate) fn has_capability(&self, name: &str) -> bool {
-        self.fields[if self.code == codes::SOURCE { 10 } else { 6 }].has_symbol(name)
+        let capabilities = match self.code {
+            codes::SOURCE => self.as_source().capabilities,
+            _ => read::Target::from(&self.fields).capabilities,
+        };
+        capabilities.has_symbol(name)
     }
 
     pub(crate) fn is_topic(&self) -> bool {
@@ -66,7 +75,7 @@ impl<'a> Terminus<'a> {
         let is_known = |value: Item<'_>| {
             matches!(value.described(), Some((codes::SELECTOR | codes::NO_LOCAL, _)))
         };
-        self.fields[7].entries().filter(move |(_, value)| is_known(*value))
+        self.as_source().filter.entries().filter(move |(_, value)| is_known(*value))
     }
 
     fn filter(&self, code: u64) -> Option<Item<'a>> {
@@ -85,13 +94,18 @@ impl<'a> Terminus<'a> {
 
     /// The answer to it, with the name that the broker has given to a dynamic node.
     pub(crate) fn answer(&self, name: Option<&str>) -> Vec<u8> {
-        let (name, mut filters, mut out) = (name.or(self.name()), Vec::new(), Vec::new());
+        let name = name.or(self.name());
+        let mut filters = Vec::new();
+
+        // All other fields are echoed in the encoding that the client chose.
         let mut fields = Vec::from_iter(self.fields.0.iter().map(|field| field as &dyn Encode));
-        fields[0] = &name;
-        if self.code == codes::SOURCE && !self.fields[7].is_null() {
+        fields[position::Source::address as usize] = &name;
+        if self.code == codes::SOURCE && !self.as_source().filter.is_null() {
             write_map(self.filters(), &mut filters);
-            fields[7] = &filters;
+            fields[position::Source::filter as usize] = &filters;
         }
+
+        let mut out = Vec::new();
         Described(self.code, List(&fields)).encode(&mut out);
         out
     }

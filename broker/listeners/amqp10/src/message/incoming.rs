@@ -2,7 +2,7 @@
 
 use super::values::text_of;
 use super::{REPLY_KIND, body, extra};
-use crate::codec::{Encode, Fields, Item, List, Malformed, Scalar, codes};
+use crate::codec::{Encode, Item, List, Malformed, Scalar, codes, read};
 use crate::errors::{Fault, INVALID_FIELD, UNAUTHORIZED};
 use bytes::Bytes;
 use weir_gateway::message::{self as names, PROPERTY, RESERVED_PREFIX, inbox_of};
@@ -33,9 +33,9 @@ pub struct Message<'a> {
 
 #[derive(Default)]
 struct Sections<'a> {
-    header: Fields<'a>,
+    header: read::Header<'a>,
     annotations: Item<'a>,
-    properties: Fields<'a>,
+    properties: read::Properties<'a>,
     application: Item<'a>,
     /// The sections of the body, which follow each other.
     body: &'a [u8],
@@ -58,8 +58,8 @@ fn sections(bytes: &[u8]) -> Result<Sections<'_>, Malformed> {
         }
         let is_map = value.is_map() || value.is_null();
         match code {
-            codes::MESSAGE_HEADER => found.header = value.fields(),
-            codes::PROPERTIES => found.properties = value.fields(),
+            codes::MESSAGE_HEADER => found.header = read::Header::from(&value.fields()),
+            codes::PROPERTIES => found.properties = read::Properties::from(&value.fields()),
             codes::DELIVERY_ANNOTATIONS => {}
             codes::MESSAGE_ANNOTATIONS if is_map => found.annotations = value,
             codes::APPLICATION_PROPERTIES if is_map => found.application = value,
@@ -109,7 +109,7 @@ fn value_of(sections: &[u8]) -> (u8, Bytes) {
 /// Converts the payload of a delivery. `user` is its publisher.
 pub fn read_message<'a>(bytes: &'a [u8], user: &str) -> Result<Message<'a>, Fault> {
     let Sections { header, annotations, properties, application, body, footer } = sections(bytes)?;
-    let [
+    let read::Properties {
         message_id,
         user_id,
         to,
@@ -118,13 +118,12 @@ pub fn read_message<'a>(bytes: &'a [u8], user: &str) -> Result<Message<'a>, Faul
         correlation_id,
         content_type,
         content_encoding,
-        expiry,
-        created,
-        group,
-        sequence,
-        reply_group,
-        _,
-    ] = properties.0;
+        absolute_expiry_time: expiry,
+        creation_time,
+        group_id,
+        group_sequence,
+        reply_to_group_id,
+    } = properties;
     let claimed = text_of(user_id).1.filter(|id| !id.is_empty());
     if claimed.as_ref().is_some_and(|claimed| claimed != user.as_bytes()) {
         return Err(Fault::new(UNAUTHORIZED, format!("user-id must be {user}, as in the login")));
@@ -147,10 +146,10 @@ pub fn read_message<'a>(bytes: &'a [u8], user: &str) -> Result<Message<'a>, Faul
 
     let (kind, value) = value_of(body);
     let mut record = Record {
-        key: group.text().map(|id| id.to_owned().into()),
+        key: group_id.text().map(|id| id.to_owned().into()),
         value: Some(value),
         headers: Vec::new(),
-        timestamp_ms: created.integer().filter(|ms| *ms > 0).unwrap_or(now_ms as i64),
+        timestamp_ms: creation_time.integer().filter(|ms| *ms > 0).unwrap_or(now_ms as i64),
     };
     let mut add = |name: &str, value: Option<Bytes>| {
         record.headers.extend(value.map(|value| (name.to_owned(), Some(value))))
@@ -161,7 +160,7 @@ pub fn read_message<'a>(bytes: &'a [u8], user: &str) -> Result<Message<'a>, Faul
     add(names::CORRELATION_ID, text_of(correlation_id).1);
     add(names::TYPE, text_of(subject).1);
     add(names::USER_ID, claimed);
-    add("weir-group-sequence", text_of(sequence).1.filter(|_| group.text().is_some()));
+    add("weir-group-sequence", text_of(group_sequence).1.filter(|_| group_id.text().is_some()));
     // other protocols do not read the annotation, so the address gets its kind
     let reply_topic =
         reply_to.text().filter(|name| replies_to_topic && Address::parse(name).is_none());
@@ -170,11 +169,12 @@ pub fn read_message<'a>(bytes: &'a [u8], user: &str) -> Result<Message<'a>, Faul
         names::REPLY_TO,
         reply_topic.map(|name| format!("topic://{name}")).or_else(plain).map(Bytes::from),
     );
-    add(names::DELIVERY_MODE, Some(if header[0].is_true() { "2" } else { "1" }.into()));
-    let priority = header[1].integer().unwrap_or(PRIORITY_DEFAULT);
+    add(names::DELIVERY_MODE, Some(if header.durable { "2" } else { "1" }.into()));
+    let priority = header.priority.unwrap_or(PRIORITY_DEFAULT);
     add(names::PRIORITY, Some(priority.min(9).to_string().into()));
     add(names::AMQP_PRIORITY, (priority > 9).then(|| priority.to_string().into()));
-    let lifetime = header[2]
+    let lifetime = header
+        .ttl
         .integer::<u32>()
         .filter(|ms| *ms > 0)
         .map(|ms| now_ms.max(at_ms).saturating_add(ms.into()));
@@ -190,13 +190,13 @@ pub fn read_message<'a>(bytes: &'a [u8], user: &str) -> Result<Message<'a>, Faul
     let mut extras: [&dyn Encode; 11] = [&(); 11];
     extras[extra::BODY] = &kind;
     extras[extra::ANNOTATIONS] = &annotations;
-    extras[extra::TTL] = &header[2];
+    extras[extra::TTL] = &header.ttl;
     extras[extra::TO] = &to;
-    extras[extra::CREATION_TIME] = &created;
+    extras[extra::CREATION_TIME] = &creation_time;
     extras[extra::MESSAGE_ID] = &message_id;
     extras[extra::CORRELATION_ID] = &correlation_id;
-    extras[extra::GROUP_SEQUENCE] = &sequence;
-    extras[extra::REPLY_TO_GROUP] = &reply_group;
+    extras[extra::GROUP_SEQUENCE] = &group_sequence;
+    extras[extra::REPLY_TO_GROUP] = &reply_to_group_id;
     extras[extra::FOOTER] = &footer;
     extras[extra::REPLY_TOPIC] = &reply_topic;
     let mut encoded = Vec::new();

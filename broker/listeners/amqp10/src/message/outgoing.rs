@@ -5,7 +5,7 @@ use super::incoming::is_body;
 use super::values::{Typed, untyped};
 use super::{REPLY_KIND, body, extra};
 use crate::codec::{
-    Binary, Described, Encode, Item, List, Scalar, Symbol, Timestamp, codes, write_map,
+    Binary, Described, Encode, Item, List, Scalar, Symbol, Timestamp, codes, write, write_map,
 };
 use std::collections::HashSet;
 use weir_gateway::message::{self as names, PROPERTY, typed_headers, usual_type};
@@ -19,9 +19,9 @@ fn write_annotations(own: Item<'_>, is_routed_request: bool, out: &mut Vec<u8>) 
     if is_routed_request && own.get(REPLY_KIND).is_null() {
         let (mut added, mut map) = (Vec::new(), Vec::new());
         List(&[&Symbol(REPLY_KIND), &Scalar::Byte(0)]).encode(&mut added);
-        let added = Item::whole(&added).unwrap_or_default().fields();
+        let added = Item::whole(&added).unwrap_or_default().entries();
         let others = own.entries().filter(|(name, _)| name.text() != Some(REPLY_KIND));
-        write_map(others.chain([(added[0], added[1])]), &mut map);
+        write_map(others.chain(added), &mut map);
         Described(codes::MESSAGE_ANNOTATIONS, map).encode(out);
     } else if own.is_map() {
         Described(codes::MESSAGE_ANNOTATIONS, own).encode(out);
@@ -39,8 +39,15 @@ pub fn write_message(record: &Record, failures: u32, is_first: bool, out: &mut V
         bytes(names::EXPIRES_MS).and_then(names::instant_ms).and_then(|ms| ms.try_into().ok());
     let ttl = extras[extra::TTL].integer::<u32>().filter(|_| expiry.is_some());
     let is_durable = text(names::DELIVERY_MODE) != Some("1");
-    Described(codes::MESSAGE_HEADER, List(&[&is_durable, &priority, &ttl, &is_first, &failures]))
-        .encode(out);
+    let header = write::Header {
+        durable: Some(is_durable),
+        priority,
+        ttl,
+        first_acquirer: Some(is_first),
+        delivery_count: Some(failures),
+    };
+    header.encode(out);
+
     let reply_to = text(names::REPLY_TO);
     let is_routed_request = reply_to.is_some() && bytes(names::EXCHANGE).is_some();
     write_annotations(extras[extra::ANNOTATIONS], is_routed_request, out);
@@ -64,26 +71,23 @@ pub fn write_message(record: &Record, failures: u32, is_first: bool, out: &mut V
     } else {
         Some(record.timestamp_ms).filter(|ms| *ms > 0)
     };
-    let properties: [&dyn Encode; 13] = [
-        &id(extra::MESSAGE_ID, property(names::MESSAGE_ID)),
-        &bytes(names::USER_ID).map(Binary),
-        &extras[extra::TO].text().or(topic),
-        &text(names::TYPE),
-        &extras[extra::REPLY_TOPIC].text().or(reply_to).map(|address| {
-            let mut encoded = Vec::new();
-            reply_queue(address).encode(&mut encoded);
-            encoded
-        }),
-        &id(extra::CORRELATION_ID, bytes(names::CORRELATION_ID)),
-        &symbol(names::CONTENT_TYPE),
-        &symbol(names::CONTENT_ENCODING),
-        &expiry.map(Timestamp),
-        &created.map(Timestamp),
-        &record.key.as_deref().and_then(|key| str::from_utf8(key).ok()),
-        &extras[extra::GROUP_SEQUENCE].integer::<u32>(),
-        &extras[extra::REPLY_TO_GROUP].text(),
-    ];
-    Described(codes::PROPERTIES, List(&properties)).encode(out);
+    let reply_to = extras[extra::REPLY_TOPIC].text().or(reply_to).map(reply_queue);
+    let properties = write::Properties {
+        message_id: id(extra::MESSAGE_ID, property(names::MESSAGE_ID)),
+        user_id: bytes(names::USER_ID).map(Binary),
+        to: extras[extra::TO].text().or(topic),
+        subject: text(names::TYPE),
+        reply_to: reply_to.as_deref(),
+        correlation_id: id(extra::CORRELATION_ID, bytes(names::CORRELATION_ID)),
+        content_type: symbol(names::CONTENT_TYPE),
+        content_encoding: symbol(names::CONTENT_ENCODING),
+        absolute_expiry_time: expiry.map(Timestamp),
+        creation_time: created.map(Timestamp),
+        group_id: record.key.as_deref().and_then(|key| str::from_utf8(key).ok()),
+        group_sequence: extras[extra::GROUP_SEQUENCE].integer(),
+        reply_to_group_id: extras[extra::REPLY_TO_GROUP].text(),
+    };
+    properties.encode(out);
 
     // a key that is no text cannot be a group id
     let key = record

@@ -10,7 +10,8 @@
 //! | `session.rs` | the links of a session |
 //! | `terminus.rs`, `nodes.rs` | sources and targets, and the queues behind them |
 //! | `incoming.rs` | messages from the client, and their outcomes |
-//! | `outgoing.rs`, `outbox.rs` | messages to the client, within its credit and its window |
+//! | `outgoing.rs`, `outbox.rs` | messages to the client |
+//! | `session_window.rs`, `link_credit.rs` | flow control for those messages, without I/O |
 //! | `transactions.rs` | local transactions |
 //! | `message/` | the conversion between messages and records |
 //! | `errors.rs` | conditions |
@@ -23,11 +24,13 @@ mod connection;
 mod errors;
 mod handshake;
 mod incoming;
+mod link_credit;
 pub mod message;
 mod nodes;
 mod outbox;
 mod outgoing;
 mod session;
+mod session_window;
 mod terminus;
 mod transactions;
 

@@ -9,6 +9,7 @@ use crate::incoming::{Incoming, transaction_of};
 use crate::nodes::Tied;
 use crate::outbox::{Outbox, WINDOW};
 use crate::outgoing::{Outgoing, settlement};
+use crate::session_window::SessionWindow;
 use futures::future::join_all;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -86,7 +87,7 @@ fn attach_reply<'a>(attach: &'a read::Attach<'_>, terminus: &'a dyn Encode) -> w
 
 impl Session {
     pub(crate) fn begin(client: &Client, channel: u16, begin: &read::Begin<'_>) -> Result<Self> {
-        let window = (
+        let window = SessionWindow::new(
             mandatory(begin.next_outgoing_id, "next-outgoing-id")?,
             mandatory(begin.incoming_window, "incoming-window")?,
         );

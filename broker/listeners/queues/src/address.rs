@@ -1,25 +1,13 @@
-//! The destinations that JMS and STOMP name in texts, and the subscribing to them.
+//! The destinations that JMS and STOMP name in texts.
 
-use crate::arguments::QueueArguments;
-use crate::client::QueueClient;
-use crate::getter::ConsumerSpec;
-use crate::publisher::Destination;
 use std::borrow::Cow;
-use std::sync::Arc;
-use weir_engine::error::{Error, ErrorKind};
-use weir_engine::model::Routed;
-use weir_engine::queues::{FoundQueue, generated_name};
-use weir_gateway::message::{REPLY_QUEUE, RESERVED_PREFIX, is_inbox};
+use weir_gateway::message::{REPLY_QUEUE, is_inbox};
 use weir_proto::names::decode;
-use weir_records::Record;
-use weir_security::Action;
 
 /// The exchange whose keys are the topics of JMS and STOMP.
 pub const TOPICS: &str = "amq.topic";
 /// The queue for the dead letters of JMS. It also has the name of that in ActiveMQ.
 pub(crate) const DEAD_LETTERS: &str = "DLQ";
-/// Longest routing key, in bytes.
-const KEY_BYTES_MAX: usize = 255;
 
 /// Where a client sends to, or receives from. Names lack their namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -112,78 +100,6 @@ pub(crate) fn pattern(exchange: &str, key: &str) -> String {
 /// Returns the namespace that the host of a connection names, as `vhost:NAME`.
 pub fn namespace_of(host: &str) -> Option<&str> {
     host.strip_prefix("vhost:").filter(|name| *name != "/")
-}
-
-impl QueueClient {
-    /// Authorizes publishing to an address. Returns the name of a queue that is to be created first.
-    pub async fn missing_queue<'a>(&mut self, to: &'a Address) -> Result<Option<&'a str>, Error> {
-        let Address::Queue { name, creates: true } = to else { return Ok(None) };
-        let found = self.destination(to, &Record::default()).await?;
-        Ok(found.route().targets.is_empty().then_some(name))
-    }
-
-    /// Authorizes a message, and finds its topics.
-    pub async fn destination(
-        &mut self,
-        to: &Address,
-        record: &Record,
-    ) -> Result<Arc<Destination>, Error> {
-        self.catch_up().await?;
-        let (exchange, key) = match to {
-            Address::Queue { name, .. } => ("", name),
-            Address::Exchange { name, key } => (name.as_str(), key),
-        };
-        if key.len() > KEY_BYTES_MAX {
-            let text = format!("a name or a routing key may have {KEY_BYTES_MAX} bytes");
-            return Err(Error::new(ErrorKind::InvalidName, text));
-        }
-        let mut headers = Vec::new();
-        if !["", TOPICS].contains(&exchange) {
-            let open = record.headers.iter().filter(|(name, _)| !name.starts_with(RESERVED_PREFIX));
-            headers
-                .extend(open.map(|(name, value)| (&**name, value.as_deref().unwrap_or_default())));
-        }
-        let exchange = self.full_name(exchange)?;
-        self.publisher.route(&exchange, Routed { keys: &[key], headers: &headers })
-    }
-
-    /// Creates a temporary queue, and returns its name.
-    pub async fn declare_temporary(&self) -> Result<String, Error> {
-        let name = generated_name();
-        self.declare(&name, &QueueArguments::temporary(), "").await.map(|()| name)
-    }
-
-    /// As [`Self::subscribe`], with a new temporary queue. Also returns its name.
-    pub async fn subscribe_temporary(
-        &self,
-        arguments: &QueueArguments,
-        selector: &str,
-        exchange: &str,
-        key: &str,
-    ) -> Result<(String, FoundQueue), Error> {
-        let name = generated_name();
-        self.declare(&name, arguments, selector).await?;
-        let found = self.subscribe(&name, exchange, key, &mut ConsumerSpec::default()).await;
-        if found.is_err() {
-            let _ = self.delete(&name).await; // or else with the connection
-        }
-        Ok((name, found?))
-    }
-
-    /// Binds a queue to an exchange, and finds it for a consumer.
-    pub async fn subscribe(
-        &self,
-        queue: &str,
-        exchange: &str,
-        key: &str,
-        consumer: &mut ConsumerSpec,
-    ) -> Result<FoundQueue, Error> {
-        let pattern = pattern(exchange, key);
-        self.bind(queue, exchange, &pattern).await?;
-        consumer.subscribed = Some(self.binding(queue, exchange, &pattern)?);
-
-        self.require(Action::Consume, queue).await
-    }
 }
 
 #[cfg(test)]

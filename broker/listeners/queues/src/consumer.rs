@@ -1,6 +1,7 @@
 //! A consumer of a queue. A task passes its messages to a listener, and deletes a queue that is
 //! declared to end with its last consumer.
 
+use crate::client::is_deletion;
 use crate::getter::{ConsumerSpec, Getter, attach};
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -35,7 +36,7 @@ pub enum Leaving {
     Stopping,
 }
 
-/// See the module. Dropping it is [`Leaving::Lost`].
+/// Receives the messages of a queue for a [`Sink`]. Dropping it is [`Leaving::Lost`].
 pub struct Consumer {
     gateway: Gateway,
     queue: Arc<FoundQueue>,
@@ -71,8 +72,11 @@ impl Consumer {
                     gateway.broker().queues.subscriber_revocation(&queue, subscribed.as_ref());
                 let how = pass_on(receiver, sink, leaving, revoked).await;
                 drop(counted);
-                if how != Leaving::Stopping && deletes_itself(&queue) {
-                    let _ = Box::pin(delete_if_unused(&gateway, &queue, &answers)).await;
+                if how != Leaving::Stopping
+                    && deletes_itself(&queue)
+                    && let Err(error) = Box::pin(delete_if_unused(&gateway, &queue, &answers)).await
+                {
+                    log_failed_deletion(&gateway, &queue, &error);
                 }
             })
         };
@@ -112,8 +116,9 @@ impl Consumer {
         self.ledger.cancel();
         if !self.has_ended()
             && self.ledger.ask_all(false).await.is_ok_and(|left| left.consumers == 0)
+            && let Err(error) = self.gateway.broker().queues.delete_unused(&self.queue).await
         {
-            let _ = self.gateway.broker().queues.delete_unused(&self.queue).await;
+            log_failed_deletion(&self.gateway, &self.queue, &error);
         }
     }
 
@@ -126,6 +131,20 @@ impl Consumer {
 
 fn deletes_itself(queue: &FoundQueue) -> bool {
     queue.declared().is_some_and(|declared| declared.auto_delete)
+}
+
+/// Logs why an auto-delete queue remains, because no client receives this error.
+fn log_failed_deletion(gateway: &Gateway, queue: &FoundQueue, error: &Error) {
+    if is_deletion(error) {
+        return; // the queue is already gone
+    }
+
+    // One outage can affect thousands of queues, so the lines are limited by their cause.
+    let limiter = &gateway.broker().metrics().log_limiter;
+    if let Some(left_out) = limiter.admit("auto-delete", error.kind.reason()) {
+        let queue = &queue.subscription.name;
+        tracing::warn!(queue, %error, left_out, "cannot delete an auto-delete queue");
+    }
 }
 
 async fn pass_on(

@@ -9,7 +9,6 @@ use crate::links::{PATIENCE, is_passing, once_known, unreachable};
 use crate::received::{Handover, Received, Source, is_gone};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
-use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -126,7 +125,7 @@ async fn round(
     let until = Instant::now() + if waits { wait } else { Duration::ZERO };
     // The first partition is random and has a head start. Otherwise a backlog at the nearest
     // leader would starve the other partitions.
-    sources.rotate_left(RandomState::new().hash_one(()) as usize % count.max(1));
+    sources.rotate_left(fastrand::usize(..count.max(1)));
     let mut probes = futures::stream::FuturesUnordered::new();
     let mut later = sources.into_iter().map(|source| probe(source, until));
     probes.extend(later.next());

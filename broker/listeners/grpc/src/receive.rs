@@ -5,7 +5,6 @@ use crate::session::login;
 use crate::{GrpcContext, leases};
 use futures::Stream;
 use std::future::poll_fn;
-use std::hash::{BuildHasher as _, RandomState};
 use std::pin::pin;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -115,7 +114,7 @@ fn spec(request: v1::ReceiveRequest) -> Result<ReceiveSpec, Error> {
     let mut consumer = request.consumer;
     if consumer.is_empty() {
         // consumers of the same name would replace each other
-        consumer = format!("receive-{:016x}", RandomState::new().hash_one(0));
+        consumer = format!("receive-{:016x}", uuid::Uuid::new_v4().as_u64_pair().1);
     }
     Ok(ReceiveSpec {
         consumer,

@@ -1,7 +1,6 @@
 //! Resource paths such as `projects/P/topics/T`. The project is the namespace.
 
 use crate::refusal::{Result, refuse};
-use std::hash::{BuildHasher as _, RandomState};
 use weir_engine::error::ErrorKind;
 use weir_proto::names::decode;
 use weir_rpc::names::Names;
@@ -29,7 +28,7 @@ impl Collection {
     /// Returns a random path in the project of the object with a full name.
     pub(crate) fn random_beside(self, name: &str) -> String {
         let project = name.split('/').next().unwrap_or_default();
-        format!("projects/{project}/{}/auto-{:016x}", self.0, RandomState::new().hash_one(0))
+        format!("projects/{project}/{}/auto-{:016x}", self.0, rand::random::<u64>())
     }
 
     /// Returns the path of a full name. Only the name of a deleted topic is empty.

@@ -5,7 +5,6 @@ use crate::call::PubsubCall;
 use crate::refusal::{PubsubError, Result, refuse};
 use crate::{messages, settle, specs, wire};
 use futures::Stream;
-use std::hash::{BuildHasher as _, RandomState};
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 use weir_engine::error::ErrorKind;
@@ -29,7 +28,7 @@ fn receive_spec(first: &wire::StreamRequest, of: &SubscriptionSpec) -> Result<Re
         queue: None,
         selector: String::new(),
         // The parallel streams of a client have one id, and equal names would replace each other.
-        consumer: format!("{:.200}-{:x}", first.client_id, RandomState::new().hash_one(())),
+        consumer: format!("{:.200}-{:x}", first.client_id, rand::random::<u64>()),
         credit: Credit {
             messages: messages
                 .filter(|n| (1..OUTSTANDING_MAX).contains(n))

@@ -4,7 +4,6 @@
 use crate::waiting::{is_deleted, unthrottled, waiting_for};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use weir_client::producer::Receipt;
@@ -238,7 +237,7 @@ impl Publisher {
             session: session.clone(),
             authorized: Session { is_authorized: true, ..session.clone() },
             namespace: namespace.to_owned(),
-            seed: RandomState::new().hash_one(()) as u32,
+            seed: fastrand::u32(..),
             last: None,
             reserved: 0,
             has_jms_priorities: false,

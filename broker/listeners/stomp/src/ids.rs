@@ -3,7 +3,6 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
-use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use weir_gateway::AckId;
 
@@ -34,8 +33,7 @@ pub(crate) enum SettledBy {
 
 /// Returns the id of a new message.
 pub(crate) fn generated() -> String {
-    let random = RandomState::new();
-    format!("{GENERATED_PREFIX}{:016x}{:016x}", random.hash_one(0), random.hash_one(1))
+    format!("{GENERATED_PREFIX}{:032x}", rand::random::<u128>())
 }
 
 /// Returns true for an id that earlier deliveries of the message have had, too.
@@ -53,7 +51,7 @@ pub(crate) struct DeliveryIds {
 
 impl DeliveryIds {
     pub(crate) fn new() -> Self {
-        Self { connection: RandomState::new().hash_one(()), unsettled: HashMap::new() }
+        Self { connection: rand::random::<u64>(), unsettled: HashMap::new() }
     }
 
     /// The header `ack`.

@@ -2,7 +2,6 @@
 
 use crate::codec::write_frame;
 use bytes::Bytes;
-use std::fmt::Write as _;
 use weir_gateway::message::{CORRELATION_ID, FRAME};
 use weir_records::Record;
 
@@ -32,7 +31,7 @@ pub(crate) fn take_envelope(frames: &mut Vec<Bytes>) -> Option<String> {
     let delimiter = frames[..frames.len() - 1].iter().position(Bytes::is_empty)?;
     let mut text = String::new();
     for frame in frames.drain(..=delimiter) {
-        frame.iter().for_each(|byte| _ = write!(text, "{byte:02x}"));
+        text.push_str(&hex::encode(frame));
         text.push('.');
     }
     Some(text)
@@ -41,8 +40,7 @@ pub(crate) fn take_envelope(frames: &mut Vec<Bytes>) -> Option<String> {
 /// The envelope that the correlation id of a reply stands for.
 pub(crate) fn envelope(reply: &Record) -> Option<Vec<Vec<u8>>> {
     let text = reply.header(CORRELATION_ID)?.strip_suffix(b".")?;
-    let byte = |digits: &[u8]| u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok();
-    text.split(|byte| *byte == b'.').map(|frame| frame.chunks(2).map(byte).collect()).collect()
+    text.split(|byte| *byte == b'.').map(|frame| hex::decode(frame).ok()).collect()
 }
 
 #[cfg(test)]

@@ -8,7 +8,6 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::convert::Infallible;
-use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -84,7 +83,7 @@ impl Sink for Outlet {
                 // a copy, so that it keeps no batch in memory
                 let correlation_id =
                     record.header(CORRELATION_ID).map(|id| Bytes::copy_from_slice(id));
-                let key = RandomState::new().hash_one(()).to_be_bytes();
+                let key = rand::random::<u64>().to_be_bytes();
                 requests.lock().insert(
                     key,
                     Request {

@@ -1,4 +1,5 @@
-//! What a broker that is not the leader knows about a topic, and checks before it forwards.
+//! What a broker that is not the leader knows about a topic, and checks before it forwards
+//! messages or stages them for a transaction.
 
 use crate::engine::{batch_bytes_max, check_topic_id, no_key, no_partition};
 use crate::error::Error;

@@ -1,11 +1,11 @@
 //! Checks and encodes the messages that a coordinator holds until their transaction is committed.
-//! A partition cannot refuse them afterwards, so everything is checked here.
+//! A partition cannot refuse them afterwards, so they pass the checks of a publish here.
 
 use super::Transactions;
-use crate::engine::{batch_bytes_max, check_bytes, check_topic_id, no_key, no_partition};
+use crate::engine::check_bytes;
 use crate::error::{Error, ErrorKind};
 use crate::memory::Reservation;
-use crate::names::check_not_internal;
+use crate::publish::{Appender, Encoding, TopicRoute};
 use crate::quota::{Charge, Usage};
 use std::collections::BTreeMap;
 use weir_core::effects::Refusal;
@@ -13,7 +13,7 @@ use weir_core::hash::mix;
 use weir_core::machine::channel::Step;
 use weir_core::machine::coordinator::transactions::requests::{PARTICIPANTS_MAX, STAGED_BYTES_MAX};
 use weir_records::{self as records, Compression, Record};
-use weir_security::{Action, Resource, Session};
+use weir_security::Session;
 
 /// Messages of a transaction for one topic.
 #[derive(Clone, Debug, Default)]
@@ -77,12 +77,15 @@ impl Transactions {
         publishes: Vec<StagedPublish>,
     ) -> Result<Vec<(u64, Destined)>, Error> {
         let meta = self.engine.view.metadata();
+        let mut appender = Appender::of_call(&self.engine, Encoding::Own);
         let mut destined = BTreeMap::new();
         for StagedPublish { topic, topic_id, partition, records } in publishes {
-            check_not_internal(&topic)?;
-            self.engine.authorize(session, Action::Publish, Resource::Topic(&topic))?;
+            appender.authorize(session, &topic)?;
             let found = meta.topics.get(&topic).ok_or_else(|| self.engine.unknown_topic(&topic))?;
-            check_topic_id(&topic, found.id, topic_id)?;
+            let route = TopicRoute::of(found);
+            route.check(&topic, topic_id, partition)?;
+            route.check_keys(&topic, &records)?;
+
             // The restore would replace its partitions before they take the messages.
             let staged = || meta.topics.values().filter_map(|other| other.staged.as_ref());
             if meta.restores.open != 0 && staged().any(|staged| staged.name == topic) {
@@ -91,22 +94,20 @@ impl Transactions {
             if records.is_empty() {
                 return Err(Error::new(ErrorKind::Empty, "messages must not be empty"));
             }
-            let count = found.groups.len();
-            let any = || (mix(self.engine.view.now().mono_ms) % count as u64) as u32;
+
+            let count = route.partitions;
+            let any = || (mix(self.engine.view.now().mono_ms) % u64::from(count)) as u32;
             let mut first = None;
-            for (at, record) in records.into_iter().enumerate() {
-                if record.key.is_none() && found.spec.compaction().is_some() {
-                    return Err(no_key(&topic, at));
-                }
-                let own = record.key.as_ref().map(|key| records::partition_of(key, count as u32));
+            for record in records {
+                let own = record.key.as_ref().map(|key| records::partition_of(key, count));
                 let number = partition.or(own).or(first).unwrap_or_else(any);
                 first.get_or_insert(number);
-                let group = found.groups.get(number as usize);
-                let group = *group.ok_or_else(|| no_partition(&topic, count, number))?;
+
+                let group = found.groups[number as usize];
                 let position = destined.len();
                 let to = destined.entry(group).or_insert_with(|| Destined {
                     topic: topic.clone(),
-                    batch_bytes_max: batch_bytes_max(&found.spec) as usize,
+                    batch_bytes_max: route.batch_bytes_max,
                     position,
                     records: Vec::new(),
                 });

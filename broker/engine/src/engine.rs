@@ -14,6 +14,7 @@ use crate::runtime::remote::Remote;
 use crate::runtime::view::{BrokerView, PartitionReader};
 use crate::subscribe::activity::Activities;
 use crate::subscribe::consumer_counts::ConsumerCounts;
+use backon::{ConstantBuilder, Retryable as _};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,8 +52,9 @@ const CONTROLLER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const ELECTED_WITHIN: Duration = Duration::from_secs(5);
 /// Interval at which that change looks for the leader.
 const ELECTION_CHECK_INTERVAL: Duration = Duration::from_millis(20);
-/// Limit of repetitions of a command whose metadata changed concurrently.
-const STALE_MAX: u32 = 5;
+/// Retries of a command whose metadata changed concurrently.
+const STALE_RETRIES: ConstantBuilder =
+    ConstantBuilder::new().with_delay(Duration::from_millis(50)).with_max_times(5);
 /// Default limit of a batch, in bytes. It is Kafka's, which its producers can fill by default.
 pub const BATCH_BYTES_DEFAULT: u32 = weir_core::limits::fields::BATCH_BYTES.default as u32;
 
@@ -430,16 +432,14 @@ impl Engine {
     where
         F: Fn(&Metadata) -> Result<Command, Error>,
     {
-        let mut tries = 0;
-        loop {
-            let command = decide(&self.view.metadata())?;
-            match self.propose(command).await {
-                Err(error) if error.kind == ErrorKind::Stale && tries < STALE_MAX => {
-                    tries += 1;
-                    tokio::time::sleep(Duration::from_millis(50)).await;
-                }
-                other => return other,
+        // An error of `decide` is final, so it is passed on as the inner result.
+        let attempt = || async {
+            let command = decide(&self.view.metadata());
+            match command {
+                Ok(command) => self.propose(command).await.map(Ok),
+                Err(refusal) => Ok(Err(refusal)),
             }
-        }
+        };
+        attempt.retry(STALE_RETRIES).when(|error| error.kind == ErrorKind::Stale).await?
     }
 }

@@ -423,6 +423,12 @@ impl Error {
         Self { leader, ..Self::new(ErrorKind::NotLeader, message) }
     }
 
+    /// Returns true if a call fails only until a failover or a restart is complete. Brokers retry
+    /// such calls. They report an exhausted resource at once, so that the client slows down.
+    pub fn is_transient(&self) -> bool {
+        self.kind.class() == Class::Unavailable
+    }
+
     /// Shortens the message, which may repeat what a client sent. Clients accept responses with 8
     /// to 16 KiB of headers, and gRPC encodes the message twice in them.
     pub fn shortened(mut self) -> Self {

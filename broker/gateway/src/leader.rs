@@ -5,7 +5,7 @@
 //! The other broker may have an earlier version, so operations use only calls that it knows.
 //! Those that start leases stand beside their guards, in `pull.rs` and `receive/attachment.rs`.
 
-use crate::links::{Caller, PATIENCE, from_link, from_peer, from_wire, is_passing, unreachable};
+use crate::links::{Caller, PATIENCE, from_link, from_peer, from_wire, unreachable};
 use bytes::Bytes;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -66,7 +66,7 @@ impl Caller {
         let call = &call;
         let attempt = |leader: follow::Leader<BrokerId>| async move {
             match self.attempt(at, leader.broker, wait, call).await {
-                Err(error) if is_passing(&error) => {
+                Err(error) if error.is_transient() => {
                     self.metrics().retried(error.kind.reason());
                     Err(error.message)
                 }

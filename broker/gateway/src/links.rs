@@ -12,7 +12,7 @@ use tonic::{Code, Status};
 use weir_client::Error as LinkError;
 use weir_client::follow::{self, Leader, Links};
 use weir_engine::Broker;
-use weir_engine::error::{Class, Error, ErrorKind, Retry};
+use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::{CallerKey, Reservation};
 use weir_engine::metrics::GatewayMetrics;
 use weir_engine::model::BrokerId;
@@ -70,12 +70,6 @@ pub(crate) fn from_link(error: LinkError) -> Error {
 pub(crate) fn unreachable(why: &str) -> Error {
     let text = format!("the leader of the partition is not available ({why}); retry");
     Error::new(ErrorKind::LeaderUnreachable, text)
-}
-
-/// Returns true if a call fails only until a failover or a restart is complete. The gateway repeats
-/// such calls. It reports an exhausted resource at once, so that the client slows down.
-pub fn is_passing(error: &Error) -> bool {
-    error.kind.retry() != Retry::Never && error.kind.class() != Class::Exhausted
 }
 
 /// Repeats a lookup for a moment while its topic or subscription is unknown.
@@ -213,23 +207,10 @@ impl Links for Caller {
                 Ok(_) => return,
                 Err(status) => from_peer(status.clone()),
             };
-            if is_passing(&error) {
+            if error.is_transient() {
                 caller.metrics().retried(error.kind.reason());
             }
         };
         Ok(acks.inspect(count).err_into().boxed())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use ErrorKind::*;
-
-    #[test]
-    fn a_failover_is_waited_for_and_an_exhausted_resource_is_reported_at_once() {
-        let passes = |kind| is_passing(&Error::new(kind, ""));
-        assert!([NotLeader, NoAnswer, Restarted, LeadershipLost, Stopping].into_iter().all(passes));
-        assert!(![Overloaded, Throttled, DiskFull, BacklogFull, Replaced].into_iter().any(passes));
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::gateway::{CALLS_MAX, Gateway};
 use crate::leader::{Leader, record_bytes};
-use crate::links::{Caller, is_passing, once_known};
+use crate::links::{Caller, once_known};
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::fmt::{self, Display, Formatter};
@@ -140,7 +140,7 @@ impl Reader {
         self.fetches.spawn(async move {
             loop {
                 match fetch(&caller, &from, WAIT_MAX, &answers).await {
-                    Err(error) if is_passing(&error) => {}
+                    Err(error) if error.is_transient() => {}
                     Err(Error { kind: ErrorKind::Throttled | ErrorKind::Overloaded, .. }) => {}
                     fetched => return fetched,
                 }

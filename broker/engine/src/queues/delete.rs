@@ -5,7 +5,7 @@ use super::declare::FoundQueue;
 use super::owners::Ownership;
 use super::state::Queues;
 use super::visibility::{self, PAUSE};
-use crate::error::{Class, Error, ErrorKind};
+use crate::error::{Error, ErrorKind};
 use crate::subscribe::closing;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
@@ -201,7 +201,7 @@ impl Queues {
         loop {
             let mut failure = None;
             match closing::attempt(&self.engine, SubscriptionId(id), conditions).await {
-                Err(error) if error.kind.class() == Class::Unavailable => failure = Some(error),
+                Err(error) if error.is_transient() => failure = Some(error),
                 Ok(Some(Obstacle::Undecided)) => {}
                 Ok(Some(Obstacle::DeadLetters)) => named = Obstacle::DeadLetters,
                 Ok(Some(Obstacle::MovingDeadLetters)) => {

@@ -1,13 +1,14 @@
 //! The state of [`Queues`], and the way of their commands to the metadata leader.
 
 use super::owners::{Owners, Ownership};
-use super::visibility::{PATIENCE, PAUSE, Visibility};
+use super::visibility::{PATIENCE, Visibility};
 use crate::engine::Engine;
-use crate::error::{Class, Error};
+use crate::error::Error;
+use crate::retry::retry_until;
 use base64::Engine as _;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use weir_core::effects::Refusal;
 use weir_core::features::LEVEL_QUEUES;
 use weir_core::machine::metadata::command::CommandKind;
@@ -86,17 +87,10 @@ impl Queues {
         &self,
         decide: impl Fn(&Metadata) -> Result<CommandKind, Error>,
     ) -> Result<(), Error> {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
+        let propose = || async {
             let command = decide(&self.engine.view.metadata())?;
-            match self.engine.propose(command).await {
-                Err(error)
-                    if error.kind.class() == Class::Unavailable && Instant::now() < deadline =>
-                {
-                    sleep(PAUSE).await;
-                }
-                outcome => return outcome.map(drop),
-            }
-        }
+            self.engine.propose(command).await
+        };
+        retry_until(Instant::now() + PATIENCE, Error::is_transient, propose).await.map(drop)
     }
 }

@@ -7,10 +7,10 @@ use crate::error::{Error, ErrorKind};
 use crate::publish::forward::{self, Limit};
 use crate::quota::{Charge, Usage};
 use crate::runtime::tasks::Tasks;
+use backon::{ConstantBuilder, Retryable as _};
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, oneshot};
-use tokio::time::sleep;
 use weir_core::features::LEVEL_REACH;
 use weir_core::ids::{RaftGroupId, SubscriptionId, TopicId};
 use weir_core::machine::metadata::names;
@@ -21,6 +21,9 @@ use weir_security::{Action, Resource, Session};
 pub(super) const READERS_MAX: usize = 2;
 /// Capacity of the queue of cancellations.
 const CANCELS_MAX: usize = 64;
+/// Retries while a new log of scheduled messages elects its leaders.
+const ELECTION_RETRIES: ConstantBuilder =
+    ConstantBuilder::new().with_delay(RETRY).with_max_times(20);
 
 /// Scheduled messages in the partitions that this broker leads.
 #[derive(Clone)]
@@ -116,20 +119,13 @@ impl Schedules {
         let batch = self.engine.unpacker.run_encoding(bytes, encode).await;
         let batch = batch.map_err(|e| Error::new(ErrorKind::InvalidRecords, e))?;
         let _budget = self.engine.budget.publishes.take(batch.len()).await;
-        // a new topic elects its leaders within moments
-        let mut tries = 0;
-        loop {
-            match forward::send(&self.engine, &name, partition, batch.clone(), Limit::Carried).await
-            {
-                Err(Error {
-                    kind: ErrorKind::NotLeader | ErrorKind::LeaderUnreachable, ..
-                }) if tries < 20 => {
-                    tries += 1;
-                    sleep(RETRY).await;
-                }
-                other => return other.map(|base_offset| Appended { topic_id, base_offset }),
-            }
-        }
+
+        let send = || forward::send(&self.engine, &name, partition, batch.clone(), Limit::Carried);
+        let lacks_leader = |error: &Error| {
+            matches!(error.kind, ErrorKind::NotLeader | ErrorKind::LeaderUnreachable)
+        };
+        let base_offset = send.retry(ELECTION_RETRIES).when(lacks_leader).await?;
+        Ok(Appended { topic_id, base_offset })
     }
 
     /// Refuses an offset that may also refer to a log with a legacy name beside `schedule`. The end

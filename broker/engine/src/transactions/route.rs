@@ -3,6 +3,7 @@
 
 use super::Transactions;
 use crate::error::{Error, ErrorKind};
+use crate::retry::retry_until;
 use crate::subscribe::dispatcher::ToReserve;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
@@ -18,8 +19,6 @@ use weir_core::machine::coordinator::transactions::requests::{
 
 /// Time for which a request is repeated while its coordinator has no leader.
 const REPEATED_FOR: Duration = Duration::from_secs(3);
-/// Pause before a repetition.
-const PAUSE: Duration = Duration::from_millis(25);
 /// Interval at which a request that is under way checks whether its leader is replaced.
 const WATCH_EVERY: Duration = Duration::from_millis(100);
 /// Longest wait for reservations. It is shorter than an attempt lasts.
@@ -41,24 +40,24 @@ fn conflict(Error { kind, message, .. }: Error) -> ReserveConflict {
     ReserveConflict { kind: kind.into(), text }
 }
 
+/// Returns true while a coordinator changes its leader. Other transient errors, such as a
+/// concurrent commit, are answers on which the client acts.
+fn is_failover(error: &Error) -> bool {
+    use ErrorKind::{LeaderUnreachable, LeadershipLost, NotLeader, Starting};
+    matches!(error.kind, NotLeader | LeaderUnreachable | LeadershipLost | Starting)
+}
+
 impl Transactions {
     /// Passes a request to its coordinator, and repeats it during a failover.
     pub(super) async fn send(&self, errand: Errand) -> Result<TransactionAnswer, Error> {
-        use ErrorKind::{LeaderUnreachable, LeadershipLost, NotLeader, Starting};
         let deadline = Instant::now() + REPEATED_FOR;
-        loop {
-            match self.send_once(errand.clone()).await {
-                Err(Error {
-                    kind: NotLeader | LeaderUnreachable | LeadershipLost | Starting,
-                    ..
-                }) if Instant::now() < deadline => sleep(PAUSE).await,
-                // The caller has named no partition, so it cannot follow a leader.
-                Err(Error { kind: NotLeader, .. }) => {
-                    let text = "the coordinator of the transaction has no leader; retry";
-                    return Err(Error::new(LeaderUnreachable, text));
-                }
-                outcome => return outcome,
+        match retry_until(deadline, is_failover, || self.send_once(errand.clone())).await {
+            // The caller has named no partition, so it cannot follow a leader.
+            Err(Error { kind: ErrorKind::NotLeader, .. }) => {
+                let text = "the coordinator of the transaction has no leader; retry";
+                Err(Error::new(ErrorKind::LeaderUnreachable, text))
             }
+            outcome => outcome,
         }
     }
 

@@ -3,12 +3,11 @@
 use crate::waiting::unthrottled;
 use parking_lot::Mutex;
 use std::collections::HashMap;
-use tokio::time::{Instant, sleep};
-use weir_client::follow::{self, BACKOFF_MAX};
-use weir_engine::Broker;
+use tokio::time::Instant;
 use weir_engine::error::{Class, Error, ErrorKind};
 use weir_engine::transactions::{NativeCommit, TransactionName};
-use weir_gateway::{PATIENCE, is_passing};
+use weir_engine::{Broker, retry_until};
+use weir_gateway::PATIENCE;
 use weir_security::Session;
 
 /// Limit of the unused transactional ids of one namespace.
@@ -48,7 +47,6 @@ impl TransactionIds {
 
         let session = &Session { is_authorized: true, ..session.clone() };
         let deadline = Instant::now() + PATIENCE;
-        let mut backoff = follow::backoff();
         let unused = self.0.lock().get_mut(namespace).and_then(Vec::pop);
         let mut id = unused.unwrap_or_else(|| {
             let name = format!("{namespace}/amqp-{}", TransactionName::random_id());
@@ -59,13 +57,21 @@ impl TransactionIds {
             let attempt = async {
                 let (epoch, sequence) = match id.next {
                     Some(next) => next,
-                    None => *id.next.insert((
-                        unthrottled(|| broker.transactions.init(session, &id.name)).await?,
-                        1,
-                    )),
+                    None => {
+                        let init = || unthrottled(|| broker.transactions.init(session, &id.name));
+                        let epoch = retry_until(deadline, Error::is_transient, init).await?;
+                        *id.next.insert((epoch, 1))
+                    }
                 };
+
                 let numbered = || NativeCommit { epoch, sequence, ..commit.clone() };
-                unthrottled(|| broker.transactions.commit(session, &id.name, numbered())).await
+                let send =
+                    || unthrottled(|| broker.transactions.commit(session, &id.name, numbered()));
+                let is_retriable = |error: &Error| {
+                    may_be_stored |= error.is_transient();
+                    error.is_transient()
+                };
+                retry_until(deadline, is_retriable, send).await
             };
             let outcome = attempt.await;
             match outcome {
@@ -74,10 +80,6 @@ impl TransactionIds {
                     kind: ErrorKind::TransactionalIdExpired | ErrorKind::ProducerFenced,
                     ..
                 }) if !may_be_stored && Instant::now() < deadline => id.next = None,
-                Err(error) if is_passing(&error) && Instant::now() < deadline => {
-                    may_be_stored = true;
-                    sleep(backoff.next().unwrap_or(BACKOFF_MAX)).await;
-                }
                 // This broker has refused it, so its sequence number is as unused as before.
                 Err(error)
                     if (error.kind.class() == Class::NotFound

@@ -1,5 +1,6 @@
 //! How a publisher waits for queues. No lost subscriber, deleted queue or quota makes it fail.
 
+use backon::{ConstantBuilder, Retryable as _};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -76,13 +77,8 @@ pub(crate) async fn is_deleted(
 pub(crate) async fn unthrottled<T, F: Future<Output = Result<T, Error>>>(
     call: impl Fn() -> F,
 ) -> Result<T, Error> {
-    loop {
-        let pause = match call().await {
-            Err(Error { kind: ErrorKind::Throttled, retry_after_ms, .. }) => {
-                Duration::from_millis(retry_after_ms.into())
-            }
-            outcome => return outcome,
-        };
-        sleep(pause.max(THROTTLED_PAUSE_MIN)).await;
-    }
+    call.retry(ConstantBuilder::new().with_delay(THROTTLED_PAUSE_MIN).without_max_times())
+        .when(|error| error.kind == ErrorKind::Throttled)
+        .adjust(|error, pause| pause.max(Some(Duration::from_millis(error.retry_after_ms.into()))))
+        .await
 }

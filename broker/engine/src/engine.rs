@@ -19,7 +19,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use weir_core::ids::{BrokerId, RaftGroupId};
+use tokio::time::{Instant, timeout};
+use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
 use weir_core::machine::metadata::command::{Command, Placement};
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::outages::Outages;
@@ -46,12 +47,10 @@ pub(crate) const APPLIED_WITHIN: Duration = Duration::from_secs(2);
 /// Longest time for which an isolated leader of a quiescent partition can remain leader. Another
 /// leader may have committed records in this time, so an offset beyond the end may be valid.
 const CUT_OFF_MAX: Duration = Duration::from_millis(1_500);
-/// Interval at which a call to the metadata leader checks whether that was replaced.
-const CONTROLLER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Time for which a call to the metadata leader continues even if that leader is replaced.
+const CONTROLLER_GRACE_PERIOD: Duration = Duration::from_millis(500);
 /// Time for which an administrator's change waits for the election of a metadata leader.
 const ELECTED_WITHIN: Duration = Duration::from_secs(5);
-/// Interval at which that change looks for the leader.
-const ELECTION_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Retries of a command whose metadata changed concurrently.
 const STALE_RETRIES: ConstantBuilder =
     ConstantBuilder::new().with_delay(Duration::from_millis(50)).with_max_times(5);
@@ -201,7 +200,7 @@ pub(crate) async fn check_range(
     if offset > partition.tail.high_watermark() {
         let seen =
             partition.progress.wait_for(|p| p.high_watermark >= offset || p.serving.is_none());
-        let _ = tokio::time::timeout(CUT_OFF_MAX, seen).await;
+        let _ = timeout(CUT_OFF_MAX, seen).await;
         if partition.serving().is_none() {
             return Err(engine.view.not_leader(partition.group));
         }
@@ -358,7 +357,7 @@ impl Engine {
             self.view.partition(group).ok_or_else(|| self.view.not_leader(group))?;
         let decided =
             partition.progress.wait_for(|p| p.serving.is_some() || !self.view.leads(group));
-        let decided = tokio::time::timeout(SERVES_WITHIN, decided);
+        let decided = timeout(SERVES_WITHIN, decided);
         let serves = matches!(decided.await, Ok(Ok(p)) if p.serving.is_some());
         if serves { Ok(partition) } else { Err(self.view.not_leader(group)) }
     }
@@ -400,29 +399,34 @@ impl Engine {
 
     /// Waits for a metadata leader, but not for longer than an election takes.
     pub(crate) async fn await_controller(&self) -> Result<(), Error> {
-        let elected = async {
-            while self.view.controller().is_none() {
-                tokio::time::sleep(ELECTION_CHECK_INTERVAL).await;
-            }
-        };
-        tokio::time::timeout(ELECTED_WITHIN, elected).await.map_err(|_| no_controller())
+        let elected = self.view.wait_for_leader(METADATA_GROUP, Instant::now() + ELECTED_WITHIN);
+        elected.await.map(drop).ok_or_else(no_controller)
     }
 
     /// Waits until a broker no longer leads the metadata group. A failed machine ends no call.
-    pub(crate) async fn replaced(&self, controller: BrokerId) {
-        loop {
-            tokio::time::sleep(CONTROLLER_CHECK_INTERVAL).await;
-            if self.view.controller() != Some(controller) {
-                return;
-            }
-        }
+    async fn replaced(&self, controller: BrokerId) {
+        self.view.wait_for_leader_change(METADATA_GROUP, controller, CONTROLLER_GRACE_PERIOD).await;
+    }
+
+    /// Asks the metadata leader for its version, and waits until that is applied here. Returns
+    /// false if this fails, or if no other broker is the leader.
+    pub(crate) async fn catch_up_with_controller(&self) -> bool {
+        let meta = self.view.metadata();
+        let other = self.view.controller().filter(|id| *id != self.view.broker);
+        let Some(controller) = other.and_then(|id| meta.broker(id)) else { return false };
+
+        let answer = tokio::select! {
+            answer = timeout(APPLIED_WITHIN, self.remote.await_version(controller, 0)) => answer,
+            () = self.replaced(BrokerId(controller.id)) => return false,
+        };
+        let Ok(Ok(version)) = answer else { return false };
+        self.await_version(version).await >= version
     }
 
     /// Waits briefly until a version of the metadata is applied here. Returns the current one.
     pub async fn await_version(&self, version: u64) -> u64 {
-        let mut seen = self.view.metadata.subscribe();
-        let is_applied = seen.wait_for(|meta| meta.version >= version);
-        let _ = tokio::time::timeout(APPLIED_WITHIN, is_applied).await;
+        let deadline = Instant::now() + APPLIED_WITHIN;
+        self.view.wait_for_metadata(deadline, |meta| meta.version >= version).await;
         self.view.metadata.borrow().version
     }
 

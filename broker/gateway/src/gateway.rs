@@ -2,7 +2,7 @@
 
 use crate::combine::Combiner;
 use crate::leader::Leader;
-use crate::links::{Caller, Node, once_known};
+use crate::links::{Caller, Node};
 use crate::producers::{Producer, Producers};
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -116,7 +116,7 @@ impl Gateway {
             let subscriptions = &self.broker().subscriptions;
             let find =
                 || subscriptions.partitions(session, Action::Seek, subscription, None, partition);
-            let places = futures::stream::iter(once_known(find).await?).map(Ok);
+            let places = futures::stream::iter(self.broker().once_known(find).await?).map(Ok);
             let caller = &self.caller(session.clone());
             let to = &to;
             let seek = |at: SubscriptionPartition| async move {

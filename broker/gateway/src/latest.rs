@@ -3,7 +3,7 @@
 
 use crate::gateway::Gateway;
 use crate::leader::{Leader, record_bytes};
-use crate::links::{Caller, once_known};
+use crate::links::Caller;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -41,8 +41,10 @@ impl Gateway {
         key: Bytes,
     ) -> BoxFuture<'a, Result<(u64, Option<Latest>), Error>> {
         Box::pin(async move {
-            let route =
-                once_known(|| self.broker().topic_route(session, Action::Read, topic)).await?;
+            let route = self
+                .broker()
+                .once_known(|| self.broker().topic_route(session, Action::Read, topic))
+                .await?;
             route.check(topic, topic_id, partition)?;
             if key.len() > KEY_BYTES_MAX {
                 let text = format!("the key has {} bytes; use at most {KEY_BYTES_MAX}", key.len());

@@ -27,7 +27,7 @@ pub use ack_id::AckId;
 pub use gateway::Gateway;
 pub use latest::Latest;
 pub use leader::Leader;
-pub use links::{PATIENCE, from_peer, once_known};
+pub use links::{PATIENCE, from_peer};
 pub use producers::{Producer, from_receipt};
 pub use publish::{Outgoing, Publish, Published};
 pub use publish_memory::MemoryShare;

@@ -7,7 +7,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::sleep;
 use tonic::{Code, Status};
 use weir_client::Error as LinkError;
 use weir_client::follow::{self, Leader, Links};
@@ -26,8 +25,6 @@ use weir_security::{Principal, Session};
 
 /// Time for which a request waits for a leader.
 pub const PATIENCE: Duration = Duration::from_secs(10);
-/// Time to wait for the metadata of an object that was just created at another broker.
-const KNOWN_WITHIN: Duration = Duration::from_millis(100);
 
 /// The parts of a session by which a leader authorizes and audits: its principal, protocol,
 /// listener, address and method of authentication.
@@ -70,20 +67,6 @@ pub(crate) fn from_link(error: LinkError) -> Error {
 pub(crate) fn unreachable(why: &str) -> Error {
     let text = format!("the leader of the partition is not available ({why}); retry");
     Error::new(ErrorKind::LeaderUnreachable, text)
-}
-
-/// Repeats a lookup for a moment while its topic or subscription is unknown.
-pub async fn once_known<T>(find: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
-    for _ in 0..10 {
-        match find() {
-            Err(Error {
-                kind: ErrorKind::UnknownTopic | ErrorKind::UnknownSubscription, ..
-            }) => {}
-            found => return found,
-        }
-        sleep(KNOWN_WITHIN / 10).await;
-    }
-    find()
 }
 
 impl Caller {

@@ -3,7 +3,7 @@
 
 use crate::gateway::{CALLS_MAX, Gateway};
 use crate::leader::Leader;
-use crate::links::{Caller, once_known};
+use crate::links::Caller;
 use crate::message;
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -246,8 +246,9 @@ impl Gateway {
         let identity = request.check()?;
         let broker = self.broker();
         weir_engine::names::check_not_internal(&request.topic)?;
-        let to =
-            once_known(|| broker.topic_route(session, Action::Publish, &request.topic)).await?;
+        let to = broker
+            .once_known(|| broker.topic_route(session, Action::Publish, &request.topic))
+            .await?;
         to.check(&request.topic, request.topic_id, request.partition)?;
         // a forwarded message may be one of several in its call
         if let (Identity::MessageId(id), [Outgoing { record, .. }], None) =

@@ -5,7 +5,7 @@
 
 use crate::gateway::{CALLS_MAX, Gateway};
 use crate::leader::{Leader, body, subscriber};
-use crate::links::{PATIENCE, once_known, unreachable};
+use crate::links::{PATIENCE, unreachable};
 use crate::received::{Handover, Received, Source, is_gone};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
@@ -84,7 +84,7 @@ impl Gateway {
             let topic = spec.topic.as_deref();
             let find =
                 || all.partitions(session, Action::Consume, subscription, topic, spec.partition);
-            let mut places = once_known(find).await?;
+            let mut places = self.broker().once_known(find).await?;
             let caller = self.admit(session).await?;
             let source = |place| Source::new(&caller, place, &spec.consumer, answers);
             loop {

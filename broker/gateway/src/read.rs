@@ -2,7 +2,7 @@
 
 use crate::gateway::{CALLS_MAX, Gateway};
 use crate::leader::{Leader, record_bytes};
-use crate::links::{Caller, once_known};
+use crate::links::Caller;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::fmt::{self, Display, Formatter};
@@ -160,8 +160,10 @@ impl Gateway {
         answers: &'a Answers,
     ) -> BoxFuture<'a, Result<Reader, Error>> {
         Box::pin(async move {
-            let route =
-                once_known(|| self.broker().topic_route(session, Action::Read, topic)).await?;
+            let route = self
+                .broker()
+                .once_known(|| self.broker().topic_route(session, Action::Read, topic))
+                .await?;
             let caller = self.admit(session).await?;
             let partitions = caller.reserve(route.partitions as usize)?;
             let offsets = if let ReadFrom::Position(ReadPosition { topic_id, offsets }) = from {

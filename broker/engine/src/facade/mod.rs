@@ -8,6 +8,7 @@
 //! | `fetch` | `fetch` by offset, `latest` by key, `offsets` by time |
 //! | `log` | `open_log` for readers of many partitions; `pending`, `delete_records` |
 //! | `routes` | the partitions of a topic, and their leaders |
+//! | `wait` | `wait_for_metadata`, `wait_for_leaders`; `once_known` for an object that may be new |
 //! | `lookup` | one topic or subscription, if the session may see it or manage it |
 //! | `cluster` | `cluster`: listings, leaders and status; `render_metrics` |
 //! | `admin` | changes of topics, subscriptions, snapshots, brokers, policies and users; restores |
@@ -35,5 +36,6 @@ pub(crate) mod messages;
 mod publish;
 pub(crate) mod routes;
 pub(crate) mod tasks;
+mod wait;
 
 pub use admin::backup::{SavedPart, SavedPosition};

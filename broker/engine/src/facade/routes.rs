@@ -4,12 +4,10 @@ use super::broker::Broker;
 use crate::error::Error;
 use crate::publish::TopicRoute;
 use std::time::Duration;
+use tokio::time::Instant;
 use weir_core::features::LEVEL_SAFEGUARDS;
 use weir_core::ids::{BrokerId, RaftGroupId, TopicId};
 use weir_security::{Action, Resource, Session};
-
-/// Interval of checking whether the metadata has caught up.
-const CHECK: Duration = Duration::from_millis(10);
 
 /// The way to a partition.
 #[derive(Clone, Copy, Debug)]
@@ -33,10 +31,10 @@ impl Broker {
 
     /// Returns the cluster's feature level once the metadata has caught up, or after `wait_max`.
     pub async fn feature_level_within(&self, wait_max: Duration) -> u32 {
-        let deadline = tokio::time::Instant::now() + wait_max;
-        while !self.engine.view.is_metadata_current() && tokio::time::Instant::now() < deadline {
-            tokio::time::sleep(CHECK).await;
-        }
+        self.wait_for_metadata(Instant::now() + wait_max, || {
+            self.engine.view.is_metadata_current()
+        })
+        .await;
         self.engine.view.metadata.borrow().feature_level().number()
     }
 
@@ -95,13 +93,6 @@ impl Broker {
             self.partition_route(topic, partition)?.leader.filter(|(id, _)| *id != self.id())?;
         let meta = self.engine.view.metadata();
         Some(meta.broker(leader)?.address_of(&session.origin.listener).to_owned())
-    }
-
-    /// Returns true if a topic exists and all its leaders are known. It is not authorized.
-    pub fn has_leaders(&self, topic: &str) -> bool {
-        let view = &self.engine.view;
-        let has_leader = |group: &u64| view.leader(RaftGroupId(*group)).is_some();
-        view.metadata().topics.get(topic).is_some_and(|topic| topic.groups.iter().all(has_leader))
     }
 
     /// Chooses a partition for messages without a key: one that is led here, or else one that has

@@ -17,6 +17,7 @@ use crate::quota::core_time::CoreTime;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 use weir_core::features::LEVEL_KAFKA;
 use weir_core::ids::{BrokerId, RaftGroupId, TopicId};
 use weir_core::machine::metadata::command::CommandKind;
@@ -33,10 +34,9 @@ use consumer_protocol::{CONSUMER, assigned_partitions, subscribed_topics};
 use records::{Group, MemberRecord, Membership, Offset};
 use requests::{Caller, GroupAnswer, GroupError, GroupRequest};
 
-/// Number of times that a coordinator without a leader is checked again, and the pause before each.
-/// Some clients back off for a second after a refusal, which is longer than an election.
-const ELECTION_CHECKS_MAX: u32 = 25;
-const ELECTION_PAUSE: Duration = Duration::from_millis(20);
+/// Time for which a request waits for the leader of a coordinator. Some clients back off for a
+/// second after a refusal, which is longer than an election.
+const ELECTION_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Reason for which a request about a group fails.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -123,13 +123,13 @@ impl Groups {
 
     /// Returns the leader of a coordinator, and waits briefly for its election.
     pub(crate) async fn leader_of(&self, shard: RaftGroupId) -> Result<BrokerId, Error> {
-        for _ in 0..ELECTION_CHECKS_MAX {
-            match self.engine.view.leader(shard) {
-                Some(leader) => return Ok(leader),
-                None => tokio::time::sleep(ELECTION_PAUSE).await,
-            }
+        let view = &self.engine.view;
+        let leader = view.wait_for_leader(shard, Instant::now() + ELECTION_TIMEOUT).await;
+        if leader == Some(view.broker) {
+            // A new leader refuses requests until it has loaded its groups.
+            let _ = self.engine.led_partition(shard).await;
         }
-        Err(self.engine.view.not_leader(shard))
+        leader.ok_or_else(|| view.not_leader(shard))
     }
 
     /// Passes a request to a group that is coordinated here, or fails with

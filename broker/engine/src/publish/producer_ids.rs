@@ -4,6 +4,7 @@
 
 use crate::engine::{APPLIED_WITHIN, Block, Engine};
 use crate::error::{Error, ErrorKind};
+use tokio::time::Instant;
 use weir_core::batch::OWN_PRODUCERS;
 use weir_core::features::{FeatureLevel, LEVEL_SECURITY};
 use weir_core::machine::metadata::command::CommandKind;
@@ -98,9 +99,7 @@ impl Engine {
             return true;
         }
         // another broker may have allocated it a moment ago
-        let mut seen = self.view.metadata.subscribe();
-        let allocated = tokio::time::timeout(APPLIED_WITHIN, seen.wait_for(|meta| is_in(meta)));
-        matches!(allocated.await, Ok(Ok(_)))
+        self.view.wait_for_metadata(Instant::now() + APPLIED_WITHIN, |meta| is_in(meta)).await
     }
 
     fn may_use(&self, session: &Session, topic: &str, id: u64) -> bool {

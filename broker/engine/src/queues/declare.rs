@@ -24,8 +24,8 @@ use weir_security::{Action, Resource, Session};
 pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// What a batch may have beside that body, in bytes.
 const HEADERS_BYTES_MAX: usize = 1 << 20;
-/// Interval at which a new queue is checked for its leader.
-const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(1);
+/// Time for which a declaration waits for the leader of its new queue.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A queue to create.
 #[derive(Clone, Debug, Default)]
@@ -219,9 +219,6 @@ impl Queues {
     async fn await_leader(&self, name: &str) {
         let view = &self.engine.view;
         let Some(group) = view.metadata().group_of(name, 0) else { return };
-        let deadline = Instant::now() + 1_000 * LEADER_CHECK_INTERVAL;
-        while view.leader(group).is_none() && Instant::now() < deadline {
-            sleep(LEADER_CHECK_INTERVAL).await;
-        }
+        view.wait_for_leader(group, Instant::now() + LEADER_TIMEOUT).await;
     }
 }

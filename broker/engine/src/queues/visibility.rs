@@ -71,20 +71,10 @@ impl Visibility {
     /// Makes one attempt, and pauses if it fails.
     async fn renew(&self, engine: &Engine) {
         let asked_ms = engine.view.now().mono_ms;
-        let meta = engine.view.metadata();
-        let other = engine.view.controller().filter(|id| *id != engine.view.broker);
-        let Some(controller) = other.and_then(|id| meta.broker(id)) else {
-            return sleep(PAUSE).await;
-        };
-        let answer = tokio::select! {
-            answer = timeout(LEASE, engine.remote.await_version(controller, 0)) => answer.ok(),
-            () = engine.replaced(BrokerId(controller.id)) => None,
-        };
-        match answer {
-            Some(Ok(version)) if engine.await_version(version).await >= version => {
-                self.until_ms.fetch_max(asked_ms + LEASE_MS, Ordering::Release);
-            }
-            _ => sleep(PAUSE).await,
+        if engine.catch_up_with_controller().await {
+            self.until_ms.fetch_max(asked_ms + LEASE_MS, Ordering::Release);
+        } else {
+            sleep(PAUSE).await;
         }
     }
 }

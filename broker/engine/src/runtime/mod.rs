@@ -12,3 +12,4 @@ pub(crate) mod readiness;
 pub mod remote;
 pub(crate) mod tasks;
 pub mod view;
+mod wait;

@@ -262,6 +262,8 @@ pub struct BrokerView {
     leaders: RwLock<HashMap<RaftGroupId, (u64, BrokerId)>>,
     /// Changes when any existing group loses its leader.
     pub(crate) leader_losses: watch::Sender<()>,
+    /// Changes with the leader of any group.
+    pub(super) leader_changes: watch::Sender<()>,
     /// Highest term of any leader since this broker's start.
     pub(crate) term_max: AtomicU64,
     partitions: RwLock<HashMap<RaftGroupId, Slot>>,
@@ -300,6 +302,7 @@ impl BrokerView {
             not_opened,
             leaders: RwLock::default(),
             leader_losses: Default::default(),
+            leader_changes: Default::default(),
             term_max: AtomicU64::new(0),
             partitions: RwLock::default(),
             store,
@@ -516,6 +519,9 @@ impl BrokerView {
         }
         self.term_max.fetch_max(leader.map_or(0, |(term, _)| term), Ordering::Relaxed);
         self.progressed(group, |progress| progress.serving = serving);
+        if before != leader {
+            self.leader_changes.send_replace(());
+        }
     }
 
     pub(crate) fn set_partition(&self, group: RaftGroupId, log: Option<&GroupLog>) {

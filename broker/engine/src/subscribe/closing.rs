@@ -4,6 +4,7 @@ use super::positions::partitions;
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
 use std::time::Duration;
+use tokio::time::Instant;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::metadata::command::{BeginClosing, CommandKind};
 use weir_core::machine::metadata::index::Metadata;
@@ -42,9 +43,8 @@ pub(crate) async fn attempt(
 
 /// Returns false if an attempt has not ended in time.
 async fn await_end(engine: &Engine, id: SubscriptionId, attempt: u64) -> bool {
-    let mut versions = engine.view.metadata.subscribe();
-    let ended = versions.wait_for(|meta| meta.last_id >= attempt && !is_open(meta, id, attempt));
-    tokio::time::timeout(2 * ATTEMPT_TIMEOUT, ended).await.is_ok()
+    let has_ended = |meta: &Metadata| meta.last_id >= attempt && !is_open(meta, id, attempt);
+    engine.view.wait_for_metadata(Instant::now() + 2 * ATTEMPT_TIMEOUT, has_ended).await
 }
 
 fn is_open(meta: &Metadata, id: SubscriptionId, attempt: u64) -> bool {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::coordinator::transactions::errand::{Errand, Wanted};
 use weir_core::machine::coordinator::transactions::records::{ConflictKind, ReserveConflict};
@@ -19,8 +19,8 @@ use weir_core::machine::coordinator::transactions::requests::{
 
 /// Time for which a request is repeated while its coordinator has no leader.
 const REPEATED_FOR: Duration = Duration::from_secs(3);
-/// Interval at which a request that is under way checks whether its leader is replaced.
-const WATCH_EVERY: Duration = Duration::from_millis(100);
+/// Time for which a request continues even if its leader is replaced.
+const GRACE_PERIOD: Duration = Duration::from_millis(100);
 /// Longest wait for reservations. It is shorter than an attempt lasts.
 const RESERVED_WITHIN: Duration = Duration::from_secs(5);
 /// Longest wait for an answer. It covers the reservations and the wait for participants.
@@ -75,11 +75,7 @@ impl Transactions {
                 let answer = self.engine.remote.transact(to, errand.to_bytes()).await?;
                 TransactionAnswer::from_bytes(answer).map_err(undecodable)
             };
-            let replaced = async {
-                while view.leader(group) == Some(leader) {
-                    sleep(WATCH_EVERY).await;
-                }
-            };
+            let replaced = view.wait_for_leader_change(group, leader, GRACE_PERIOD);
             tokio::select! {
                 biased;
                 answer = timeout(ANSWERED_WITHIN, answered) => answer.unwrap_or_else(|_| {

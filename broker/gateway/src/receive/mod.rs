@@ -10,7 +10,7 @@ pub use ledger::Ledger;
 pub use shares::Credit;
 
 use crate::gateway::Gateway;
-use crate::links::{Caller, once_known, unreachable};
+use crate::links::{Caller, unreachable};
 use crate::received::{Received, Source, is_gone};
 use attachment::{Attachment, Event, Events, Requests};
 use futures::StreamExt as _;
@@ -152,7 +152,7 @@ impl Gateway {
                 ledger: Arc::default(),
                 out,
             });
-            let places = once_known(|| consumer.partitions()).await?;
+            let places = self.broker().once_known(|| consumer.partitions()).await?;
             let reserved = consumer.caller.reserve(places.len())?;
             // In order, so that one of two exclusive consumers gets all partitions.
             let mut first = Vec::new();

@@ -12,7 +12,7 @@ use weir_engine::transactions::{
     CHECKS_DEFAULT, CheckPolicy, ListScope, NativeCommit, Participant, Question, StagedAck,
     StagedPublish, TransactionInfo, TransactionName, TransactionState,
 };
-use weir_gateway::{AckId, once_known};
+use weir_gateway::AckId;
 use weir_proto::v1;
 use weir_proto::v1::transactions_server::Transactions;
 use weir_rpc::api::RpcResult;
@@ -120,7 +120,7 @@ impl GrpcContext {
             }
             let topic = Names(&session.namespace).full(&topic)?;
             // another broker may have created it a moment ago
-            once_known(|| self.topic_route(session, Action::Publish, &topic)).await?;
+            self.once_known(|| self.topic_route(session, Action::Publish, &topic)).await?;
             let records = messages.into_iter().map(record).collect();
             staged.push(StagedPublish { topic, topic_id, partition, records });
         }

@@ -7,7 +7,7 @@ use crate::partition::epoch;
 use crate::{errors, replicas, topics};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use weir_engine::error::ErrorKind;
 use weir_engine::facade::cluster::ClusterView;
 use weir_engine::model::{BrokerId, RaftGroupId, Topic};
@@ -21,8 +21,6 @@ const DELAY_MAX: Duration = Duration::from_millis(250);
 const DELAY_EVERY: Duration = Duration::from_secs(2);
 /// Longest wait of a new listener until the metadata has its address.
 const REGISTERED_WITHIN: Duration = Duration::from_secs(2);
-/// Interval of checking whether a wait can end.
-const CHECK: Duration = Duration::from_millis(10);
 /// Limit of the topics that one request creates. Clients ask again for the others.
 const CREATED_MAX: usize = 100;
 /// Value of `endpoint_type` that asks for brokers, and not for controllers.
@@ -35,9 +33,7 @@ pub(crate) struct Delayed(Option<Instant>);
 /// Returns the addresses of the brokers that run. There are none for a caller without any grant.
 async fn endpoints(cx: &RequestContext, cluster: &ClusterView<'_>) -> Vec<NodeEndpoint> {
     let end = Instant::now() + REGISTERED_WITHIN;
-    while cx.endpoint(cluster.this_broker()).is_none() && Instant::now() < end {
-        sleep(CHECK).await;
-    }
+    cx.broker.wait_for_metadata(end, || cx.endpoint(cluster.this_broker()).is_some()).await;
     cluster.running_brokers().await.into_iter().filter_map(|id| cx.endpoint(id)).collect()
 }
 
@@ -83,11 +79,10 @@ pub(crate) async fn handle(
     if is_outdated || is_incomplete && delayed.0.is_none_or(|at| at.elapsed() >= DELAY_EVERY) {
         let awaited = response.topics.iter().filter(|t| is_missing(t) || lacks_leader(t));
         let names = awaited.filter_map(|topic| cx.topic_name(topic.name.as_ref()?).ok());
-        let mut names = Vec::from_iter(names);
+        let names = Vec::from_iter(names);
         let end = Instant::now() + DELAY_MAX;
-        while !names.is_empty() && Instant::now() < end {
-            sleep(CHECK).await;
-            while names.pop_if(|name| cx.broker.has_leaders(name)).is_some() {}
+        for name in names {
+            cx.broker.wait_for_leaders(&name, end).await;
         }
         delayed.0 = Some(Instant::now());
         response = describe(cx, asked.as_deref()).await?;

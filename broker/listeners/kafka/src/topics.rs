@@ -8,7 +8,7 @@ use crate::limits::{Close, check_elements};
 use crate::topic_configs::Configs;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use weir_engine::error::ErrorKind;
 use weir_engine::model::{ApplyTopic, Delete, Topic};
 use weir_proto::v1;
@@ -18,8 +18,6 @@ use weir_security::Action;
 const REPETITIONS_MAX: u32 = 16;
 /// Longest wait for the leaders of new partitions.
 const LEADERS_WITHIN: Duration = Duration::from_secs(2);
-/// Interval of checking whether they are elected.
-const CHECK: Duration = Duration::from_millis(5);
 /// The topics in which Kafka's brokers keep their own state.
 const RESERVED: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 /// Source of a value that is set for a topic.
@@ -96,9 +94,7 @@ pub(crate) async fn change(
 async fn await_leaders(cx: &RequestContext, names: impl Iterator<Item = &Text>, timeout_ms: i32) {
     let end = Instant::now() + LEADERS_WITHIN.min(Duration::from_millis(timeout_ms.max(0) as u64));
     for name in names.filter_map(|name| cx.topic_name(name).ok()).collect::<Vec<_>>() {
-        while !cx.broker.has_leaders(&name) && Instant::now() < end {
-            sleep(CHECK).await;
-        }
+        cx.broker.wait_for_leaders(&name, end).await;
     }
 }
 

@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use tonic::Status;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::{ApplySubscription, ApplyTopic, Delete, SubscriptionSpec, TopicSpec};
-use weir_gateway::once_known;
 use weir_security::Action::{Describe, Manage, Read};
 use weir_security::Resource;
 
@@ -117,7 +116,7 @@ impl PubsubCall {
     ) -> Result<wire::Subscription> {
         let name = SUBSCRIPTIONS.name(&request.subscription)?;
         let found =
-            once_known(|| self.visible_subscription(&self.session, Describe, &name)).await?;
+            self.once_known(|| self.visible_subscription(&self.session, Describe, &name)).await?;
         let shows =
             found.spec.push.is_some() && self.cluster(&self.session)?.shows_endpoint(&found);
         Ok(specs::subscription(&name, &found.spec, shows))

@@ -10,7 +10,7 @@ use weir_engine::Broker;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::{Answers, Connection};
 use weir_engine::model::{Subscription, Topic};
-use weir_gateway::{Gateway, once_known};
+use weir_gateway::Gateway;
 use weir_rpc::response::{EncodedResponse, wire_bytes};
 use weir_security::{Action, Session};
 
@@ -44,13 +44,13 @@ impl PubsubCall {
     /// Returns the visible topic at a path, even if another broker has only just created it.
     pub(crate) async fn topic(&self, intent: Action, path: &str) -> Result<Topic> {
         let name = TOPICS.name(path)?;
-        Ok(once_known(|| self.visible_topic(&self.session, intent, &name)).await?)
+        Ok(self.once_known(|| self.visible_topic(&self.session, intent, &name)).await?)
     }
 
     /// As [`Self::topic`], for a subscription whose topic was not deleted.
     pub(crate) async fn subscription(&self, intent: Action, path: &str) -> Result<Subscription> {
         let name = SUBSCRIPTIONS.name(path)?;
-        Ok(once_known(|| self.with_topic(intent, &name)).await?)
+        Ok(self.once_known(|| self.with_topic(intent, &name)).await?)
     }
 
     /// Returns a visible subscription whose topic was not deleted.

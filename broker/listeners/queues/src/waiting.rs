@@ -3,7 +3,7 @@
 use backon::{ConstantBuilder, Retryable as _};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep};
 use weir_engine::Broker;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::queues::Target;
@@ -14,8 +14,6 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 const DELETION_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time within which a temporary queue at a silent broker is deleted.
 const LOST_BROKER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Interval at which it looks for that deletion.
-const DELETION_INTERVAL: Duration = Duration::from_millis(10);
 /// Shortest pause after a refusal by a quota.
 const THROTTLED_PAUSE_MIN: Duration = Duration::from_millis(100);
 
@@ -61,14 +59,10 @@ pub(crate) async fn is_deleted(
     if let Some(patience) = patience
         && !has_waited.load(Ordering::Relaxed)
     {
-        let deletion = async {
-            while broker.has_topic(id) {
-                sleep(DELETION_INTERVAL).await;
-            }
-        };
-        let deletion = waiting_for(broker, std::slice::from_ref(target), deletion);
-        let is_in_vain = timeout(patience, deletion).await.is_err();
-        has_waited.store(is_in_vain, Ordering::Relaxed);
+        let deletion =
+            broker.wait_for_metadata(Instant::now() + patience, || !broker.has_topic(id));
+        let is_gone = waiting_for(broker, std::slice::from_ref(target), deletion).await;
+        has_waited.store(!is_gone, Ordering::Relaxed);
     }
     !broker.has_topic(id)
 }

@@ -9,6 +9,8 @@ use crate::codec::methods::{
 };
 use crate::errors::{Code, Exception, Result, refuse};
 use crate::message::{REPLY_QUEUE, inbox_of};
+use std::time::Duration;
+use tokio::time::Instant;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::queues::{Conditions, FoundQueue, generated_name};
 use weir_engine::subscribe::response::Counts;
@@ -17,6 +19,8 @@ use weir_security::Action;
 
 /// Limit of the attempts to declare a queue that is being deleted.
 const ATTEMPTS_MAX: u32 = 20;
+/// Time for which each attempt waits until this broker learns of the deletion.
+const DELETION_TIMEOUT: Duration = Duration::from_millis(100);
 
 fn locked(client: &Client, name: &str) -> Exception {
     Code::ResourceLocked.because(format!(
@@ -93,8 +97,10 @@ async fn declare(client: &Client, name: &str, declare: &QueueDeclare<'_>) -> Res
             client.queues().spread().await;
             return Ok(counts);
         }
-        // its leader has learned of the deletion first
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+
+        // The queue's leader has learned of a deletion first, or does not know the queue yet.
+        let is_deleted = || !client.queues().exists(queue.subscription.id);
+        client.broker().wait_for_metadata(Instant::now() + DELETION_TIMEOUT, is_deleted).await;
     }
     Err(client.not_found("queue", name))
 }

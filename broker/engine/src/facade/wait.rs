@@ -1,0 +1,80 @@
+//! Lets listeners wait for metadata and leaders. The waits are not authorized.
+
+use super::broker::Broker;
+use crate::error::{Error, ErrorKind};
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+use weir_core::ids::RaftGroupId;
+
+/// Time within which a broker usually learns of an object that was created at another broker.
+const KNOWN_WITHIN: Duration = Duration::from_millis(100);
+/// Further time for a broker whose metadata is behind that of the metadata leader.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+
+fn is_unknown(error: &Error) -> bool {
+    matches!(error.kind, ErrorKind::UnknownTopic | ErrorKind::UnknownSubscription)
+}
+
+impl Broker {
+    /// Waits for a condition that depends on the metadata. Returns false if it does not hold by
+    /// the deadline.
+    pub async fn wait_for_metadata(
+        &self,
+        deadline: Instant,
+        mut condition: impl FnMut() -> bool,
+    ) -> bool {
+        self.engine.view.wait_for_metadata(deadline, |_| condition()).await
+    }
+
+    /// Waits until a topic exists and all its partitions have leaders, or until the deadline.
+    pub async fn wait_for_leaders(&self, topic: &str, deadline: Instant) {
+        let view = &self.engine.view;
+        view.wait_for_metadata(deadline, |meta| meta.topics.contains_key(topic)).await;
+
+        let meta = view.metadata();
+        let Some(topic) = meta.topics.get(topic) else { return };
+        for group in &topic.groups {
+            view.wait_for_leader(RaftGroupId(*group), deadline).await;
+        }
+    }
+
+    /// Looks up a topic or a subscription that another broker may have created a moment ago.
+    pub async fn once_known<T>(&self, find: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
+        match find() {
+            Err(error) if is_unknown(&error) => {}
+            found => return found,
+        }
+
+        // boxed, so that the usual path stays small
+        Box::pin(self.wait_until_known(|| !find().is_err_and(|error| is_unknown(&error)))).await;
+        find()
+    }
+
+    async fn wait_until_known(&self, is_known: impl FnMut() -> bool) {
+        if !self.wait_for_metadata(Instant::now() + KNOWN_WITHIN, is_known).await {
+            // Only the metadata leader can tell a missing object from a slow broker.
+            let _ = timeout(CATCH_UP_TIMEOUT, self.engine.catch_up_with_controller()).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing;
+    use futures::FutureExt as _;
+    use weir_security::{Action, Session};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_lookup_finds_a_topic_that_is_created_while_it_waits() {
+        let broker = Broker::new(testing::start().await);
+        let find = || broker.topic_route(&Session::default(), Action::Read, "default/t");
+        assert!(broker.once_known(find).await.is_err());
+
+        let mut lookup = std::pin::pin!(broker.once_known(find));
+        assert!(lookup.as_mut().now_or_never().is_none());
+
+        broker.engine.create_topic(2).await;
+        assert_eq!(lookup.await.unwrap().partitions, 2);
+    }
+}

@@ -2,7 +2,7 @@
 //! at once. The calls of the same client that arrive before its commit become one batch, and so one
 //! Raft entry. A call therefore waits for at most one earlier batch, and never for a timer.
 
-use crate::links::{Caller, ClientKey};
+use crate::links::{Caller, ClientKey, client_key};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -81,7 +81,8 @@ impl Combiner {
             return Place::Alone;
         }
         let mut table = self.0.lock();
-        let waiting = match table.entry((caller.client(), messages.topic_id, messages.partition)) {
+        let key = (client_key(&caller.session), messages.topic_id, messages.partition);
+        let waiting = match table.entry(key) {
             Entry::Vacant(free) => {
                 let key = free.key().clone();
                 free.insert(None);

@@ -2,8 +2,8 @@
 
 use crate::combine::Combiner;
 use crate::leader::Leader;
-use crate::links::{Caller, Node};
-use crate::producers::{Producer, Producers};
+use crate::links::{Caller, Node, client_key};
+use crate::producers::{Producer, ProducerKey, ProducerOptions, Producers};
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use std::time::Duration;
 use weir_engine::Broker;
 use weir_engine::error::Error;
 use weir_engine::facade::fetch::Position;
+use weir_engine::queues;
 use weir_engine::subscribe::SubscriptionPartition;
 use weir_engine::subscribe::seek::Target;
 use weir_rpc::forwarded::Connector;
@@ -49,9 +50,17 @@ impl Gateway {
         Caller { node: self.node.clone(), session }
     }
 
-    /// Returns the session's producer for the id of a topic and a partition.
-    pub fn producer(&self, session: &Session, topic: &str, at: (u64, u32)) -> Arc<Producer> {
-        self.producers.find_or_start(&self.caller(session.clone()), topic, at)
+    /// Returns the session's producer for a partition of a topic to which a message was routed.
+    pub fn producer(
+        &self,
+        session: &Session,
+        target: &queues::Target,
+        partition: u32,
+        options: ProducerOptions,
+    ) -> Arc<Producer> {
+        let key = ProducerKey { topic_id: target.route.id, partition, options };
+        let caller = || self.caller(target.session_for(session));
+        self.producers.find_or_start(client_key(session), target.topic(), key, caller)
     }
 
     /// Charges one request, however many partitions it calls.

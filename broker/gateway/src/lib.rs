@@ -28,7 +28,7 @@ pub use gateway::Gateway;
 pub use latest::Latest;
 pub use leader::Leader;
 pub use links::{PATIENCE, from_peer};
-pub use producers::{Producer, from_receipt};
+pub use producers::{Producer, ProducerOptions, from_receipt};
 pub use publish::{Outgoing, Publish, Published};
 pub use publish_memory::MemoryShare;
 pub use pull::PullSpec;

@@ -30,6 +30,12 @@ pub const PATIENCE: Duration = Duration::from_secs(10);
 /// listener, address and method of authentication.
 pub(crate) type ClientKey = (Principal, &'static str, Arc<str>, Option<IpAddr>, &'static str);
 
+/// Identifies the callers whose messages may share a batch.
+pub(crate) fn client_key(session: &Session) -> ClientKey {
+    let Session { principal, origin, method, .. } = session;
+    (principal.clone(), origin.protocol, origin.listener.clone(), origin.peer, method)
+}
+
 /// This broker and its ways to the others.
 pub(crate) struct Node {
     pub(crate) broker: Broker,
@@ -76,12 +82,6 @@ impl Caller {
 
     pub(crate) fn metrics(&self) -> &GatewayMetrics {
         &self.broker().metrics().gateway
-    }
-
-    /// Identifies the callers whose messages may share a batch.
-    pub(crate) fn client(&self) -> ClientKey {
-        let Session { principal, origin, method, .. } = &self.session;
-        (principal.clone(), origin.protocol, origin.listener.clone(), origin.peer, method)
     }
 
     pub(crate) fn is_forwarded(&self) -> bool {

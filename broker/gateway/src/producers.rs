@@ -3,7 +3,7 @@
 //! Concurrent calls therefore share batches, and single calls do not fill the partition's table of
 //! producers.
 
-use crate::links::{Caller, ClientKey, Node, PATIENCE, from_link};
+use crate::links::{Caller, ClientKey, Node, PATIENCE, client_key, from_link};
 use crate::publish_memory::{MemoryShare, PublishMemory};
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -26,11 +26,30 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Number of producer ids that are allocated at a time.
 const IDS: u32 = 32;
 
+/// How a producer treats a topic that cannot take its records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct ProducerOptions {
+    /// Whether a full backlog also fails the records that wait behind the refused batch.
+    pub refuses_when_full: bool,
+    /// Whether a batch waits for a quota beyond its deadline.
+    pub waits_for_quotas: bool,
+    /// Whether waiting batches fail as soon as the topic is deleted.
+    pub ends_with_topic: bool,
+}
+
+/// Identifies one of a client's producers.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct ProducerKey {
+    pub(crate) topic_id: u64,
+    pub(crate) partition: u32,
+    pub(crate) options: ProducerOptions,
+}
+
 struct Client {
     memory: PublishMemory,
     ids: Arc<ProducerIds>,
-    /// by topic id and partition, with the time of the last use
-    producers: HashMap<(u64, u32), (Arc<Producer>, Instant)>,
+    /// each with the time of its last use
+    producers: HashMap<ProducerKey, (Arc<Producer>, Instant)>,
 }
 
 /// Publishes to one partition, in order and once. Dropping it ends its task, once all
@@ -104,7 +123,7 @@ impl Table {
 
     fn retain_by(&mut self, keeps: impl Fn(u64, &Arc<Producer>, Instant) -> bool) {
         self.clients.retain(|_, client| {
-            client.producers.retain(|(topic, _), (producer, used)| keeps(*topic, producer, *used));
+            client.producers.retain(|key, (producer, used)| keeps(key.topic_id, producer, *used));
             !client.producers.is_empty()
         });
         self.count = self.clients.values().map(|client| client.producers.len()).sum();
@@ -142,7 +161,10 @@ impl Producers {
         batch_bytes_max: usize,
     ) -> Result<u64, Error> {
         let Messages { topic, topic_id, partition, records, .. } = messages;
-        let producer = self.find_or_start(caller, &topic, (topic_id, partition));
+        let key = ProducerKey { topic_id, partition, options: ProducerOptions::default() };
+        let producer =
+            self.find_or_start(client_key(&caller.session), &topic, key, || caller.clone());
+
         let bytes = weir_records::batch_bytes_max(&records);
         let begun = Instant::now();
         let share = producer.share(bytes).await;
@@ -156,17 +178,18 @@ impl Producers {
         Ok(position.map_err(from_receipt)?.offset)
     }
 
-    /// Returns the producer for the id of a topic and a partition.
+    /// Returns a client's producer. A new producer publishes as `caller`.
     pub(crate) fn find_or_start(
         &self,
-        caller: &Caller,
+        client: ClientKey,
         topic: &str,
-        at: (u64, u32),
+        key: ProducerKey,
+        caller: impl FnOnce() -> Caller,
     ) -> Arc<Producer> {
         let table = &mut *self.0.lock();
         let now = Instant::now();
         table.close_least_recent();
-        let client = table.clients.entry(caller.client()).or_insert_with(|| Client {
+        let client = table.clients.entry(client).or_insert_with(|| Client {
             memory: PublishMemory::of_new_client(),
             ids: Arc::new(ProducerIds::for_partitions(IDS)),
             producers: HashMap::new(),
@@ -176,19 +199,20 @@ impl Producers {
             let buffer = Arc::<PartitionBuffer>::default();
             let sender = PartitionSender::new(
                 buffer.clone(),
-                caller.clone(),
+                caller(),
                 options(usize::MAX),
                 topic.to_owned(),
-                at.1,
+                key.partition,
                 client.ids.clone(),
             );
-            let sender = sender.only_for(at.0).refusing_when_full(caller.session.is_authorized);
-            let sender = sender.waiting_for_quotas(caller.session.is_authorized);
+            let sender =
+                sender.only_for(key.topic_id).refusing_when_full(key.options.refuses_when_full);
+            let sender = sender.waiting_for_quotas(key.options.waits_for_quotas);
             let task = tokio::spawn(sender.run());
-            let ends_with_topic = caller.session.is_authorized.then(|| task.abort_handle());
+            let ends_with_topic = key.options.ends_with_topic.then(|| task.abort_handle());
             (Arc::new(Producer { buffer, memory: client.memory.sibling(), ends_with_topic }), now)
         };
-        let (producer, used) = client.producers.entry(at).or_insert_with(start);
+        let (producer, used) = client.producers.entry(key).or_insert_with(start);
         *used = now;
         producer.clone()
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use tonic::Status;
 use tonic::body::Body;
 use tower::util::BoxCloneSyncService;
+use weir_engine::auth::proof::{has_proof, trust_forwarder};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::BrokerId;
 use weir_proto::v1;
@@ -35,7 +36,7 @@ pub fn encode(session: &Session, hello: v1::PeerHello) -> Vec<u8> {
         listener: session.origin.listener.to_string(),
         address: session.origin.peer.map(|address| address.to_string()).unwrap_or_default(),
         counted: session.is_counted,
-        authorized: session.is_authorized,
+        authorized: has_proof(session),
     };
     forwarded.encode_to_vec()
 }
@@ -60,7 +61,7 @@ pub fn decode(
     let methods = [ServiceAccount, Oidc, Certificate, Scram, Plain, Anonymous].map(Mechanism::name);
     let listener = forwarded.listener.into();
     let peer = forwarded.address.parse().ok();
-    Ok(Session {
+    let session = Session {
         principal: Principal { groups, ..principal },
         // the channel with the fewest rights
         origin: Arc::new(Origin { protocol: "grpc", listener, peer, channel: Channel::Plain }),
@@ -68,13 +69,31 @@ pub fn decode(
         method: methods.into_iter().find(|name| *name == forwarded.method).unwrap_or("local"),
         via,
         is_counted: forwarded.counted,
-        is_authorized: forwarded.authorized,
-    })
+        proof: None,
+    };
+    Ok(if forwarded.authorized { trust_forwarder(session) } else { session })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_proof_travels_as_the_flag_that_older_brokers_use() {
+        for authorized in [false, true] {
+            let sent = v1::ForwardedSession {
+                hello: Some(Default::default()),
+                principal: "anonymous".into(),
+                authorized,
+                ..Default::default()
+            };
+            let session = decode(&sent.encode_to_vec(), |_| Ok("a".into())).unwrap();
+            assert_eq!(has_proof(&session), authorized);
+
+            let bytes = encode(&session, Default::default());
+            assert_eq!(v1::ForwardedSession::decode(&bytes[..]).unwrap().authorized, authorized);
+        }
+    }
 
     #[test]
     fn a_forwarded_principal_keeps_its_kind_its_namespace_and_its_groups() {

@@ -2,6 +2,7 @@
 
 use crate::principal::{Principal, PrincipalKind};
 use crate::settings::{DEFAULT_LISTENER, Mechanism};
+use std::any::Any;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -69,9 +70,9 @@ pub struct Session {
     pub via: Option<Arc<str>>,
     /// True within a request that was counted for the quotas, so that its parts are not counted.
     pub is_counted: bool,
-    /// True within a request whose parts need no grants of their own, because it was authorized by
-    /// its exchange or by the owner of its queue. It allows no change of the metadata.
-    pub is_authorized: bool,
+    /// Proof that the request was authorized as a whole, for example by its exchange. The engine
+    /// accepts only a type that is private to it, so no other crate can create a proof.
+    pub proof: Option<Arc<dyn Any + Send + Sync>>,
 }
 
 impl Default for Session {
@@ -93,15 +94,7 @@ impl Session {
             Channel::Internal(Some(_)) => Mechanism::Certificate.name(),
             _ => Mechanism::Anonymous.name(),
         };
-        Self {
-            principal,
-            origin,
-            namespace,
-            method,
-            via: None,
-            is_counted: false,
-            is_authorized: false,
-        }
+        Self { principal, origin, namespace, method, via: None, is_counted: false, proof: None }
     }
 
     /// Session of a broker that acts for itself or for another broker.

@@ -285,3 +285,12 @@ fn listeners_use_only_the_facade() {
         }
     }
 }
+
+/// The proof of a forwarded call covers all objects, so it must follow the check of its sender.
+#[test]
+fn only_the_decoder_of_forwarded_calls_trusts_their_sender() {
+    let mut users = files(&[".rs"]);
+    users.retain(|file| file.starts_with("broker/") && !file.starts_with("broker/engine/"));
+    users.retain(|file| identifiers(&code(file)).any(|name| name == "trust_forwarder"));
+    assert_eq!(users, ["broker/rpc/src/forwarded.rs"]);
+}

@@ -6,3 +6,4 @@ pub mod authenticate;
 pub(crate) mod cluster_key;
 pub mod grants;
 pub mod login;
+pub mod proof;

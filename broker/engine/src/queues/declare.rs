@@ -3,13 +3,15 @@
 use super::owners::Ownership;
 use super::state::{Queues, is_generated};
 use super::visibility::{self, PATIENCE};
+use crate::auth::proof::Proof;
 use crate::declarations::Object;
 use crate::engine::placements;
 use crate::error::{Error, ErrorKind};
+use crate::subscribe::check_reads;
 use futures::future::BoxFuture;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-use weir_core::ids::BrokerId;
+use weir_core::ids::{BrokerId, SubscriptionId};
 use weir_core::limits::fields::REPLICAS;
 use weir_core::machine::metadata::command::{CommandKind, DeclareQueue};
 use weir_core::machine::metadata::index::Metadata;
@@ -45,8 +47,10 @@ pub struct QueueSpec {
 pub struct FoundQueue {
     /// Its subscription, without the secrets of push delivery.
     pub subscription: Subscription,
-    /// The session with which to take the action.
+    /// The session with which to take the action. Its proof covers only this queue.
     pub session: Session,
+    /// Id of the subscription, if it was found for `Consume`.
+    consumable: Option<SubscriptionId>,
 }
 
 impl FoundQueue {
@@ -92,9 +96,37 @@ impl Queues {
             return Box::pin(self.remove_if_ended(&subscription, owner)).await.map(|()| None);
         }
         subscription.spec.push = None;
-        // A consumer keeps its own session, which ends with its grant.
-        let is_authorized = owner.is_some() || action != Action::Consume;
-        Ok(Some(FoundQueue { subscription, session: Session { is_authorized, ..session.clone() } }))
+
+        let consumable = (action == Action::Consume).then_some(SubscriptionId(subscription.id));
+        let session = if consumable.is_some() && owner.is_none() {
+            // A consumer gets no proof, so that it ends with its grant.
+            session.clone()
+        } else {
+            Proof::Attach { queue: name.to_owned(), may_purge: action == Action::Seek }
+                .attach_to(session)
+        };
+        Ok(Some(FoundQueue { subscription, session, consumable }))
+    }
+
+    /// Returns a session that may read one topic of a queue that was found for `Consume`.
+    pub fn authorize_browsing(&self, queue: &FoundQueue, topic: &str) -> Result<Session, Error> {
+        let name = &queue.subscription.name;
+        let Some(id) = queue.consumable else {
+            return Err(Error::new(
+                ErrorKind::Denied,
+                format!("only a consumer may browse {name}"),
+            ));
+        };
+
+        let meta = self.engine.view.metadata();
+        if !meta.topics.contains_key(topic) {
+            return Err(self.engine.unknown_topic(topic));
+        }
+        let deleted =
+            || Error::new(ErrorKind::UnknownSubscription, format!("queue {name} was deleted"));
+        check_reads(&meta, meta.subscription_by_id(id).ok_or_else(deleted)?, topic)?;
+
+        Ok(Proof::Browse { topic: topic.to_owned() }.attach_to(&queue.session))
     }
 
     /// Deletes a temporary queue, or fails if its connection still has it.

@@ -177,7 +177,7 @@ impl Queues {
         queue: &FoundQueue,
         subscribed: Option<&Binding>,
     ) -> Result<(), Error> {
-        let session = Session { is_authorized: false, ..queue.session.clone() };
+        let session = Session { proof: None, ..queue.session.clone() };
         let may_read = |binding: &Binding| {
             let name = selected_by(&binding.source, &binding.key);
             self.engine.authorize(&session, Action::Read, Resource::Topic(&name))

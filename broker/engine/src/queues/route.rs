@@ -1,6 +1,7 @@
 //! The topics for a message that is published to an exchange, and the grant that this needs.
 
 use super::state::{Queues, is_generated};
+use crate::auth::proof::Proof;
 use crate::error::{Error, ErrorKind};
 use crate::publish::TopicRoute;
 use std::sync::atomic::Ordering;
@@ -11,11 +12,11 @@ use weir_core::machine::metadata::state::Topic;
 use weir_core::pattern::name::{encode, namespace};
 use weir_security::{Action, Resource, Session};
 
-/// A topic that receives a message.
+/// A topic that receives a message. Only [`Queues::route`] creates targets, so each one proves that
+/// a message to its topic was authorized.
 #[derive(Clone, Debug)]
 pub struct Target {
-    /// Its full name.
-    pub topic: String,
+    topic: String,
     /// Its id and its limits.
     pub route: TopicRoute,
     /// Whether a full backlog makes it refuse messages.
@@ -24,6 +25,18 @@ pub struct Target {
     pub delays: bool,
     /// Whether it misses a message that exceeds its limits, provided that another topic stores it.
     pub is_optional: bool,
+}
+
+impl Target {
+    /// Full name of the topic.
+    pub fn topic(&self) -> &str {
+        &self.topic
+    }
+
+    /// Returns a copy of the publisher's session that may publish to this topic.
+    pub fn session_for(&self, publisher: &Session) -> Session {
+        Proof::Publish { topic: self.topic.clone() }.attach_to(publisher)
+    }
 }
 
 /// The result of routing a message.
@@ -63,8 +76,7 @@ pub(super) fn selected_by(exchange: &str, pattern: &str) -> String {
 
 impl Queues {
     /// Authorizes a message and returns its topics. `exchange` is empty for the default one of
-    /// `namespace`, whose keys name topics. The topics are then published to with a session that
-    /// [is authorized](Session::is_authorized).
+    /// `namespace`, whose keys name topics.
     pub fn route(
         &self,
         session: &Session,

@@ -27,6 +27,7 @@ pub use dispatcher::{PullLease, Question, Settle, SettleRange, Settlement, Stand
 pub(crate) use positions::cursor;
 
 use crate::auth::access::{Caller, Needs};
+use crate::auth::proof::is_proven;
 use crate::engine::{Engine, Found, Recreated};
 use crate::error::{Error, ErrorKind};
 use crate::names::check_not_internal;
@@ -218,7 +219,9 @@ impl Subscriptions {
         let meta = self.engine.view.recent_metadata()?;
         let found = self.find(&meta, subscription)?;
         let name = found.name.clone();
-        if found.owner().is_some() && !caller.session.is_authorized {
+        if found.owner().is_some()
+            && !is_proven(&caller.session, Action::Consume, Resource::Subscription(&name))
+        {
             let text = format!("{name} is a temporary queue, which only its connection can use");
             return Err(Error::new(ErrorKind::Locked, text));
         }

@@ -14,12 +14,11 @@ use weir_engine::subscribe::selector::Selector;
 use weir_gateway::message::{EXPIRES_MS, instant_ms};
 use weir_gateway::{Gateway, Records};
 use weir_records::Record;
-use weir_security::Session;
 
 /// Longest wait for records, during which a listener may not read its connection.
 const FETCH_WITHIN: Duration = Duration::from_secs(30);
 
-/// See the module. It returns messages in the order of the log, whatever their priorities are.
+/// Reads a queue's messages without leasing them, in log order and regardless of their priorities.
 pub struct Browser {
     gateway: Gateway,
     getter: Getter,
@@ -109,7 +108,7 @@ impl Browser {
         let topic = self.gateway.broker().topic_name(topic_id).unwrap_or_default();
         let from = Position { topic, topic_id, partition, offset: self.next_offset };
         // each question to the leader checks the grant to consume
-        let session = Session { is_authorized: true, ..self.queue.session.clone() };
+        let session = self.gateway.broker().queues.authorize_browsing(&self.queue, &from.topic)?;
         let fetch = self.gateway.fetch(&session, &from, Duration::ZERO, &self.answers);
         let text = "the connection has no memory for browsing; receive its other messages first";
         let fetched = tokio::time::timeout(FETCH_WITHIN, fetch).await;

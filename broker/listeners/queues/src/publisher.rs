@@ -12,7 +12,7 @@ use weir_engine::metrics::Metrics;
 use weir_engine::model::Routed;
 use weir_engine::queues::{Route, Target};
 use weir_gateway::message::PRIORITY;
-use weir_gateway::{Gateway, Outgoing, Producer, Publish, from_receipt};
+use weir_gateway::{Gateway, Outgoing, Producer, ProducerOptions, Publish, from_receipt};
 use weir_records::{self as records, Record};
 use weir_security::Session;
 
@@ -22,6 +22,9 @@ const RESERVED_BYTES_MIN: usize = 16 << 10;
 /// The priority that JMS gives a message without one, and a bound for the size of its header.
 const JMS_PRIORITY: &str = "4";
 const JMS_PRIORITY_BYTES: usize = 32;
+/// As in RabbitMQ, a full queue refuses a message, while a quota or a deleted queue fails none.
+const PRODUCER_OPTIONS: ProducerOptions =
+    ProducerOptions { refuses_when_full: true, waits_for_quotas: true, ends_with_topic: true };
 
 /// Where a message goes.
 pub struct Destination {
@@ -62,7 +65,7 @@ impl Destination {
     /// The memory that it takes, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         let keys = self.keys.iter().map(|key| size_of::<String>() + key.len());
-        let targets = self.route.targets.iter().map(|to| size_of::<Target>() + to.topic.len());
+        let targets = self.route.targets.iter().map(|to| size_of::<Target>() + to.topic().len());
         size_of::<Self>() + self.exchange.len() + keys.chain(targets).sum::<usize>()
     }
 
@@ -101,7 +104,7 @@ impl Destination {
         }
 
         for (target, error) in &refusals {
-            metrics.missed_by(&target.topic, &error.message);
+            metrics.missed_by(target.topic(), &error.message);
         }
         self.only(|target| check_limits(target, record, bytes).is_ok())
     }
@@ -117,11 +120,9 @@ impl Destination {
 }
 
 /// Refuses a message with a batch of `bytes` as the leaders of a topic would.
-fn check_limits(
-    Target { topic, route, .. }: &Target,
-    record: &Record,
-    bytes: usize,
-) -> Result<(), Error> {
+fn check_limits(target: &Target, record: &Record, bytes: usize) -> Result<(), Error> {
+    let topic = target.topic();
+    let route = &target.route;
     route.check_keys(topic, std::slice::from_ref(record))?;
     if bytes > route.batch_bytes_max {
         let most = route.batch_bytes_max;
@@ -194,7 +195,7 @@ impl Copies {
 
         for (target, error) in missed {
             if is_stored {
-                gateway.broker().metrics().missed_by(&target.topic, &error.message);
+                gateway.broker().metrics().missed_by(target.topic(), &error.message);
             } else {
                 outcome = outcome.and(Err(error));
             }
@@ -217,8 +218,6 @@ struct Last {
 pub struct Publisher {
     gateway: Gateway,
     session: Session,
-    /// acts for the session once a message is authorized
-    authorized: Session,
     namespace: String,
     /// selects the partition of messages without a key
     seed: u32,
@@ -235,7 +234,6 @@ impl Publisher {
         Self {
             gateway: gateway.clone(),
             session: session.clone(),
-            authorized: Session { is_authorized: true, ..session.clone() },
             namespace: namespace.to_owned(),
             seed: fastrand::u32(..),
             last: None,
@@ -265,7 +263,7 @@ impl Publisher {
         let producers = route.targets.iter().map(|to| self.producer(to, self.partition(to, None)));
         let of_jms = |to: &&Target| {
             self.has_jms_priorities
-                && broker.queues.is_declared_as(&to.topic, weir_engine::model::Queue::is_of_jms)
+                && broker.queues.is_declared_as(to.topic(), weir_engine::model::Queue::is_of_jms)
         };
         let to = Arc::new(Destination {
             jms_topics: route.targets.iter().filter(of_jms).map(|to| to.route.id).collect(),
@@ -309,7 +307,7 @@ impl Publisher {
     }
 
     fn producer(&self, to: &Target, partition: u32) -> Arc<Producer> {
-        self.gateway.producer(&self.authorized, &to.topic, (to.route.id, partition))
+        self.gateway.producer(&self.session, to, partition, PRODUCER_OPTIONS)
     }
 
     /// Publishes a copy of a message to each topic. Waits for memory, and not for the outcome.
@@ -358,7 +356,7 @@ impl Publisher {
         weir_rpc::bounds::deliver_at(at_ms, records::now_ms())?;
         for target in &to.route.targets {
             let request = Publish {
-                topic: target.topic.clone(),
+                topic: target.topic().to_owned(),
                 topic_id: target.route.id,
                 partition: Some(self.partition(target, record.key.as_deref())),
                 messages: vec![Outgoing {
@@ -367,8 +365,9 @@ impl Publisher {
                 }],
                 ..Default::default()
             };
+            let session = target.session_for(&self.session);
             let publishing = unthrottled(|| async {
-                self.gateway.publish(&self.authorized, request.clone()).await?.remove(0)
+                self.gateway.publish(&session, request.clone()).await?.remove(0)
             });
             let stored = waiting_for(self.gateway.broker(), &to.route.targets, publishing).await;
             if let Err(error) = stored

@@ -9,14 +9,13 @@ use std::sync::Arc;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::{CallerKey, Reservation};
 use weir_engine::model::OffsetRange;
-use weir_engine::queues::Target;
+use weir_engine::queues::{PermittedCommit, Target};
 use weir_engine::subscribe::SubscriptionPartition;
 use weir_engine::transactions::{
     NativeCommit, PARTICIPANTS_MAX, STAGED_BYTES_MAX, StagedAck, StagedPublish,
 };
 use weir_gateway::{AckId, Ledger, Settlement};
 use weir_records::Record;
-use weir_security::Action;
 
 /// Number of the messages that are published at a time after a commit.
 const POSTPONED_IN_FLIGHT: usize = 64;
@@ -185,19 +184,19 @@ impl Transaction {
     }
 
     /// Fails if a grant was removed while the transaction was open.
-    async fn authorize(&self, by: &QueueClient, acks: &[StagedAck]) -> Result<(), Error> {
+    async fn authorize(
+        &self,
+        by: &QueueClient,
+        targets: &[Target],
+        acks: &[StagedAck],
+    ) -> Result<PermittedCommit, Error> {
         for (destination, _) in &self.messages {
             by.publisher.authorize_again(destination)?;
-        }
-        for ack in acks {
-            by.queues()
-                .find(&by.session, &by.ownership, Action::Consume, &ack.at.subscription)
-                .await?;
         }
         if !self.replies.is_empty() {
             by.broker().inboxes.authorize_reply(&by.session)?;
         }
-        Ok(())
+        by.queues().permit_commit(&by.session, &by.ownership, targets, acks).await
     }
 
     /// Returns the topic ids of the temporary queues if their copies are too much for a coordinator.
@@ -205,9 +204,9 @@ impl Transaction {
     /// copies for optional topics if one of them is full.
     async fn store(&self, by: &QueueClient) -> Result<BTreeSet<u64>, Error> {
         let acks = self.acks();
-        self.authorize(by, &acks).await?;
-
         let targets = self.targets();
+        let permitted = self.authorize(by, &targets, &acks).await?;
+
         let mut postponed = BTreeSet::new();
         if self.bytes + self.temporary_bytes > STAGED_BYTES_MAX
             || targets.len() + acks.len() > PARTICIPANTS_MAX
@@ -221,7 +220,7 @@ impl Transaction {
             let commit =
                 NativeCommit { publishes, acks: acks.clone(), waits: true, ..Default::default() };
             let committing =
-                by.transaction_ids.commit(by.broker(), &by.session, &by.namespace, commit);
+                by.transaction_ids.commit(by.broker(), permitted.clone(), &by.namespace, commit);
             waiting_for(by.broker(), &targets, committing).await
         };
         match commit(&postponed).await {
@@ -276,7 +275,7 @@ impl Transaction {
                 for record in records {
                     let partition = Some(by.publisher.partition(target, record.key.as_deref()));
                     let empty = || StagedPublish {
-                        topic: target.topic.clone(),
+                        topic: target.topic().to_owned(),
                         topic_id,
                         partition,
                         records: Vec::new(),

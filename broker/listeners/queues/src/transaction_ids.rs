@@ -5,16 +5,16 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use tokio::time::Instant;
 use weir_engine::error::{Class, Error, ErrorKind};
-use weir_engine::transactions::{NativeCommit, TransactionName};
+use weir_engine::queues::{GeneratedId, PermittedCommit};
+use weir_engine::transactions::NativeCommit;
 use weir_engine::{Broker, retry_until};
 use weir_gateway::PATIENCE;
-use weir_security::Session;
 
 /// Limit of the unused transactional ids of one namespace.
 const IDLE_IDS_MAX: usize = 256;
 
 struct Id {
-    name: TransactionName,
+    generated: GeneratedId,
     /// The epoch and the sequence number of its next transaction; `None` if it needs a new epoch.
     next: Option<(u64, u64)>,
 }
@@ -36,7 +36,7 @@ impl TransactionIds {
     pub(crate) async fn commit(
         &self,
         broker: &Broker,
-        session: &Session,
+        permitted: PermittedCommit,
         namespace: &str,
         mut commit: NativeCommit,
     ) -> Result<(), Error> {
@@ -45,28 +45,27 @@ impl TransactionIds {
             return Ok(());
         }
 
-        let session = &Session { is_authorized: true, ..session.clone() };
         let deadline = Instant::now() + PATIENCE;
         let unused = self.0.lock().get_mut(namespace).and_then(Vec::pop);
-        let mut id = unused.unwrap_or_else(|| {
-            let name = format!("{namespace}/amqp-{}", TransactionName::random_id());
-            Id { name: TransactionName::new(name), next: None }
-        });
+        let mut id =
+            unused.unwrap_or_else(|| Id { generated: GeneratedId::new(namespace), next: None });
+        let session = &permitted.into_session(&id.generated);
+        let name = id.generated.name();
+
         let mut may_be_stored = false;
         let outcome = loop {
             let attempt = async {
                 let (epoch, sequence) = match id.next {
                     Some(next) => next,
                     None => {
-                        let init = || unthrottled(|| broker.transactions.init(session, &id.name));
+                        let init = || unthrottled(|| broker.transactions.init(session, name));
                         let epoch = retry_until(deadline, Error::is_transient, init).await?;
                         *id.next.insert((epoch, 1))
                     }
                 };
 
                 let numbered = || NativeCommit { epoch, sequence, ..commit.clone() };
-                let send =
-                    || unthrottled(|| broker.transactions.commit(session, &id.name, numbered()));
+                let send = || unthrottled(|| broker.transactions.commit(session, name, numbered()));
                 let is_retriable = |error: &Error| {
                     may_be_stored |= error.is_transient();
                     error.is_transient()
@@ -88,6 +87,7 @@ impl TransactionIds {
                 outcome => break outcome,
             }
         };
+
         id.next =
             id.next.filter(|_| outcome.is_ok()).map(|(epoch, sequence)| (epoch, sequence + 1));
         let mut all = self.0.lock();

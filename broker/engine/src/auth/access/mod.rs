@@ -8,6 +8,7 @@ pub use denials::{Denial, Object};
 pub(crate) use visible::Visible;
 
 use crate::auth::audit::{Event, Kind, Outcome};
+use crate::auth::proof::is_proven;
 use crate::error::{Error, ErrorKind};
 use crate::metrics::Metrics;
 use crate::runtime::view::BrokerView;
@@ -363,7 +364,7 @@ impl Access {
         action: Action,
         on: Resource<'_>,
     ) -> Result<(), Error> {
-        if session.is_authorized && !is_change(action) {
+        if is_proven(session, action, on) {
             return Ok(());
         }
         self.enforce(&session.principal, Some(session), action, on, is_change(action))
@@ -432,7 +433,7 @@ impl Access {
         action: Action,
         on: Resource<'_>,
     ) -> Result<(), Error> {
-        if session.is_authorized && !is_change(action) {
+        if is_proven(session, action, on) {
             return Ok(());
         }
         let change = is_change(action).then_some(&*session.origin);

@@ -3,6 +3,7 @@
 mod dead_letters;
 mod deletion;
 mod priorities;
+mod proofs;
 
 use super::{Conditions, FoundQueue, Ownership, QueueSpec};
 use crate::Broker;

@@ -1,0 +1,64 @@
+//! Turns the core's replies into the outcomes that callers wait for.
+
+use super::core_loop::CoreLoop;
+use super::requests::{Applied, Committed, PendingRequest};
+use crate::error::{Error, ErrorKind};
+use weir_core::effects::{Refusal, Reply};
+use weir_core::ids::RaftGroupId;
+use weir_core::machine::metadata::command::Answer;
+
+impl CoreLoop {
+    /// Answers a request. The caller may have stopped waiting.
+    pub(super) fn respond(&self, waiting: PendingRequest, reply: Reply) {
+        match waiting {
+            PendingRequest::Append(group, to, permit) => {
+                drop(permit); // before the answer, after which the publisher sends more
+                to.send(match reply {
+                    Reply::Published { base_offset, append_time_ms } => {
+                        Ok(Committed { base_offset, append_time_ms })
+                    }
+                    other => Err(self.refusal(Some(group), other)),
+                });
+            }
+            PendingRequest::Control(group, to) => drop(to.send(match reply {
+                Reply::Done => Ok(()),
+                other => Err(self.refusal(Some(group), other)),
+            })),
+            PendingRequest::Coordinate(group, to) => drop(to.send(match reply {
+                Reply::Group(outcome) => Ok(*outcome),
+                other => Err(self.refusal(Some(group), other)),
+            })),
+            PendingRequest::Transact(group, to) => drop(to.send(match reply {
+                Reply::Transaction(outcome) => Ok(*outcome),
+                other => Err(self.refusal(Some(group), other)),
+            })),
+            PendingRequest::Command(to) => drop(to.send(match reply {
+                Reply::Metadata(Ok(answer)) => {
+                    let number = match answer {
+                        Answer::Done => 0,
+                        Answer::Broker(id)
+                        | Answer::Producers(id)
+                        | Answer::Restore(id)
+                        | Answer::Closing(id) => id,
+                    };
+                    Ok(Applied { number, version: self.view.metadata().version })
+                }
+                Reply::Metadata(Err(error)) => Err(error.into()),
+                other => Err(self.refusal(None, other)),
+            })),
+        }
+    }
+
+    /// Error for a reply other than the expected one. It names the leader of `group`.
+    fn refusal(&self, group: Option<RaftGroupId>, reply: Reply) -> Error {
+        match (reply, group) {
+            (Reply::Refused(Refusal::NotLeader | Refusal::UnknownGroup), Some(group)) => {
+                self.view.not_leader(group)
+            }
+            (Reply::Refused(refusal), _) => refusal.into(),
+            (other, _) => {
+                Error::new(ErrorKind::UnexpectedReply, format!("unexpected reply {other:?}"))
+            }
+        }
+    }
+}

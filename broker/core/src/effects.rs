@@ -299,6 +299,68 @@ pub enum Alarm {
     CommittedLogLost { group: RaftGroupId, leader: BrokerId, follower: BrokerId, committed: u64 },
 }
 
+/// A change at a replica of this broker, for the broker's log. No decision depends on it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReplicaEvent {
+    /// The replica became leader. `previous` is the broker of the last leader that it knew.
+    Elected { term: u64, previous: Option<BrokerId>, cause: ElectionCause },
+    /// The replica's leadership of `term` ended.
+    SteppedDown { term: u64, cause: StepDownCause },
+    /// The replica leads, and has applied a new membership.
+    MembersChanged { voters: Vec<BrokerId>, learners: Vec<BrokerId> },
+    /// A new leader replaced the replica's uncommitted entries from this offset on.
+    Truncated { offset: u64 },
+    /// The leader's checkpoint replaced the replica's log, which continues at this offset.
+    CheckpointInstalled { offset: u64 },
+}
+
+/// Why a replica started the election that it won.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ElectionCause {
+    /// The connection from the leader's broker broke.
+    ConnectionLost,
+    /// The leader sent no heartbeat within the election timeout.
+    LeaderSilent,
+    /// The leader transferred its leadership.
+    Transfer,
+    /// The replica has known no other leader since it was opened, or since it last led.
+    NoLeader,
+}
+
+/// Why a replica no longer leads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StepDownCause {
+    /// It transferred leadership to the replica on this broker.
+    Transfer(Option<BrokerId>, TransferCause),
+    /// No majority answered within the election timeout.
+    QuorumLost,
+    /// Another replica has begun a newer term.
+    NewerTerm,
+    /// It is no longer a voter.
+    Removed,
+}
+
+/// Why a leader transfers its leadership.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TransferCause {
+    /// The caller of the core asked for it.
+    Requested,
+    /// The preferred leader has caught up.
+    PreferredLeader,
+    /// The leader's replica is moved or replaced.
+    Reassigned,
+    /// The broker is stopping.
+    Stopping,
+    /// The broker's disk is nearly full.
+    DiskFull,
+    /// The broker's disk is much slower than the others.
+    DiskSlow,
+    /// The broker's clock differs from the others.
+    ClockSkew,
+    /// The broker's store is damaged.
+    StoreDamaged,
+}
+
 /// Everything that the node requests.
 #[derive(Default)]
 pub struct Effects {
@@ -350,8 +412,10 @@ pub struct Effects {
     pub start_without_data: Option<Incarnation>,
     /// New limits of what may be published to a group, bytes per second; `None` for no limit.
     pub paces: Vec<(RaftGroupId, Option<u64>)>,
-    /// What transactions have done, for the metrics.
+    /// What transactions have done, for the metrics and the log.
     pub transactions: Vec<TransactionEvent>,
+    /// What has happened to replicas, for the log.
+    pub events: Vec<(RaftGroupId, ReplicaEvent)>,
 }
 
 /// Damaged data or a failed read, and its consequence for the replica.

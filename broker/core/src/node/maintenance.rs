@@ -1,7 +1,9 @@
 //! Work that a node does on its own as time passes. [`Node::run_maintenance`] lists it with its
 //! intervals; it concerns the replicas that lead their groups, and what all brokers must know.
 
-use crate::effects::{DamagedReplica, LeaderAnnouncement, PeerMessage, Pulse, Refusal, Reply};
+use crate::effects::{
+    DamagedReplica, LeaderAnnouncement, PeerMessage, Pulse, Refusal, Reply, TransferCause,
+};
 use crate::entry::{Control, Cut};
 use crate::features::LEVEL_SAFEGUARDS;
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, SubscriptionId, Ticket, TopicId};
@@ -200,7 +202,7 @@ impl Node {
         let replicas = self.meta.assignment(id).map_or(&[][..], |assignment| &assignment.replicas);
         let replica = replicas.iter().find(|replica| replica.broker == to.0);
         if let Some((group, replica)) = self.groups.get_mut(&id).zip(replica) {
-            group.transfer(replica.id);
+            group.transfer(replica.id, TransferCause::Requested);
         }
     }
 
@@ -256,6 +258,7 @@ impl Node {
         let avoided = assignment.replicas.iter().filter(|r| self.is_avoided(BrokerId(r.broker)));
         let avoided: Vec<u64> = avoided.map(|r| r.id).collect();
         let holds_back = self.holds_back();
+        let cause = self.resignation_cause();
         let may_delete = self.may_delete_replicas(id, &assignment);
         let Some(group) = self.groups.get_mut(&id) else { return };
         let lacks_space = self.disk.is_low() && group.profile().needs_space;
@@ -270,8 +273,9 @@ impl Node {
             let full =
                 assignment.replicas.iter().filter(|r| self.disk.is_low_at(BrokerId(r.broker)));
             // A leader that holds back still accepts publishes, and a full one does not.
-            resign(group, &Vec::from_iter(avoided.iter().copied().chain(leaving.clone())))
-                || lacks_space && resign(group, &Vec::from_iter(full.map(|r| r.id).chain(leaving)))
+            resign(group, &Vec::from_iter(avoided.iter().copied().chain(leaving.clone())), cause)
+                || lacks_space
+                    && resign(group, &Vec::from_iter(full.map(|r| r.id).chain(leaving)), cause)
         };
         // An earlier leader may have added members that the metadata here lacks yet.
         let is_known = |id: &u64| *id <= self.meta.last_id;
@@ -564,7 +568,7 @@ fn step_membership(group: &mut Replica, assignment: &Assignment, may_delete: boo
         Step::Settled => return true,
         Step::Wait => {}
         Step::Change(change) => group.change_membership(&change),
-        Step::Transfer(to) => group.transfer(to),
+        Step::Transfer(to) => group.transfer(to, TransferCause::Reassigned),
     }
     false
 }
@@ -590,15 +594,15 @@ fn balance(
         && group.caught_up(preferred)
     {
         group.leader_since_ms = 0;
-        group.transfer(preferred);
+        group.transfer(preferred, TransferCause::PreferredLeader);
     }
 }
 
 /// Transfers leadership to the replica that has most of the log, except to those in `avoided`.
 /// Returns false if no replica can lead.
-fn resign(group: &mut Replica, avoided: &[u64]) -> bool {
+fn resign(group: &mut Replica, avoided: &[u64], cause: TransferCause) -> bool {
     let other = |id: &u64| *id != group.replica().0 && !avoided.contains(id);
     let best = group.conf().voters.iter().copied().filter(other);
     let to = best.filter(|id| group.caught_up(*id)).min_by_key(|id| group.lag(*id));
-    to.inspect(|to| group.transfer(*to)).is_some()
+    to.inspect(|to| group.transfer(*to, cause)).is_some()
 }

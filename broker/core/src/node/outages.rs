@@ -1,10 +1,28 @@
 //! Observes which brokers are silent, or have a full disk or a damaged store.
 
+use crate::effects::TransferCause;
 use crate::ids::BrokerId;
 use crate::machine::metadata::outages::{Outage, Outages};
 use crate::node::Node;
 
 impl Node {
+    /// The cause to report if this broker gives up a leadership now.
+    pub(super) fn resignation_cause(&self) -> TransferCause {
+        if self.resigning {
+            TransferCause::Stopping
+        } else if self.has_damaged_store(self.broker) {
+            TransferCause::StoreDamaged
+        } else if self.syncs.is_slow() {
+            TransferCause::DiskSlow
+        } else if self.clocks.is_skewed() {
+            TransferCause::ClockSkew
+        } else if self.disk.is_low() {
+            TransferCause::DiskFull
+        } else {
+            TransferCause::Reassigned
+        }
+    }
+
     pub(super) fn observe_outages(&mut self) {
         self.known_since.retain(|id, _| self.meta.broker(*id).is_some());
 

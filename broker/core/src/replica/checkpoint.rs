@@ -2,7 +2,7 @@
 //! and of a log without readers also after `checkpoint_entries`. It restarts from the newest. If it
 //! lacks entries that the leader has removed, it receives the leader's oldest checkpoint.
 
-use crate::effects::Effects;
+use crate::effects::{Effects, ReplicaEvent};
 use crate::replica::Replica;
 use crate::replica::applied::AppliedState;
 use crate::storage::{Checkpoint, StoreError, WriteOp};
@@ -31,6 +31,8 @@ impl Replica {
         self.raft.skip_bcast_commit(!self.profile().broadcasts_commits);
         self.installed = Some(checkpoint.index);
         out.advanced.push((self.id, checkpoint.next_offset));
+        let event = ReplicaEvent::CheckpointInstalled { offset: checkpoint.next_offset };
+        out.events.push((self.id, event));
         if let Some(state) = self.machine().metadata() {
             out.metadata = Some(state.clone());
         }

@@ -2,6 +2,7 @@
 //! numbers of the thread; here they follow from the node's seed, so that a schedule can be
 //! repeated.
 
+use crate::effects::ElectionCause;
 use crate::hash::mix;
 use crate::ids::BrokerId;
 use crate::replica::Replica;
@@ -105,6 +106,7 @@ impl Replica {
             self.raft.raft.election_elapsed =
                 self.raft.raft.election_elapsed.max(self.limits.election_ticks);
             self.election.is_fast = true;
+            self.history.election = Some(ElectionCause::ConnectionLost);
         }
     }
 

@@ -1,10 +1,10 @@
 //! Leadership of one replica, whatever its state machine. A leader accepts proposals, assigns their
 //! append times, and answers each request once its entry is applied.
 
-use crate::effects::{Effects, Fetch, LeaderAnnouncement, Refusal, Reply};
+use crate::effects::{Effects, Fetch, LeaderAnnouncement, Refusal, Reply, TransferCause};
 use crate::entry::{Control, EntryContext, EntryKind};
 use crate::features::Unsupported;
-use crate::ids::Ticket;
+use crate::ids::{ReplicaId, Ticket};
 use crate::machine::channel::{ChannelMessage, Content};
 use crate::machine::metadata::command::Command;
 use crate::replica::Replica;
@@ -48,11 +48,12 @@ impl Replica {
     }
 
     /// Transfers leadership to replica `to`.
-    pub fn transfer(&mut self, to: u64) {
+    pub fn transfer(&mut self, to: u64, cause: TransferCause) {
         if self.is_leader() && self.raft.raft.lead_transferee.is_none() {
             self.wake(0);
             self.close_deliveries();
             self.raft.transfer_leader(to);
+            self.history.transfer = Some((ReplicaId(to), cause));
         }
     }
 
@@ -65,9 +66,12 @@ impl Replica {
         let leads = self.is_leader();
         if self.leader() != self.known_leader {
             self.known_leader = self.leader();
+            self.remember_leader();
             out.leaders.push(self.id);
         }
-        if self.lead.as_ref().is_some_and(|l| !leads || l.term != term) {
+        if let Some(ended) = self.lead.as_ref().map(|l| l.term).filter(|led| !leads || *led != term)
+        {
+            self.report_step_down(ended, out);
             self.fail_waiters(out);
             self.lead = None;
             self.log().forget_fetches();
@@ -76,6 +80,7 @@ impl Replica {
         if leads && self.lead.is_none() {
             self.lead = Some(self.build_leader_state(term)?);
             self.leader_since_ms = 0;
+            self.report_election(out);
             // Brokers without a replica of the group direct clients to the announced leader.
             out.announce.push(LeaderAnnouncement {
                 group: self.id,

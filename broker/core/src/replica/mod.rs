@@ -8,6 +8,7 @@
 //! | `participant.rs` | the steps of transactions at the leader of a partition |
 //! | `deliveries.rs` | what the leader of a queue has delivered |
 //! | `election.rs` | election timeouts |
+//! | `events.rs` | changes of leadership and membership, for the broker's log |
 //! | `applied.rs`, `checkpoint.rs` | the applied state and its checkpoints |
 //! | `log.rs`, `tail.rs` | the log, and its recent entries in memory |
 //! | `retention.rs`, `compaction.rs` | removal of old entries, and of superseded records |
@@ -25,6 +26,7 @@ mod coordinator;
 pub mod decisions;
 pub mod deliveries;
 mod election;
+mod events;
 mod leader;
 mod leader_state;
 pub mod log;
@@ -38,7 +40,7 @@ pub(crate) mod succession;
 pub mod tail;
 pub(crate) mod timers;
 
-use crate::effects::{Effects, Envelope, Reply};
+use crate::effects::{Effects, ElectionCause, Envelope, ReplicaEvent, Reply};
 use crate::entry::disk_bytes;
 use crate::features::{UnknownRecord, Unsupported};
 use crate::ids::{BrokerId, RaftGroupId, ReplicaId};
@@ -50,7 +52,7 @@ use crate::machine::{Machine, MachineProfile};
 use crate::replica::applied::AppliedState;
 use crate::replica::leader_state::{LeaderState, Waiters};
 use crate::replica::log::GroupLog;
-use crate::replica::timers::{AgeMarks, Election, Sleep, UnansweredCheckpoints};
+use crate::replica::timers::{AgeMarks, Election, LeaderHistory, Sleep, UnansweredCheckpoints};
 use crate::storage::{HardState, Store, StoreError, StoredGroup, WriteOp};
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType};
 use raft::{Config, RawNode, StateRole};
@@ -125,6 +127,7 @@ pub struct Replica {
     /// The leader that was last reported to the node.
     known_leader: Option<ReplicaId>,
     election: Election,
+    history: LeaderHistory,
 
     /// Index of the newest cut that was carried out.
     cut_seen: u64,
@@ -206,6 +209,7 @@ impl Replica {
             leader_since_ms: 0,
             known_leader: None,
             election: Election::default(),
+            history: LeaderHistory::default(),
             cut_seen: 0,
             deleted_bytes: 0,
             retention_bytes: 0,
@@ -347,6 +351,7 @@ impl Replica {
     /// Advances time by one tick. `salt` determines this replica's election timeout. With
     /// `holds_back` it postpones elections in favour of the other replicas.
     pub fn tick(&mut self, salt: u64, holds_back: bool) {
+        self.forget_outdated_causes();
         self.count_idle(); // before Raft's tick, which may produce heartbeats
         let counts = self.counts_tick();
         if counts && holds_back {
@@ -397,9 +402,13 @@ impl Replica {
     /// Handles a message of another replica. A message whose term is far above this replica's is
     /// ignored. An error means that this replica has lost entries that it once acknowledged.
     pub fn step(&mut self, message: Message, salt: u64) -> Result<(), StoreError> {
-        let is_early = message.msg_type == MessageType::MsgTimeoutNow && !self.may_campaign();
+        let is_transfer = message.msg_type == MessageType::MsgTimeoutNow;
+        let is_early = is_transfer && !self.may_campaign();
         if is_early || message.term > self.term() + self.limits.term_jump_max {
             return Ok(());
+        }
+        if is_transfer && message.term >= self.term() {
+            self.history.election = Some(ElectionCause::Transfer);
         }
         let last = self.last_index();
         if message.get_msg_type() == MessageType::MsgHeartbeat
@@ -476,6 +485,9 @@ impl Replica {
             }
             if !entries.is_empty() {
                 let replace_from = self.raft.mut_store().append(&entries);
+                if let Some((_, offset)) = replace_from {
+                    out.events.push((self.id, ReplicaEvent::Truncated { offset }));
+                }
                 ops.push(WriteOp::Append { group: self.id, entries, replace_from });
             }
             let messages = ready.take_persisted_messages();
@@ -533,7 +545,7 @@ impl Replica {
         for entry in committed {
             let applied = match entry.get_entry_type() {
                 EntryType::EntryNormal => self.apply_normal(&entry, out),
-                _ => self.apply_membership(&entry),
+                _ => self.apply_membership(&entry).map(|()| self.report_members(out)),
             };
             applied.map_err(|reason| self.unsupported(entry.index, reason))?;
             self.applied.log_totals.add(&entry);

@@ -1,7 +1,7 @@
 //! What a replica counts as time passes. None of it is stored.
 
-use crate::effects::Asleep;
-use crate::ids::BrokerId;
+use crate::effects::{Asleep, ElectionCause, TransferCause};
+use crate::ids::{BrokerId, ReplicaId};
 use std::collections::BTreeMap;
 
 /// Ticks after which an unanswered checkpoint is sent again: either it or its answer was lost with
@@ -26,6 +26,17 @@ pub(super) struct Election {
     pub(super) skipped_ticks: u32,
     /// The log must reach this term before the replica may lead; 0 once it has.
     pub(super) kept_term: u64,
+}
+
+/// What explains the next change of leader. Only `events.rs` reads it.
+#[derive(Default)]
+pub(super) struct LeaderHistory {
+    /// Broker of the last known leader, unless that leader was this replica.
+    pub(super) previous: Option<BrokerId>,
+    /// Why this replica does not wait for the election timeout.
+    pub(super) election: Option<ElectionCause>,
+    /// The transfer that this leader has begun.
+    pub(super) transfer: Option<(ReplicaId, TransferCause)>,
 }
 
 /// Quiescence of one replica.

@@ -269,10 +269,16 @@ impl Metrics {
         self.stored(topic, records, bytes);
     }
 
-    /// Counts what a coordinator or a partition has done for a transaction.
-    pub(crate) fn count_transaction(&self, event: TransactionEvent, meta: &Metadata) {
-        match event {
+    /// Counts what a coordinator or a partition has done for a transaction, and logs an expiry.
+    pub(crate) fn count_transaction(&self, event: &TransactionEvent, meta: &Metadata) {
+        match *event {
             TransactionEvent::Decided(phase, ms) => self.transactions.count_decision(phase, ms),
+            TransactionEvent::Expired(ref name) => {
+                if let Some(left_out) = self.log_limiter.admit("expired transaction", "") {
+                    let text = "aborted a transaction that its producer did not finish";
+                    tracing::warn!(transaction = &**name, left_out, "{text}");
+                }
+            }
             TransactionEvent::Checked => self.transactions.checks.inc(),
             TransactionEvent::Retried => self.transactions.retries.inc(),
             TransactionEvent::Appended { partition, records, bytes } => {

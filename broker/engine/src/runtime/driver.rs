@@ -9,6 +9,8 @@
 
 mod core_loop;
 mod disk;
+mod event_log;
+mod event_text;
 mod handle;
 mod mailbox;
 mod replies;

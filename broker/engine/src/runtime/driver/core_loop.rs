@@ -1,5 +1,7 @@
 //! Passes events to the core, and executes its effects.
 
+use super::event_log::{EventLog, log_lost_contact};
+use super::event_text::EventText;
 use super::requests::{AckTo, Append, Event, PendingRequest};
 use crate::metrics::Metrics;
 use crate::runtime::exit::{fail_stop, too_old};
@@ -37,6 +39,7 @@ pub(super) struct CoreLoop {
     pub(super) peers: Box<dyn PeerSender>,
     pub(super) disk: Disk,
     pub(super) waiting: HashMap<Ticket, PendingRequest>,
+    pub(super) event_log: EventLog,
     pub(super) last_ticket: u64,
     pub(super) stop: Option<oneshot::Sender<()>>,
 }
@@ -44,6 +47,7 @@ pub(super) struct CoreLoop {
 impl CoreLoop {
     /// Writes checkpoints, then ends the disk threads.
     pub(super) fn end(mut self, disk_thread: JoinHandle<()>) {
+        self.event_log.flush();
         self.node.checkpoint_all();
         if let Some(round) = self.node.take_effects().round {
             let _ = self.disk.rounds.send(round);
@@ -59,7 +63,10 @@ impl CoreLoop {
         let node = &mut self.node;
         match event {
             Event::Peer(from, messages) => messages.into_iter().for_each(|m| node.peer(from, m)),
-            Event::LostContact(with) => node.lost_contact(with),
+            Event::LostContact(with) => {
+                log_lost_contact(EventText::of(node), with, &self.metrics.log_limiter);
+                node.lost_contact(with);
+            }
             Event::Append(Append { group, data, header, to, permit }) => {
                 self.waiting.insert(ticket, PendingRequest::Append(group, to, permit));
                 node.publish(ticket, group, data, &header);
@@ -153,7 +160,15 @@ impl CoreLoop {
             self.metrics.damaged(&damage);
         }
         for event in &effects.transactions {
-            self.metrics.count_transaction(*event, self.node.metadata());
+            self.metrics.count_transaction(event, self.node.metadata());
+        }
+        for (group, event) in &effects.events {
+            self.event_log.record(
+                EventText::of(&self.node),
+                *group,
+                event,
+                self.view.now().mono_ms,
+            );
         }
         for alarm in effects.alarms.drain(..) {
             self.metrics.alarm(&alarm);
@@ -163,10 +178,12 @@ impl CoreLoop {
             self.view.set_startup(effects.startup, effects.rolled_back.take());
         }
         if let Some(outages) = effects.outages.take() {
+            self.event_log.set_outages(EventText::of(&self.node), &outages);
             self.view.set_outages(outages);
         }
         for (group, limit) in effects.paces.drain(..) {
-            tracing::info!(%group, bytes_per_second = limit, "changed the publish rate limit");
+            let partition = EventText::of(&self.node).group(group);
+            tracing::info!(partition, bytes_per_second = limit, "changed the publish rate limit");
             self.view.set_pace(group, limit, self.view.now().mono_ms);
         }
         for group in effects.opened.drain(..) {
@@ -183,7 +200,7 @@ impl CoreLoop {
                 .group(group)
                 .filter(|_| leader.is_some_and(|(_, b)| b == self.view.broker));
             let serving = own.filter(|g| g.serves()).map(Replica::term);
-            tracing::debug!(%group, ?leader, ?serving, "leader");
+            tracing::debug!(%group, ?leader, ?serving, "the known leader changed");
             if serving.is_some() && !self.view.serves(group) {
                 self.metrics.leader_changes.inc();
             }

@@ -118,6 +118,7 @@ impl CoreLoop {
         self.view.incarnation.store(incarnation, Ordering::Release);
         // a round that was written inline has effects of its own
         while self.execute_effects() {}
+        self.event_log.flush_if_due(now.mono_ms);
         self.view.stalled_ms.store(self.node.stalled_for_ms(), Ordering::Relaxed);
         self.view.clock_correction_ms.store(self.node.clock_correction_ms(), Ordering::Relaxed);
         self.busy_seconds.inc_by(begun.elapsed().as_secs_f64());

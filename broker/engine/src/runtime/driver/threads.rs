@@ -2,6 +2,7 @@
 
 use super::core_loop::{CoreLoop, Disk, PeerSender, Read, SHARD};
 use super::disk::{run_disk, run_reader};
+use super::event_log::EventLog;
 use super::mailbox::{Driver, Inbox};
 use crate::metrics::Metrics;
 use crate::runtime::exit::{EndOnPanic, fail_stop};
@@ -68,6 +69,7 @@ pub(super) fn install(
         peers,
         disk,
         waiting,
+        event_log: EventLog::default(),
         last_ticket: 0,
         stop: None,
     };

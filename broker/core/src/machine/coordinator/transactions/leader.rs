@@ -161,6 +161,10 @@ impl TransactionLeader {
     /// Records the decision that the phase of `head` states, with further steps.
     fn decide(&mut self, name: &str, head: Head, stage: Vec<Step>) {
         self.count(head.phase(), &head);
+        if head.phase() == TransactionPhase::Expired {
+            self.out.events.push(TransactionEvent::Expired(name.into()));
+        }
+
         let head = Head { author: None, ..head };
         let decision = Some(head.phase() == TransactionPhase::Committed);
         let update = TransactionUpdate { head: Some(head), stage, decision, ..Default::default() };

@@ -351,11 +351,13 @@ pub struct TransactionCounts {
     pub held_offsets: u64,
 }
 
-/// Something that metrics count.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Something that metrics count, or that the log reports.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TransactionEvent {
     /// A coordinator has decided, after this many ms.
     Decided(super::records::TransactionPhase, u64),
+    /// The transaction with this name was aborted without a request of its producer.
+    Expired(Box<str>),
     /// A check was answered without a decision.
     Checked,
     /// Steps were sent again.

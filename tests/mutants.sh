@@ -368,7 +368,7 @@ mutate "memory: a single large message never yields" scenarios/memory:: $sizes '
 queues=broker/listeners/queues/src
 mutate "confirm: a refused message is confirmed" gateway/a_burst_to_a_full_queue $queues/publisher.rs 'outcome = Err(error);' 'outcome = Ok(());'
 mutate "confirm: a message that only optional topics refuse is confirmed" gateway/what_a_reader_has_bound $queues/publisher.rs 'outcome = outcome.and(Err(error));' ''
-mutate "confirm: a connection that has lost a message closes in good order" gateway/has_lost_a_message $queues/conversation.rs '(End::Asked | End::Lost, Err(why))' '(End::Lost, Err(why))'
+mutate "confirm: a connection that has lost a message closes in good order" gateway/has_lost_a_message $queues/conversation.rs '(End::Asked | End::Lost | End::Silent, Err(why))' '(End::Lost | End::Silent, Err(why))'
 mutate "settlement: a cumulative one takes later deliveries" queues/unsettled:: $queues/unsettled.rs 'self.take_range(..tag)' 'self.take_range(..)'
 mutate "commit: it lacks its acknowledgements" gateway/gets_rejections_and_transactions $queues/transaction.rs 'acks.push(ack);' 'drop(ack);'
 

@@ -201,6 +201,10 @@ impl Debug for LastLogin {
 }
 
 impl LastLogin {
+    pub(crate) fn principal_name(&self) -> Option<Arc<str>> {
+        self.0.lock().as_ref().map(|last| last.login.session.principal.name.clone())
+    }
+
     /// Returns the session of these bytes, and the generation of the rules that accepted them.
     pub(crate) fn find(&self, presented: &[u8]) -> Option<(Arc<Login>, u64)> {
         let last = self.0.lock();

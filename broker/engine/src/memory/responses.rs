@@ -9,6 +9,7 @@
 use super::pool::{Account, CONNECTION_SHARE, Pool, Reservation};
 use crate::auth::login::LastLogin;
 use crate::runtime::calls::Calls;
+use crate::runtime::disconnect::DisconnectCause;
 use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -33,6 +34,8 @@ pub struct Connection {
     pub origin: Arc<Origin>,
     /// Open calls.
     pub calls: Calls,
+    /// Why it ends, for the log.
+    pub disconnect: DisconnectCause,
     pub(crate) last_login: LastLogin,
     /// Its places in the quotas of connections, by the id of the quota.
     pub(crate) counted: Mutex<HashMap<u64, Arc<()>>>,
@@ -59,6 +62,7 @@ impl Connection {
         Self {
             origin,
             calls: self.calls.clone(),
+            disconnect: DisconnectCause::default(),
             last_login: LastLogin::default(),
             counted: Mutex::default(),
             outcomes: within(&self.outcomes),
@@ -66,6 +70,20 @@ impl Connection {
             metadata: self.metadata.clone(),
             status: self.status.clone(),
         }
+    }
+
+    /// The principal that last authenticated on it.
+    pub fn principal_name(&self) -> Option<Arc<str>> {
+        self.last_login.principal_name()
+    }
+
+    /// Returns the span for log lines about it. Only the code that logs enters the span, so that
+    /// messages do not pay for it. Its level keeps it in the lines of every filter.
+    pub fn span(&self) -> tracing::Span {
+        let Origin { protocol, listener, peer, .. } = &*self.origin;
+        let address = peer.map(tracing::field::display);
+        let principal = self.principal_name().map(tracing::field::display);
+        tracing::error_span!("connection", %protocol, %listener, address, principal)
     }
 
     /// Ends its sessions, and with them its streams, because the broker stops.

@@ -6,18 +6,31 @@ use std::time::{Duration, Instant};
 
 /// Interval in which an event is logged once for each subject.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// Limit of subjects that are remembered.
+/// Default limit of subjects that are remembered.
 const SUBJECTS_MAX: usize = 4_096;
 
 /// Limits the log lines of events that may occur with every message. Metrics count each event; the
 /// log contains one line per minute and subject, with the number of omitted ones.
-#[derive(Default)]
-pub struct LogLimiter(Mutex<HashMap<Subject, (Instant, u64)>>);
+pub struct LogLimiter {
+    logged: Mutex<HashMap<Subject, (Instant, u64)>>,
+    subjects_max: usize,
+}
 
 /// Event and subject.
 type Subject = (&'static str, String);
 
+impl Default for LogLimiter {
+    fn default() -> Self {
+        Self::new(SUBJECTS_MAX)
+    }
+}
+
 impl LogLimiter {
+    /// Admits lines about at most this many subjects per minute.
+    pub fn new(subjects_max: usize) -> Self {
+        Self { logged: Mutex::default(), subjects_max }
+    }
+
     /// Returns how many events were omitted since the last log line, or `None` if this one must be
     /// omitted.
     pub fn admit(&self, what: &'static str, subject: &str) -> Option<u64> {
@@ -25,7 +38,7 @@ impl LogLimiter {
     }
 
     fn at(&self, what: &'static str, subject: &str, now: Instant) -> Option<u64> {
-        let mut logged = self.0.lock();
+        let mut logged = self.logged.lock();
         let is_recent = |at: Instant| now.saturating_duration_since(at) < INTERVAL;
         let key = (what, subject.to_owned());
         match logged.get_mut(&key) {
@@ -39,10 +52,10 @@ impl LogLimiter {
             }
             None => {}
         }
-        if logged.len() >= SUBJECTS_MAX {
+        if logged.len() >= self.subjects_max {
             logged.retain(|_, (at, _)| is_recent(*at));
         }
-        if logged.len() >= SUBJECTS_MAX {
+        if logged.len() >= self.subjects_max {
             return None; // too many subjects in one interval to be useful
         }
         logged.insert(key, (now, 0));
@@ -79,8 +92,8 @@ mod tests {
         let logged = (0..2 * SUBJECTS_MAX)
             .filter(|n| limiter.at("a", &n.to_string(), begun).is_some())
             .count();
-        assert_eq!((logged, limiter.0.lock().len()), (SUBJECTS_MAX, SUBJECTS_MAX));
+        assert_eq!((logged, limiter.logged.lock().len()), (SUBJECTS_MAX, SUBJECTS_MAX));
         assert_eq!(limiter.at("a", "new", begun + INTERVAL), Some(0));
-        assert_eq!(limiter.0.lock().len(), 1);
+        assert_eq!(limiter.logged.lock().len(), 1);
     }
 }

@@ -36,7 +36,12 @@ struct Connection {
 pub(crate) async fn serve(server: &Shared, Accepted { mut stream, connection, stop }: Accepted) {
     let mut header = [0; 8];
     let first = stop.run_until_cancelled(timeout(OPEN_WITHIN, stream.read_exact(&mut header)));
-    let Some(Ok(Ok(_))) = first.await else { return };
+    match first.await {
+        Some(Ok(Ok(_))) => {}
+        Some(Err(_)) => return connection.disconnect.notice("the client sent no protocol header"),
+        Some(Ok(Err(_))) | None => return,
+    }
+
     // with SASL or without it
     if let [b'A', b'M', b'Q', b'P', 0 | 3, 1, 0, 0] = header {
         let passed =
@@ -103,7 +108,7 @@ impl Conversation for Frames<'_> {
 
 async fn say_goodbye(end: End, mut input: Input, output: &Output) {
     match end {
-        End::Lost => {}
+        End::Lost | End::Silent => {}
         End::Asked => {
             output.send(0, ConnectionCloseOk {});
             // the client closes first; amqp091-go would report an earlier end as an error

@@ -118,7 +118,7 @@ impl ConnectionError for Exception {
     }
 
     fn log_line(&self) -> String {
-        format!("closing an AMQP connection: {}", self.reply_text())
+        self.reply_text()
     }
 
     fn of_lost_queue(error: Error) -> Self {

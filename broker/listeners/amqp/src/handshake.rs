@@ -60,6 +60,7 @@ pub(crate) async fn open(
     let broker = server.gateway.broker();
     if header != PROTOCOL_HEADER {
         broker.metrics().rejected.with_label_values(&["AMQP_FRAME"]).inc();
+        connection.disconnect.fault("invalid protocol header; check the client's port and TLS");
         output.push(None, |out| out.extend(PROTOCOL_HEADER));
         return Err(End::Lost);
     }

@@ -76,7 +76,7 @@ impl Conversation for Frames<'_> {
             End::Refused(why) if self.is_logged_in => {
                 send(self.output, &write::Close { error: Some(why) })
             }
-            End::Refused(_) | End::Lost => {}
+            End::Refused(_) | End::Lost | End::Silent => {}
         }
         tokio::join!(self.output.finish(), self.input.discard());
     }

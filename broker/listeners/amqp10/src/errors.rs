@@ -56,7 +56,7 @@ impl ConnectionError for Fault {
     }
 
     fn log_line(&self) -> String {
-        format!("closing an AMQP 1.0 connection: {}: {}", self.condition, self.text)
+        format!("{}: {}", self.condition, self.text)
     }
 
     fn of_lost_queue(error: Error) -> Self {

@@ -94,8 +94,9 @@ impl Listener for GrpcServer {
             };
             let routes = self.routes.clone();
             let without_session = CallsWithoutSession::default();
+            let for_calls = connection.clone();
             let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
-                request.extensions_mut().insert(connection.clone());
+                request.extensions_mut().insert(for_calls.clone());
                 if methods::needs(request.uri().path()) == Some(Needs::Nothing) {
                     request.extensions_mut().insert(without_session.clone());
                 }
@@ -118,9 +119,13 @@ impl Listener for GrpcServer {
                 .keep_alive_timeout(self.deadlines.answer_within)
                 .serve_connection(TokioIo::new(stream), service);
             let mut serving = pin!(serving);
-            if stop.run_until_cancelled(serving.as_mut()).await.is_none() {
-                serving.as_mut().graceful_shutdown();
-                let _ = serving.await;
+            match stop.run_until_cancelled(serving.as_mut()).await {
+                Some(Ok(())) => {}
+                Some(Err(error)) => connection.disconnect.protocol_error(&error),
+                None => {
+                    serving.as_mut().graceful_shutdown();
+                    let _ = serving.await;
+                }
             }
         })
     }

@@ -41,6 +41,8 @@ const ABANDONED_WITHIN: Duration = Duration::from_secs(5);
 /// Time for a client to read the last answers, which a reset could overtake.
 const LINGER: Duration = Duration::from_millis(200);
 
+const LOGIN_LATE: &str = "the client has not authenticated in time";
+
 const PROTOCOL: Protocol = Protocol { name: "kafka", success: "NONE" };
 
 type Input = BufReader<ReadHalf<Guarded>>;
@@ -49,6 +51,8 @@ type Input = BufReader<ReadHalf<Guarded>>;
 enum End {
     /// The client has left, the broker stops, or the cause is recorded elsewhere.
     Closed,
+    /// The client has no valid session.
+    NoSession(&'static str),
     Refused(&'static str),
 }
 
@@ -82,7 +86,7 @@ pub(crate) async fn serve(broker: &Broker, shared: &Shared, accepted: Accepted) 
     let (responses, queue) = mpsc::unbounded_channel();
     let requests = Requests {
         input: &mut input,
-        cx: RequestContext::new(broker.clone(), accepted.connection, accepted.stop),
+        cx: RequestContext::new(broker.clone(), accepted.connection.clone(), accepted.stop),
         shared,
         state: State::default(),
         access: Access::default(),
@@ -99,6 +103,10 @@ pub(crate) async fn serve(broker: &Broker, shared: &Shared, accepted: Accepted) 
         written = responses::write_all(broker, &mut output, queue) => written,
         never = reading => never,
     };
+
+    if written.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::TimedOut) {
+        accepted.connection.disconnect.fault("the client reads its responses too slowly");
+    }
     if written.is_ok() {
         let linger = async {
             output.shutdown().await?;
@@ -116,12 +124,12 @@ impl Requests<'_> {
                 break end;
             }
         };
-        if let End::Refused(why) = end {
+
+        if let End::Refused(_) = end {
             self.cx.count_refusal("KAFKA_FRAME");
-            if let Some(left_out) = self.cx.broker.metrics().log_limiter.admit("kafka", why) {
-                let address = self.cx.connection.origin.peer.map(tracing::field::display);
-                tracing::warn!(address, left_out, "closing a Kafka connection: {why}");
-            }
+        }
+        if let End::Refused(why) | End::NoSession(why) = end {
+            self.cx.connection.disconnect.fault(why);
         }
     }
 
@@ -143,7 +151,7 @@ impl Requests<'_> {
             let (length, head) = self.head().await?;
             self.handle(length, head, None).await
         } else {
-            let late = End::Refused("the client has not authenticated in time");
+            let late = End::Refused(LOGIN_LATE);
             let (length, head) = timeout_at(deadline, self.head()).await.unwrap_or(Err(late))?;
             self.handle(length, head, Some(deadline)).await
         }
@@ -164,7 +172,11 @@ impl Requests<'_> {
     }
 
     async fn require_session(&mut self) -> Result<(), End> {
-        if self.access.require_session(&mut self.cx).await { Ok(()) } else { Err(End::Closed) }
+        if self.access.require_session(&mut self.cx).await {
+            Ok(())
+        } else {
+            Err(End::NoSession("the client has not completed SASL authentication"))
+        }
     }
 
     /// Reads the rest of a frame, handles it, and queues its answer.
@@ -202,7 +214,9 @@ impl Requests<'_> {
             frame.map(|frame| (turn, memory, frame))
         };
         let (_turn, mut memory, frame) = match deadline.filter(|_| !needs_session) {
-            Some(deadline) => timeout_at(deadline, receiving).await.unwrap_or(Err(End::Closed))?,
+            Some(deadline) => {
+                timeout_at(deadline, receiving).await.unwrap_or(Err(End::NoSession(LOGIN_LATE)))?
+            }
             None => receiving.await?,
         };
         let _call = needs_session.then(|| self.cx.connection.calls.begin());
@@ -278,7 +292,7 @@ impl Requests<'_> {
         };
         tokio::select! {
             biased;
-            () = revoked, if needs_session => Err(End::Closed),
+            () = revoked, if needs_session => Err(End::NoSession("session expired or revoked")),
             reply = apis::handle(HandlerInput { cx, shared, state, access }, key, frame, memory) => {
                 Ok(reply?)
             }

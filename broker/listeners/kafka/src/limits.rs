@@ -21,6 +21,7 @@ impl<T> From<Result<T, Close>> for Reply<T> {
 /// Counts a refusal that closes the connection.
 pub(crate) fn close(cx: &RequestContext, reason: &str) -> Close {
     cx.count_refusal(reason);
+    cx.connection.disconnect.fault("a request names too many topics, partitions or other items");
     Close
 }
 

@@ -86,7 +86,10 @@ pub(crate) async fn produce(
         let mut partitions = response.responses.iter().flat_map(|t| &t.partition_responses);
         match acks {
             // Only the end of its connection makes such a client refresh its metadata.
-            0 if partitions.any(|partition| partition.error_code != Code::NONE) => Reply::Close,
+            0 if partitions.any(|partition| partition.error_code != Code::NONE) => {
+                cx.connection.disconnect.fault("a Produce request with acks=0 failed");
+                Reply::Close
+            }
             0 => Reply::Nothing,
             _ => Reply::Now(ProduceResponse { throttle_time_ms, ..response }),
         }
@@ -104,6 +107,7 @@ fn first_fenced<'a>(sent: &'a [Sent], outcomes: &[Result<Stored, Error>]) -> Opt
 
 fn overdue(cx: &RequestContext) -> Reply<ProduceResponse> {
     cx.count_refusal(ErrorKind::Throttled.reason());
+    cx.connection.disconnect.fault("a Produce request waited too long to be admitted");
     Reply::Close
 }
 

@@ -59,7 +59,7 @@ impl Access {
         }
         let begun = Box::pin(self.begin(cx, &[], Credential::None)).await;
         self.has_changed = false; // no handler has run before
-        begun.map_err(|error| cx.count_refusal(error.kind.reason())).is_ok()
+        begun.map_err(|error| record_refusal(cx, &error)).is_ok()
     }
 
     /// Completes when the session expires or is revoked. A broker that stops also ends it, but
@@ -133,6 +133,12 @@ impl Access {
     }
 }
 
+/// Counts a failed login, which ends the connection.
+fn record_refusal(cx: &RequestContext, error: &Error) {
+    cx.count_refusal(error.kind.reason());
+    cx.connection.disconnect.error(error);
+}
+
 /// Reads a message of RFC 7628. The token alone names the principal.
 fn bearer(message: &[u8]) -> Option<Credential<'_>> {
     let mut pairs = str::from_utf8(message).ok()?.strip_prefix("n,")?.split('\x01').skip(1);
@@ -177,6 +183,11 @@ pub(crate) fn handshake(
         }
     };
     cx.count_refusal(ErrorKind::UnsupportedMechanism.reason());
+    cx.connection.disconnect.fault(if is_legal {
+        "the listener does not offer the client's SASL mechanism"
+    } else {
+        "unexpected SaslHandshake"
+    });
     Reply::Last(SaslHandshakeResponse { error_code, mechanisms })
 }
 
@@ -192,10 +203,11 @@ pub(crate) async fn authenticate(
         Reply::Last(SaslAuthenticateResponse { error_code, error_message, ..Default::default() })
     };
     let Some(step) = access.step.take() else {
+        cx.connection.disconnect.fault("SaslAuthenticate came before SaslHandshake");
         return refuse(Code::ILLEGAL_SASL_STATE, "no mechanism is chosen; send SaslHandshake");
     };
     let exchanged = access.exchange(cx, step, &request.auth_bytes).await;
-    match exchanged.inspect_err(|error| cx.count_refusal(error.kind.reason())) {
+    match exchanged.inspect_err(|error| record_refusal(cx, error)) {
         Ok(message) => Reply::Now(SaslAuthenticateResponse {
             auth_bytes: message.into(),
             session_lifetime_ms: access.lifetime_ms(cx),

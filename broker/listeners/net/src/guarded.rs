@@ -21,6 +21,9 @@ use tokio::time::{Instant, Sleep};
 use weir_engine::memory::budget::Connection;
 use weir_tls::dial::Stream;
 
+/// The first bytes of HTTP/2.
+const HTTP2_PREFACE: &[u8] = b"PRI ";
+
 /// How long the connections of a protocol stay open.
 #[derive(Clone, Copy, Debug)]
 pub enum Lifetime {
@@ -59,6 +62,9 @@ pub struct Guarded {
     stream: Box<dyn Stream>,
     stage: Stage,
     counts_writes: bool,
+    is_http2: bool,
+    /// Time of the last received bytes, also if writes extend the deadline.
+    received_at: Instant,
     idle_max: Option<Duration>,
     deadline: Pin<Box<Sleep>>,
     connection: Arc<Connection>,
@@ -87,7 +93,17 @@ impl Guarded {
         let counts_writes = matches!(lifetime, Lifetime::Answering { .. } | Lifetime::Quiet { .. });
         let idle_max =
             if let Lifetime::Quiet { idle_max } = lifetime { Some(idle_max) } else { None };
-        Self { stream, stage, counts_writes, idle_max, deadline, connection, limits }
+        Self {
+            stream,
+            stage,
+            counts_writes,
+            is_http2: false,
+            received_at: start,
+            idle_max,
+            deadline,
+            connection,
+            limits,
+        }
     }
 
     /// Passes on the result of a read or write; fails if it is pending and the deadline has passed.
@@ -102,10 +118,7 @@ impl Guarded {
         if self.connection.is_stalled(self.limits.deadlines.unread) {
             self.limits.metrics.rejected.with_label_values(&["READS_NOTHING"]).inc();
             let text = "the client reads its answers too slowly, and others need their memory";
-            if let Some(left_out) = self.limits.metrics.log_limiter.admit("unread", "") {
-                let address = self.connection.origin.peer.map(tracing::field::display);
-                tracing::warn!(address, left_out, "closing a connection: {text}");
-            }
+            self.connection.disconnect.fault(text);
             return Err(Error::new(ErrorKind::TimedOut, text));
         }
         while self.deadline.as_mut().poll(cx).is_ready() {
@@ -117,11 +130,32 @@ impl Guarded {
             match until.filter(|until| *until > Instant::now()) {
                 Some(until) => self.deadline.as_mut().reset(until),
                 None => {
+                    self.record_timeout();
                     return Err(Error::new(ErrorKind::TimedOut, "connection deadline exceeded"));
                 }
             }
         }
         Ok(())
+    }
+
+    fn record_timeout(&self) {
+        let disconnect = &self.connection.disconnect;
+        match self.stage {
+            Stage::Brief => {}
+            Stage::Beginning { .. } => disconnect.notice("the client sent no request in time"),
+            Stage::Begun { .. } if self.idle_max.is_some() => disconnect.notice("idle timeout"),
+            Stage::Begun { .. } => disconnect.fault("the client stopped responding"),
+        }
+    }
+
+    /// Records an error of the socket or of TLS, unless it only means that the client has left.
+    #[cold]
+    fn failed(&self, error: Error) -> Error {
+        use ErrorKind::{BrokenPipe, ConnectionReset, NotConnected, UnexpectedEof};
+        if !matches!(error.kind(), BrokenPipe | ConnectionReset | NotConnected | UnexpectedEof) {
+            self.connection.disconnect.fault_of_kind("network", format!("network error: {error}"));
+        }
+        error
     }
 
     /// Returns the next deadline of a connection that was active at `read_at`. A quiet one has no
@@ -143,11 +177,18 @@ impl Guarded {
     }
 
     /// Records received bytes.
-    fn on_read(&mut self, bytes: usize) {
+    fn on_read(&mut self, received: &[u8]) {
+        let bytes = received.len();
         if bytes == 0 {
             return;
         }
+
         let now = Instant::now();
+        self.received_at = now;
+        if matches!(self.stage, Stage::Beginning { .. }) {
+            self.is_http2 |= received.starts_with(HTTP2_PREFACE);
+        }
+
         match &mut self.stage {
             Stage::Brief => {}
             Stage::Beginning { missing } if *missing > bytes => *missing -= bytes,
@@ -161,6 +202,17 @@ impl Guarded {
     }
 }
 
+impl Drop for Guarded {
+    /// hyper reports an unanswered ping as an orderly end, so only the silence before reveals it.
+    fn drop(&mut self) {
+        let deadlines = &self.limits.deadlines;
+        let answer_expected = deadlines.ping_after + deadlines.answer_within / 2;
+        if self.is_http2 && self.received_at.elapsed() > answer_expected {
+            self.connection.disconnect.fault("the client did not answer a ping");
+        }
+    }
+}
+
 impl AsyncRead for Guarded {
     fn poll_read(
         mut self: Pin<&mut Self>,
@@ -168,8 +220,9 @@ impl AsyncRead for Guarded {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<Result<()>> {
         let before = buffer.filled().len();
-        let polled = Pin::new(&mut self.stream).poll_read(cx, buffer)?;
-        self.on_read(buffer.filled().len() - before);
+        let polled =
+            Pin::new(&mut self.stream).poll_read(cx, buffer).map_err(|e| self.failed(e))?;
+        self.on_read(&buffer.filled()[before..]);
         self.unless_late(polled, cx)
     }
 }
@@ -180,7 +233,8 @@ impl AsyncWrite for Guarded {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<Result<usize>> {
-        let polled = Pin::new(&mut self.stream).poll_write(cx, bytes)?;
+        let polled =
+            Pin::new(&mut self.stream).poll_write(cx, bytes).map_err(|e| self.failed(e))?;
         self.on_write(polled, cx)
     }
     fn poll_write_vectored(
@@ -188,14 +242,16 @@ impl AsyncWrite for Guarded {
         cx: &mut Context<'_>,
         bytes: &[std::io::IoSlice<'_>],
     ) -> Poll<Result<usize>> {
-        let polled = Pin::new(&mut self.stream).poll_write_vectored(cx, bytes)?;
+        let polled = Pin::new(&mut self.stream)
+            .poll_write_vectored(cx, bytes)
+            .map_err(|e| self.failed(e))?;
         self.on_write(polled, cx)
     }
     fn is_write_vectored(&self) -> bool {
         self.stream.is_write_vectored()
     }
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<()>> {
-        let polled = Pin::new(&mut self.stream).poll_flush(cx)?;
+        let polled = Pin::new(&mut self.stream).poll_flush(cx).map_err(|e| self.failed(e))?;
         self.unless_late(polled, cx)
     }
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<()>> {
@@ -259,5 +315,28 @@ mod tests {
         assert!(tokio::time::timeout(idle_max * 2, quiet.read_u8()).await.is_err());
         drop(call);
         assert_eq!(quiet.read_u8().await.unwrap_err().kind(), ErrorKind::TimedOut);
+        assert_eq!(quiet.connection.disconnect.take().unwrap().text, "idle timeout");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_long_silence_in_http2_counts_as_an_unanswered_ping() {
+        use tokio::io::AsyncWriteExt as _;
+        for (first, seconds, is_fault) in
+            [(b"PRI ", 30, true), (b"PRI ", 11, false), (b"GET ", 30, false)]
+        {
+            let limits = Limits::new(10, Deadlines::default(), Arc::default());
+            let (mut client, server) = tokio::io::duplex(64);
+            let life = Lifetime::Answering { beginning_bytes: 4 };
+            let connection = Arc::<Connection>::default();
+            let mut guarded =
+                Guarded::new(Box::new(server), Instant::now(), life, connection.clone(), limits);
+
+            client.write_all(first).await.unwrap();
+            guarded.read_u32().await.unwrap();
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            drop(guarded);
+
+            assert_eq!(connection.disconnect.take().is_some(), is_fault);
+        }
     }
 }

@@ -3,6 +3,7 @@
 
 #![warn(missing_docs)]
 
+mod disconnect_log;
 mod guarded;
 mod guest;
 mod handshakes;

@@ -3,6 +3,7 @@
 //! for the longest time. So idle and unfinished connections keep out neither clients nor probes. If
 //! all others have calls, the new connection is closed.
 
+use crate::disconnect_log::DisconnectLog;
 use crate::handshakes::OpenHandshakes;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
@@ -130,12 +131,21 @@ struct Closing {
     closed: Notify,
 }
 
+/// Why a new connection is closed at once.
+#[derive(Debug)]
+pub(crate) enum NotAdmitted {
+    Draining,
+    /// With a description of the limit.
+    Limit(&'static str),
+}
+
 /// Limits and open connections of a port, or of several that share their file descriptors.
 pub struct Limits {
     max: usize,
     pub(crate) deadlines: Deadlines,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) handshakes: OpenHandshakes,
+    pub(crate) disconnects: DisconnectLog,
     places: Mutex<Places>,
     turns: Semaphore,
 }
@@ -148,6 +158,7 @@ impl Limits {
             deadlines,
             metrics,
             handshakes: OpenHandshakes::default(),
+            disconnects: DisconnectLog::default(),
             places: Mutex::default(),
             turns: Semaphore::new(TURNS),
         })
@@ -201,24 +212,28 @@ impl Limits {
         self: &Arc<Self>,
         address: Option<IpAddr>,
         AddressLimits { connections_per_second: rate, share_percent }: AddressLimits,
-    ) -> Option<ConnectionPermit> {
+    ) -> Result<ConnectionPermit, NotAdmitted> {
         if address.is_some_and(|from| self.places.lock().exceeds_rate(from, rate, Instant::now())) {
             self.metrics.rejected.with_label_values(&["CONNECTION_RATE"]).inc();
-            return None;
+            return Err(NotAdmitted::Limit("this address opens too many connections per second"));
         }
         let share = (self.max.saturating_mul(share_percent as usize) / 100).max(1);
         loop {
             let closing = {
                 let mut places = self.places.lock();
                 if places.is_draining {
-                    return None;
+                    return Err(NotAdmitted::Draining);
                 }
                 let at_share = address.filter(|address| places.count(*address) >= share);
                 if places.open.len() < self.max && at_share.is_none() {
-                    return Some(self.take_place(&mut places, address));
+                    return Ok(self.take_place(&mut places, address));
                 }
                 self.metrics.rejected.with_label_values(&["CONNECTIONS"]).inc();
-                places.longest_idle(at_share)?
+                let limit = match at_share {
+                    Some(_) => "this address has reached its share of the connection limit",
+                    None => "the broker has reached its connection limit",
+                };
+                places.longest_idle(at_share).ok_or(NotAdmitted::Limit(limit))?
             };
             closing.requested.cancel();
             let _ = tokio::time::timeout(CLOSING_MAX, closing.closed.notified()).await;
@@ -313,7 +328,7 @@ mod tests {
             let share_percent = 200 / self.limits.max as u32;
             let each = AddressLimits { share_percent, ..Default::default() };
             let admitted = self.limits.admit(Some([127, 0, 0, from].into()), each).await;
-            let Some(permit) = admitted else { return false };
+            let Ok(permit) = admitted else { return false };
             let calls = permit.calls.clone();
             self.open.push((calls, tokio::spawn(async move { permit.displaced().await })));
             true
@@ -365,7 +380,7 @@ mod tests {
         let mut by_second = [0; 10];
         clients.join_all().await.into_iter().for_each(|second| by_second[second] += 1);
         assert_eq!(by_second, [200; 10]);
-        assert!(limits.admit(None, AddressLimits::default()).await.is_none());
+        assert!(limits.admit(None, AddressLimits::default()).await.is_err());
     }
 
     #[test]

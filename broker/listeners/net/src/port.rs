@@ -3,7 +3,7 @@
 
 use crate::guarded::{Guarded, Lifetime};
 use crate::handshakes::Handshake;
-use crate::limits::{ConnectionPermit, Limits};
+use crate::limits::{ConnectionPermit, Limits, NotAdmitted};
 use crate::socket::{self, Incoming, Socket};
 use crate::transport::{Callers, Proof, Transport};
 use futures::future::BoxFuture;
@@ -22,7 +22,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use weir_engine::auth::audit::{Event, Kind, Outcome};
 use weir_engine::memory::budget::Connection;
-use weir_security::Origin;
+use weir_security::{Channel, Origin};
 use weir_tls::ReadAhead;
 use weir_tls::dial::Stream;
 
@@ -89,18 +89,17 @@ pub fn serve(socket: Socket, port: Port, listener: Arc<dyn Listener>) -> BoxFutu
                 accepted = socket::next(|| socket.accept(), metrics) => accepted,
             };
             let per_address = port.transport.borrow().per_address;
-            let Some(permit) = port.limits.admit(address, per_address).await else { continue };
-            let port = port.clone();
-            let listener = listener.clone();
-            tokio::spawn(async move {
-                let overdue = permit.drained().then(|()| tokio::time::sleep(DRAINED_WITHIN));
-                tokio::select! {
-                    biased;
-                    () = when_woken(permit.displaced()) => {}
-                    () = when_woken(overdue) => {}
-                    _ = port.connection(incoming, &permit, &*listener) => {}
+            match port.limits.admit(address, per_address).await {
+                Ok(permit) => {
+                    tokio::spawn(port.clone().serve_admitted(incoming, permit, listener.clone()));
                 }
-            });
+                Err(NotAdmitted::Draining) => {}
+                Err(NotAdmitted::Limit(limit)) => {
+                    let connection = port.unestablished(address, &*listener);
+                    connection.disconnect.fault(limit);
+                    port.limits.disconnects.closed(&connection);
+                }
+            }
         }
     })
 }
@@ -111,12 +110,51 @@ async fn when_woken(future: impl Future<Output = ()>) {
 }
 
 impl Port {
-    /// Returns `None` if the connection was refused.
-    async fn connection(
+    /// Serves a connection, and logs why it ended.
+    async fn serve_admitted(
         mut self,
+        incoming: Incoming,
+        permit: ConnectionPermit,
+        listener: Arc<dyn Listener>,
+    ) {
+        let mut established = None;
+        let overdue = permit.drained().then(|()| tokio::time::sleep(DRAINED_WITHIN));
+        let is_displaced = tokio::select! {
+            biased;
+            () = when_woken(permit.displaced()) => true,
+            () = when_woken(overdue) => false,
+            _ = self.connection(incoming, &permit, &*listener, &mut established) => false,
+        };
+
+        let connection = match established {
+            Some(connection) => connection,
+            None if is_displaced => Arc::new(self.unestablished(permit.address, &*listener)),
+            None => return, // a probe, or a failed handshake that the audit log reports
+        };
+        if is_displaced {
+            connection.disconnect.fault("it was idle when the connection limit was reached");
+        }
+        self.limits.disconnects.closed(&connection);
+    }
+
+    /// Describes a connection that ended before its handshake, for the log.
+    fn unestablished(&self, peer: Option<IpAddr>, listener: &dyn Listener) -> Connection {
+        let protocol = listener.protocol();
+        Connection::of(Origin {
+            protocol,
+            listener: self.name.clone(),
+            peer,
+            channel: Channel::Plain,
+        })
+    }
+
+    /// Sets `established` after the handshake. Returns `None` if the connection was refused.
+    async fn connection(
+        &mut self,
         incoming: Incoming,
         permit: &ConnectionPermit,
         listener: &dyn Listener,
+        established: &mut Option<Arc<Connection>>,
     ) -> Option<()> {
         if let (Incoming::Tcp(stream), Lifetime::Quiet { idle_max }) =
             (&incoming, listener.lifetime())
@@ -157,6 +195,7 @@ impl Port {
         let mut connection = Connection::of(origin);
         connection.calls = permit.calls.clone();
         let connection = Arc::new(connection);
+        *established = Some(connection.clone());
         let stop = CancellationToken::new();
         let accepted = &self.limits.metrics.listeners.accepted;
         accepted.with_label_values(&[&self.name, protocol]).inc();
@@ -171,8 +210,9 @@ impl Port {
         let serving = listener.connection(accepted);
         let ending = async {
             let grace = tokio::select! {
-                grace = self.excludes(&proof, peer) => grace,
+                grace = self.excludes(&proof, &connection) => grace,
                 () = permit.drained() => {
+                    connection.disconnect.notice("the broker is stopping");
                     connection.end_sessions();
                     DRAINED_WITHIN
                 }
@@ -243,12 +283,16 @@ impl Port {
     }
 
     /// Waits until the port no longer admits a connection. Returns the time left for its calls.
-    async fn excludes(&mut self, proof: &Proof, peer: Option<IpAddr>) -> Duration {
+    async fn excludes(&mut self, proof: &Proof, connection: &Connection) -> Duration {
+        let peer = connection.origin.peer;
         while self.transport.changed().await.is_ok() {
             if !self.limits.in_turns(async { self.still_admits(proof, peer) }).await {
+                connection.disconnect.fault("the listener's new TLS settings do not admit it");
                 return DISTRUSTED_WITHIN;
             }
         }
+
+        connection.disconnect.notice("the listener was closed");
         self.limits.deadlines.drain
     }
 

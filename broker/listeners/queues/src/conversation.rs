@@ -25,7 +25,7 @@ pub trait ConnectionError: From<Error> + Clone + Send + Sync {
     /// The label under which it is counted.
     fn reason(&self) -> &'static str;
 
-    /// Its line in the log.
+    /// Its description in the log.
     fn log_line(&self) -> String;
 
     /// Converts the error that reports the loss of a temporary queue.
@@ -45,6 +45,8 @@ pub enum End<E> {
     Asked,
     /// The client cannot be told anything.
     Lost,
+    /// As `Lost`, because the client has missed its heartbeats.
+    Silent,
     /// The broker closes it.
     Refused(E),
 }
@@ -60,6 +62,7 @@ impl<E: From<Error>> From<Unread> for End<E> {
         let slow = "a message arrives too slowly, and others need its memory";
         match why {
             Unread::Lost => Self::Lost,
+            Unread::Silent => Self::Silent,
             Unread::Slow => Error::new(ErrorKind::Overloaded, slow).into(),
         }
     }
@@ -71,6 +74,9 @@ pub trait Conversation: Send {
     type Error: ConnectionError;
     /// The state of the connection after its handshake.
     type Session: Send;
+
+    /// Whether the protocol has a frame with which a client closes its connection.
+    const HAS_CLOSE_FRAME: bool = true;
 
     /// Performs the handshake.
     fn open(&mut self) -> impl Future<Output = Result<Self::Session, End<Self::Error>>> + Send;
@@ -109,17 +115,21 @@ pub async fn serve<C: Conversation>(
     let end = match opened {
         Some(Ok(Ok(session))) => {
             let _call = connection.calls.begin();
-            Box::pin(run(&mut conversation, session, output, stop)).await
+            Box::pin(run(&mut conversation, session, output, connection, stop)).await
         }
         Some(Ok(Err(end))) => end,
-        Some(Err(_)) => C::timed_out(),
+        Some(Err(_)) => {
+            connection.disconnect.notice("the client did not complete its handshake in time");
+            C::timed_out()
+        }
         None => End::Lost,
     };
 
     if let End::Refused(why) = &end
         && !why.is_stop()
     {
-        record_refusal(broker, connection, why.reason(), why.log_line());
+        broker.metrics().rejected.with_label_values(&[why.reason()]).inc();
+        connection.disconnect.fault_of_kind(why.reason(), why.log_line());
     }
     let _ = timeout(LINGER, conversation.finish(end)).await;
 }
@@ -129,6 +139,7 @@ async fn run<C: Conversation>(
     conversation: &mut C,
     mut session: C::Session,
     output: &Output<C::Error>,
+    connection: &Connection,
     stop: &CancellationToken,
 ) -> End<C::Error> {
     let logged_out = C::client(&session).logged_out();
@@ -142,6 +153,18 @@ async fn run<C: Conversation>(
         Err(end) = conversation.read(&mut session) => end,
     };
 
+    let disconnect = &connection.disconnect;
+    match &end {
+        End::Silent => disconnect.fault("the client missed its heartbeats"),
+        End::Lost if output.is_stalled() => {
+            disconnect.fault("the client does not read its responses")
+        }
+        End::Lost if C::HAS_CLOSE_FRAME => {
+            disconnect.notice("the client left without a close frame")
+        }
+        _ => {}
+    }
+
     let how = match &end {
         End::Asked => Leaving::Asked,
         End::Refused(why) if why.is_stop() => Leaving::Stopping,
@@ -151,17 +174,17 @@ async fn run<C: Conversation>(
 
     // A publish that has failed meanwhile must not look like an orderly end.
     match (end, output.check()) {
-        (End::Asked | End::Lost, Err(why)) => End::Refused(why),
+        (End::Asked | End::Lost | End::Silent, Err(why)) => End::Refused(why),
         (End::Refused(stop), Err(why)) if stop.is_stop() => End::Refused(why),
         (end, _) => end,
     }
 }
 
-/// Counts a refusal under `reason`, and logs it unless there are many.
+/// Counts a refusal that leaves the connection open, and logs it unless there are many.
 pub fn record_refusal(broker: &Broker, on: &Connection, reason: &'static str, what: impl Display) {
     broker.metrics().rejected.with_label_values(&[reason]).inc();
     if let Some(left_out) = broker.metrics().log_limiter.admit(on.origin.protocol, reason) {
-        let address = on.origin.peer.map(tracing::field::display);
-        tracing::warn!(address, left_out, "{}", what.to_string().escape_debug());
+        let _span = on.span().entered();
+        tracing::warn!(left_out, "{}", what.to_string().escape_debug());
     }
 }

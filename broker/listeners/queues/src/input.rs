@@ -18,8 +18,10 @@ const LARGE_BYTES: usize = FRAME_MAX as usize + 8;
 /// The reason why nothing more is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unread {
-    /// The client has closed the connection, or is silent for too long.
+    /// The client has closed the connection.
     Lost,
+    /// The client has missed its heartbeats.
+    Silent,
     /// A message arrives too slowly, and others need its memory.
     Slow,
 }
@@ -108,7 +110,7 @@ impl<R: AsyncRead + Unpin> Input<R> {
                 read = self.from.read_buf(&mut limited) => {
                     return if matches!(read, Ok(1..)) { Ok(()) } else { Err(Unread::Lost) };
                 }
-                () = &mut silence => return Err(Unread::Lost),
+                () = &mut silence => return Err(Unread::Silent),
                 () = self.pool.overdue(patience), if holds_memory || self.large.is_some() => {}
             }
             if holds_memory || self.bytes.len() >= SMALL_BYTES {

@@ -35,6 +35,7 @@ enum Stage {
 struct State {
     buffer: Buffer,
     stage: Stage,
+    is_stalled: bool,
     heartbeat: Option<(Duration, &'static [u8])>,
 }
 
@@ -102,7 +103,16 @@ impl<F: Clone> Output<F> {
     /// in time. Deliveries do not count, because a client may read on only once it has written.
     pub async fn room_for_answers(&self) -> bool {
         let room = self.until(|state| state.buffer.unheld_bytes < UNHELD_BYTES_MAX);
-        timeout(READ_WITHIN, room).await.is_ok()
+        let has_room = timeout(READ_WITHIN, room).await.is_ok();
+        if !has_room {
+            self.state.lock().is_stalled = true;
+        }
+        has_room
+    }
+
+    /// Returns true after [`Self::room_for_answers`] has failed.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.state.lock().is_stalled
     }
 
     /// Returns true once nothing reaches the client.

@@ -49,7 +49,7 @@ impl ConnectionError for Refusal {
     }
 
     fn log_line(&self) -> String {
-        format!("closing a STOMP connection: {}: {}", self.summary, self.detail)
+        format!("{}: {}", self.summary, self.detail)
     }
 }
 

@@ -89,6 +89,8 @@ impl Conversation for Frames<'_> {
     type Error = Fault;
     type Session = (QueueClient, Role);
 
+    const HAS_CLOSE_FRAME: bool = false;
+
     async fn open(&mut self) -> Result<Self::Session, End> {
         let opened = self.server.open(&mut self.peer, self.connection).await;
         // libzmq does not connect again after an ERROR

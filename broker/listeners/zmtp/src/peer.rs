@@ -35,7 +35,7 @@ impl ConnectionError for Fault {
     }
 
     fn log_line(&self) -> String {
-        format!("closing a ZMTP connection: {self}")
+        self.to_string()
     }
 }
 

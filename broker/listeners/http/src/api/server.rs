@@ -166,8 +166,12 @@ impl Listener for ApiServer {
     fn connection(&self, Accepted { stream, connection, stop }: Accepted) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let (upgrade, mut upgraded) = mpsc::channel(1);
-            let peer =
-                Arc::new(Peer { server: self.clone(), connection, stop: stop.clone(), upgrade });
+            let peer = Arc::new(Peer {
+                server: self.clone(),
+                connection: connection.clone(),
+                stop: stop.clone(),
+                upgrade,
+            });
             let service = hyper::service::service_fn(move |request: Request<Incoming>| {
                 let peer = peer.clone();
                 Box::pin(async move { Ok::<_, Infallible>(peer.serve(request).await) })
@@ -175,9 +179,14 @@ impl Listener for ApiServer {
             let builder = self.builder();
             let mut serving =
                 Box::pin(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
-            if stop.run_until_cancelled(serving.as_mut()).await.is_none() {
-                serving.as_mut().graceful_shutdown();
-                let _ = serving.as_mut().await;
+            match stop.run_until_cancelled(serving.as_mut()).await {
+                Some(Ok(())) => {}
+                Some(Err(error)) if error.downcast_ref().is_some_and(is_routine) => {}
+                Some(Err(error)) => connection.disconnect.protocol_error(&*error),
+                None => {
+                    serving.as_mut().graceful_shutdown();
+                    let _ = serving.as_mut().await;
+                }
             }
             drop(serving);
             // in this task, so that the limits of the port still apply to a WebSocket
@@ -186,6 +195,11 @@ impl Listener for ApiServer {
             }
         })
     }
+}
+
+/// Returns true if a keep-alive connection has expired, or the client has left during a request.
+fn is_routine(error: &hyper::Error) -> bool {
+    error.is_timeout() || error.is_incomplete_message()
 }
 
 /// The state that the requests of one connection share.

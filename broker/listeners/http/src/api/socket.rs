@@ -24,6 +24,7 @@ use std::convert::Infallible;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::error::ProtocolError;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::frame::Frame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::{CloseCode, Data, OpCode};
@@ -185,6 +186,14 @@ impl SocketConsumer<'_> {
             error = call.ended() => End::Ended(error),
             Err(end) = self.serve(&mut receiver) => end,
         };
+
+        let disconnect = &call.connection.disconnect;
+        match &end {
+            End::Closed => {}
+            End::Lost => disconnect.notice("the client left without closing its WebSocket"),
+            End::Ended(error) | End::Failed(error) => disconnect.error(error),
+        }
+
         // settlements that have arrived take effect before the remaining leases end
         receiver.set_credit(Credit { messages: 0, bytes: None });
         let is_clean = matches!(end, End::Closed | End::Ended(_));
@@ -238,6 +247,7 @@ impl SocketConsumer<'_> {
                 }
                 () = tokio::time::sleep_until(ping_at), if may_read => {
                     if is_pinged {
+                        self.call.connection.disconnect.fault("the client did not answer a ping");
                         return Err(End::Lost);
                     }
                     self.write(Message::Ping(Bytes::new())).await?;
@@ -264,7 +274,15 @@ impl SocketConsumer<'_> {
                 let text = format!("the frame has more than {REQUEST_BYTES_MAX} bytes; divide it");
                 Err(End::Failed(Error::new(ErrorKind::TooLarge, text)))
             }
-            Err(_) => Err(End::Lost),
+            Err(
+                tungstenite::Error::Protocol(ProtocolError::ResetWithoutClosingHandshake)
+                | tungstenite::Error::Io(_),
+            ) => Err(End::Lost),
+            Err(_) => {
+                // The error's own text may quote the frame.
+                self.call.connection.disconnect.fault("invalid WebSocket frame");
+                Err(End::Lost)
+            }
         }
     }
 
@@ -316,6 +334,9 @@ impl SocketConsumer<'_> {
 
     async fn write(&mut self, frame: Message) -> Result<(), End> {
         let sent = timeout(self.call.deadlines.unread, self.socket.send(frame)).await;
+        if sent.is_err() {
+            self.call.connection.disconnect.fault("the client does not read its messages");
+        }
         sent.ok().and_then(Result::ok).ok_or(End::Lost)
     }
 }

@@ -23,6 +23,7 @@ mod full_disk;
 mod http;
 mod input;
 mod kafka;
+mod logs;
 mod memory;
 mod messages;
 mod names;

@@ -44,7 +44,7 @@ use state::{Allocator, Asked, Cleaners, Consumers, Joining, Policies, Producer, 
 pub use state::{Faults, Work};
 use std::collections::{BTreeMap, BTreeSet};
 use weir_checker::History;
-use weir_core::effects::{Alarm, Damage, DiskSpace, Fetch, PeerMessage, Reply};
+use weir_core::effects::{Alarm, Damage, DiskSpace, Fetch, PeerMessage, ReplicaEvent, Reply};
 use weir_core::features::{FeatureLevel, LEVEL_MAX};
 use weir_core::hash::mix;
 use weir_core::ids::{BrokerId, RaftGroupId, ReplicaId, Ticket};
@@ -130,6 +130,8 @@ pub struct World {
     pub slept: u64,
     /// Conditions that were reported to operators.
     pub alarms: Vec<Alarm>,
+    /// What the brokers have reported for their logs.
+    pub events: Vec<(RaftGroupId, ReplicaEvent)>,
     /// Number of times that publishers of a partition were slowed, or slowed more.
     pub slowed: u64,
     /// Limits of publishers as the leaders reported them, bytes per second.
@@ -306,6 +308,7 @@ impl World {
             fetched: 0,
             slept: 0,
             alarms: Vec::new(),
+            events: Vec::new(),
             slowed: 0,
             paces: BTreeMap::new(),
             paced_until: BTreeMap::new(),
@@ -525,6 +528,7 @@ impl World {
             self.paces.insert((id, group), limit);
         }
         self.alarms.extend(effects.alarms);
+        self.events.extend(effects.events);
         if effects.start_without_data.is_some() {
             self.start_without_data(id);
             return;

@@ -7,6 +7,7 @@ mod damage;
 mod data_loss;
 mod disks;
 mod elections;
+mod events;
 mod memory;
 mod metadata;
 mod origins;

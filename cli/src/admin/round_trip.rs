@@ -35,7 +35,7 @@ fn subscription(resource: &Value) -> Option<Returned> {
     assert_eq!(declare::subscription_declared(&stored), sent);
     let read = Resource::of_subscription("default/s", &sent).printed_and_read();
     assert_eq!(read.subscriptions[0].spec, sent);
-    let printed = super::subscription::spec_json(&sent).to_string();
+    let printed = super::subscription::spec::spec_json(&sent).to_string();
     let numbers = limits::of_subscription(&sent);
     Some(Returned { all_fields: format!("{sent:?}"), numbers, printed })
 }

@@ -1,0 +1,61 @@
+//! `weir subscription seek`.
+
+use super::describe::positions;
+use crate::{Output, group};
+use weir_admin::modes::adopted_group;
+use weir_client::consumer::From;
+use weir_client::{Client, subscriber};
+use weir_proto::v1;
+
+pub(super) async fn seek(
+    client: &Client,
+    name: &str,
+    to: Option<From>,
+    snapshot: Option<String>,
+    output: Output,
+) -> anyhow::Result<()> {
+    let found = &client.subscription(name, v1::Action::Seek).await?;
+    match (adopted_group(found), to, snapshot) {
+        (None, _, Some(snapshot)) => subscriber::seek_to_snapshot(client, name, &snapshot).await?,
+        (None, Some(to), None) => subscriber::seek(client, name, to).await?,
+        (Some(adopted), to, snapshot) => {
+            anyhow::ensure!(found.access_denied.is_empty(), "{}", found.access_denied);
+            let mut topics = Vec::new();
+            for topic in &found.topics {
+                let to = to.unwrap_or(From::Earliest);
+                topics.push(group::positions(client, topic, to, output).await?);
+            }
+            if let Some(snapshot) = snapshot {
+                take_from_snapshot(client, found, &snapshot, &mut topics).await?;
+            }
+            group::reset(client, &adopted, topics).await?;
+        }
+        (None, None, None) => unreachable!("clap requires one"),
+    }
+    Ok(())
+}
+
+/// Replaces the offset of each partition by the position of a snapshot.
+async fn take_from_snapshot(
+    client: &Client,
+    of: &v1::Subscription,
+    name: &str,
+    topics: &mut [v1::GroupTopic],
+) -> anyhow::Result<()> {
+    let cluster = client.cluster();
+    let mut all = cluster.metadata.subscriptions.iter();
+    let Some(snapshot) = all.find(|s| s.snapshot_of == of.id && s.snapshot == name) else {
+        anyhow::bail!("{} has no snapshot {name}; see `weir subscription snapshots`", of.name);
+    };
+    let stored = positions(client, snapshot).await?;
+    for v1::GroupTopic { name: topic, offsets } in topics {
+        for at in offsets {
+            let own = stored.iter().find(|(p, _)| p.topic == *topic && p.partition == at.partition);
+            let Some((_, status)) = own else {
+                anyhow::bail!("partition {} of {topic} has no leader; retry", at.partition);
+            };
+            at.offset = status.position as i64;
+        }
+    }
+    Ok(())
+}

@@ -20,7 +20,6 @@ pub mod in_sync;
 pub mod locate;
 pub mod orphans;
 pub mod policy;
-pub mod reason;
 pub mod recent;
 pub mod retained;
 pub mod retire;
@@ -36,3 +35,5 @@ pub mod verifiers;
 pub mod waiting;
 pub mod watched;
 mod withdrawal;
+
+pub use weir_crds::reason;

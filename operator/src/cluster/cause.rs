@@ -1,10 +1,13 @@
 //! Finds out why a broker does not run, in the words of Kubernetes. The functions are pure.
 
 use super::names::Names;
-use super::pod_cause::cause;
 use super::seen::{ClaimSeen, PodSeen, Seen};
 use crate::reason::{Blocked, Reason};
 use k8s_openapi::jiff::Timestamp;
+
+fn cause(reason: Reason, message: String) -> Option<Blocked> {
+    Some(Blocked { reason, message })
+}
 
 /// Returns the uids of the objects whose events may have a cause: at most one of each kind, and
 /// none in a healthy cluster.
@@ -83,10 +86,10 @@ fn unbound(names: &Names, seen: &Seen, claim: &ClaimSeen) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::pod_cause::PULL_ERRORS;
     use crate::cluster::seen::EventSeen;
     use kube::api::ObjectMeta;
     use serde_json::{Value, json};
+    use weir_crds::pod_cause::PULL_ERRORS;
 
     const NO_NODE: &str = "0/3 nodes are available: 3 Insufficient cpu.";
     const NO_VOLUME: &str = "0/3 nodes are available: pod has unbound immediate claims.";

@@ -16,7 +16,6 @@ mod network;
 mod observe;
 mod owned;
 pub mod plan;
-mod pod_cause;
 mod queue;
 mod redundancy;
 mod repair;

@@ -4,7 +4,6 @@ use super::names::{
     CONTAINER, FILES_ANNOTATION, FILES_VOLUME, LOST_ANNOTATION, Names, OUTDATED_ANNOTATION,
     REMOVED_ANNOTATION, REPLACEMENT_ANNOTATION, STORAGE_ANNOTATION,
 };
-use super::pod_cause;
 use crate::brokers::ClusterSnapshot;
 use crate::reason::Blocked;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -18,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use weir_crds::cluster::{REPLACE_ANNOTATION, RESTART_ANNOTATION, Storage};
-use weir_crds::quantity;
+use weir_crds::{pod_cause, quantity};
 use weir_proto::v1::SecurityReport;
 
 /// Exit code of a broker that is older than its data or the feature level of its cluster.

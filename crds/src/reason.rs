@@ -227,8 +227,8 @@ pub struct Blocked {
     pub message: String,
 }
 
-impl From<weir_crds::Invalid> for Blocked {
-    fn from(invalid: weir_crds::Invalid) -> Self {
+impl From<crate::Invalid> for Blocked {
+    fn from(invalid: crate::Invalid) -> Self {
         Self { reason: Reason::Invalid, message: invalid.to_string() }
     }
 }

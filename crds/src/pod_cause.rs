@@ -9,22 +9,22 @@ const QUOTE_BYTES_MAX: usize = 600;
 /// A container that has ended at most this long before its pod became unready is the cause of that.
 const NOTICED_SECONDS_MAX: i64 = 30;
 /// Reasons with which kubelet waits for an image.
-pub(super) const PULL_ERRORS: [&str; 4] =
+pub const PULL_ERRORS: [&str; 4] =
     ["ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName"];
 
 /// Returns foreign text as one line of limited length.
-pub(super) fn quote(text: &str) -> String {
+pub fn quote(text: &str) -> String {
     let mut line = text.split_whitespace().collect::<Vec<_>>().join(" ");
     line.truncate(line.floor_char_boundary(QUOTE_BYTES_MAX));
     line
 }
 
-pub(super) fn cause(reason: Reason, message: String) -> Option<Blocked> {
+fn cause(reason: Reason, message: String) -> Option<Blocked> {
     Some(Blocked { reason, message })
 }
 
 /// Returns what the status of a pod that is not ready says about the cause.
-pub(super) fn of_pod(pod: &Pod, unready_since: Option<Timestamp>) -> Option<Blocked> {
+pub fn of_pod(pod: &Pod, unready_since: Option<Timestamp>) -> Option<Blocked> {
     let name = pod.metadata.name.as_deref().unwrap_or_default();
     let status = pod.status.as_ref()?;
     let mut conditions = status.conditions.iter().flatten();

@@ -1,7 +1,8 @@
-//! Reads from the status of a pod why it is not ready. The functions are pure.
+//! Reads from the status of a pod why it is not ready. The operator and `kubectl weir status`
+//! share this diagnosis. The functions are pure.
 
 use crate::reason::{Blocked, Reason};
-use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
 use k8s_openapi::jiff::Timestamp;
 
 /// Longest quotation. The note of an event has at most 1,024 bytes.
@@ -19,39 +20,92 @@ pub fn quote(text: &str) -> String {
     line
 }
 
-fn cause(reason: Reason, message: String) -> Option<Blocked> {
-    Some(Blocked { reason, message })
+/// Why a pod is not ready. The texts are the messages of Kubernetes.
+#[derive(Debug)]
+pub enum PodFault {
+    Unschedulable(String),
+    ImagePullFailed(String),
+    NotStarted(String),
+    Crashed(Crash),
 }
 
-/// Returns what the status of a pod that is not ready says about the cause.
+/// How a container has ended.
+#[derive(Debug)]
+pub struct Crash {
+    pub container: String,
+    pub exit_code: i32,
+    /// The reason that kubelet gives, such as `OOMKilled`.
+    pub reason: Option<String>,
+    /// The last messages of the log, newest first. Other messages may follow the error.
+    pub log: Vec<String>,
+    /// The container is running again.
+    pub has_restarted: bool,
+}
+
+impl PodFault {
+    pub fn reason(&self) -> Reason {
+        match self {
+            Self::Unschedulable(_) => Reason::Unschedulable,
+            Self::ImagePullFailed(_) => Reason::ImagePullFailed,
+            Self::NotStarted(_) => Reason::PodNotStarted,
+            Self::Crashed(_) => Reason::Crashed,
+        }
+    }
+
+    /// Describes the fault in a sentence. Foreign text passes through `cite`, such as [`quote`].
+    pub fn message(&self, pod: &str, cite: fn(&str) -> String) -> String {
+        match self {
+            Self::Unschedulable(why) => format!("pod {pod} is not scheduled: {}", cite(why)),
+            Self::ImagePullFailed(why) => format!("pod {pod} has no image: {}", cite(why)),
+            Self::NotStarted(why) => format!("pod {pod} does not start: {}", cite(why)),
+            Self::Crashed(Crash { container, exit_code, reason, log, .. }) => {
+                let error = log.iter().find_map(|line| {
+                    line.strip_prefix("weir-broker: ").or(line.strip_prefix("error: "))
+                });
+                let line = error.or(log.first().map(String::as_str));
+                let line = line.map(|line| format!(": {}", cite(line))).unwrap_or_default();
+
+                let reason = reason.as_deref().unwrap_or("Error");
+                format!(
+                    "container {container} of pod {pod} ended with code {exit_code} ({reason}){line}"
+                )
+            }
+        }
+    }
+}
+
+/// Returns the first fault of a pod that is not ready, in the form of a condition.
 pub fn of_pod(pod: &Pod, unready_since: Option<Timestamp>) -> Option<Blocked> {
     let name = pod.metadata.name.as_deref().unwrap_or_default();
-    let status = pod.status.as_ref()?;
-    let mut conditions = status.conditions.iter().flatten();
-    if let Some(c) = conditions.find(|c| c.type_ == "PodScheduled" && c.status == "False") {
-        let why = quote(c.message.as_deref().unwrap_or_default());
-        return cause(Reason::Unschedulable, format!("pod {name} is not scheduled: {why}"));
-    }
-    let containers = [&status.init_container_statuses, &status.container_statuses];
-    let mut unready = containers.into_iter().flatten().flatten().filter(|c| !c.ready);
-    unready.find_map(|container| of_container(name, container, unready_since))
+    let fault = faults(pod.status.as_ref()?, unready_since).into_iter().next()?;
+    Some(Blocked { reason: fault.reason(), message: fault.message(name, quote) })
 }
 
-fn of_container(
-    pod: &str,
-    container: &ContainerStatus,
-    unready_since: Option<Timestamp>,
-) -> Option<Blocked> {
+/// Returns the faults of a pod, those of its init containers first. A crash long before
+/// `unready_since` is left out.
+pub fn faults(status: &PodStatus, unready_since: Option<Timestamp>) -> Vec<PodFault> {
+    let mut conditions = status.conditions.iter().flatten();
+    if let Some(condition) = conditions.find(|c| c.type_ == "PodScheduled" && c.status == "False") {
+        return vec![PodFault::Unschedulable(condition.message.clone().unwrap_or_default())];
+    }
+
+    let containers = [&status.init_container_statuses, &status.container_statuses];
+    let unready = containers.into_iter().flatten().flatten().filter(|c| !c.ready);
+    unready.filter_map(|container| of_container(container, unready_since)).collect()
+}
+
+fn of_container(container: &ContainerStatus, unready_since: Option<Timestamp>) -> Option<PodFault> {
     let state = container.state.clone().unwrap_or_default();
     let waiting = state.waiting.unwrap_or_default();
     let waits_for = waiting.reason.unwrap_or_default();
-    let why = quote(&waiting.message.unwrap_or_default());
+    let why = waiting.message.unwrap_or_default();
     if PULL_ERRORS.contains(&waits_for.as_str()) {
-        return cause(Reason::ImagePullFailed, format!("pod {pod} has no image: {why}"));
+        return Some(PodFault::ImagePullFailed(why));
     }
     if waits_for.ends_with("Error") {
-        return cause(Reason::PodNotStarted, format!("pod {pod} does not start: {why}"));
+        return Some(PodFault::NotStarted(why));
     }
+
     let ended = state.terminated.or_else(|| container.last_state.clone()?.terminated)?;
     let is_past = ended.finished_at.zip(unready_since).is_some_and(|(ended, unready)| {
         unready.as_second() - ended.0.as_second() > NOTICED_SECONDS_MAX
@@ -59,21 +113,15 @@ fn of_container(
     if is_past || ended.exit_code == 0 && waits_for != "CrashLoopBackOff" {
         return None;
     }
-    let mut text = format!(
-        "container {} of pod {pod} ended with code {} ({})",
-        container.name,
-        ended.exit_code,
-        ended.reason.as_deref().unwrap_or("Error")
-    );
-    // the message has the end of the log, in which other lines may follow the error
+
     let log = ended.message.unwrap_or_default();
-    let lines = Vec::from_iter(log.trim_end().lines().rev().map(message_of));
-    let error =
-        lines.iter().find_map(|l| l.strip_prefix("weir-broker: ").or(l.strip_prefix("error: ")));
-    if let Some(line) = error.or(lines.first().map(String::as_str)) {
-        text = format!("{text}: {}", quote(line));
-    }
-    cause(Reason::Crashed, text)
+    Some(PodFault::Crashed(Crash {
+        container: container.name.clone(),
+        exit_code: ended.exit_code,
+        reason: ended.reason,
+        log: log.trim_end().lines().rev().map(message_of).collect(),
+        has_restarted: state.running.is_some(),
+    }))
 }
 
 /// Returns the message of a line of a log in JSON, and any other line as it is.

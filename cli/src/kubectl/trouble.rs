@@ -4,42 +4,50 @@
 use super::objects::{Objects, condition, list, millis, name, text};
 use serde_json::Value;
 use weir_admin::words::age;
+use weir_crds::pod_cause::{self, Crash, PodFault};
+use weir_crds::reason::Reason;
 
 /// Time beyond a deadline of Kubernetes after which it counts as missed. It covers the difference
 /// between the clocks of this machine and of the cluster.
 const OVERDUE_MS: u64 = 15_000;
 
 /// Reasons that follow from others.
-const EFFECTS: &[&str] = &["Unreachable", "Leaderless", "UnderReplicated", "RollStuck", "Forming"];
+const EFFECTS: &[Reason] = &[
+    Reason::Unreachable,
+    Reason::Leaderless,
+    Reason::UnderReplicated,
+    Reason::RollStuck,
+    Reason::Forming,
+];
 /// Reasons of states that are intended, or that pass by themselves.
-const HARMLESS: &[&str] = &[
-    "Joining",
-    "Draining",
-    "Rolling",
-    "RollQueued",
-    "Starting",
-    "Balancing",
-    "VolumeGrows",
-    "Replacing",
-    "Restarting",
-    "Hibernating",
-    "Hibernated",
-    "Upgrading",
-    "Observing",
-    "FinalizeManually",
-    "Migrating",
-    "NotReported",
-    "Permissive",
+const HARMLESS: &[Reason] = &[
+    Reason::Joining,
+    Reason::Draining,
+    Reason::Rolling,
+    Reason::RollQueued,
+    Reason::Starting,
+    Reason::Balancing,
+    Reason::VolumeGrows,
+    Reason::Replacing,
+    Reason::Restarting,
+    Reason::Hibernating,
+    Reason::Hibernated,
+    Reason::Upgrading,
+    Reason::Observing,
+    Reason::FinalizeManually,
+    Reason::Migrating,
+    Reason::NotReported,
+    Reason::Permissive,
 ];
 /// Reasons of topics and the like that only repeat the state of their cluster, or pass.
-const INHERITED: &[&str] = &[
-    "ClusterNotReady",
-    "ClusterUnreachable",
-    "ClusterHibernated",
-    "Leaderless",
-    "UnderReplicated",
-    "Creating",
-    "Outdated",
+const INHERITED: &[Reason] = &[
+    Reason::ClusterNotReady,
+    Reason::ClusterUnreachable,
+    Reason::ClusterHibernated,
+    Reason::Leaderless,
+    Reason::UnderReplicated,
+    Reason::Creating,
+    Reason::Outdated,
 ];
 /// Conditions that are true in a healthy cluster. `Progressing` may be either.
 const WANTED: &[&str] = &["Ready", "Secured", "TokensVerifiable", "UpgradeFinalized"];
@@ -69,6 +77,10 @@ fn trouble(rank: Rank, reason: &str, message: &str) -> Trouble {
 
 fn cause(reason: &str, message: String) -> Option<Trouble> {
     Some(trouble(Rank::Cause, reason, &message))
+}
+
+fn includes(reasons: &[Reason], name: &str) -> bool {
+    reasons.iter().any(|reason| reason.name() == name)
 }
 
 pub(super) fn is_ready(pod: &Value) -> bool {
@@ -151,8 +163,8 @@ fn conditions(cluster: &Value) -> Vec<Trouble> {
         };
         let rank = match kind {
             _ if is_usual => continue,
-            _ if HARMLESS.contains(&reason) => Rank::Note,
-            _ if EFFECTS.contains(&reason) => Rank::Effect,
+            _ if includes(HARMLESS, reason) => Rank::Note,
+            _ if includes(EFFECTS, reason) => Rank::Effect,
             "Colocated" | "MemoryUnlimited" | "TemplateIgnored" | "Secured" => Rank::Warning,
             _ => Rank::Cause,
         };
@@ -169,7 +181,7 @@ fn of_declared(object: &Value) -> Vec<Trouble> {
     let is_bad = |c: &&Value| {
         (c["status"] == "True") != (c["type"] == "Ready")
             && c["type"] != "Stalled" // it repeats `Ready`
-            && !INHERITED.contains(&text(&c["reason"]))
+            && !includes(INHERITED, text(&c["reason"]))
     };
     let namespace = text(&object["metadata"]["namespace"]);
     let found = |c: &Value| {
@@ -201,7 +213,10 @@ fn terminating(objects: &Objects, pod: &Value, now_ms: u64) -> Option<Trouble> {
         None => "read the log of its node's kubelet".to_owned(),
     };
     let (pod, late) = (name(pod), age(late_ms));
-    cause("PodTerminating", format!("pod {pod} is stuck in Terminating, {late} overdue: {why}"))
+    cause(
+        Reason::PodTerminating.name(),
+        format!("pod {pod} is stuck in Terminating, {late} overdue: {why}"),
+    )
 }
 
 fn on_lost_node(objects: &Objects, pod: &Value) -> Option<Trouble> {
@@ -221,41 +236,37 @@ pub(super) fn of_pod(objects: &Objects, pod: &Value) -> Option<Trouble> {
     if objects.claims.iter().any(|c| name(c) == claim && c["status"]["phase"] == "Pending")
         && let Some(why) = warning(objects, &claim)
     {
-        return cause("VolumeUnbound", format!("claim {claim} is not bound: {why}"));
+        return cause(Reason::VolumeUnbound.name(), format!("claim {claim} is not bound: {why}"));
     }
-    let scheduled = condition(pod, "PodScheduled");
-    if scheduled["status"] == "False" {
-        let why = text(&scheduled["message"]);
-        let reason = if why.contains("unbound") { "VolumeUnbound" } else { "Unschedulable" };
-        return cause(reason, format!("pod {pod_name} is not scheduled: {why}"));
-    }
-    let containers =
-        ["initContainerStatuses", "containerStatuses"].map(|f| list(&pod["status"][f]));
-    for container in containers.into_iter().flatten().filter(|c| c["ready"] != true) {
-        let waiting = &container["state"]["waiting"];
-        let (waits_for, why) = (text(&waiting["reason"]), text(&waiting["message"]));
-        if waits_for.contains("Image") {
-            return cause("ImagePullFailed", format!("pod {pod_name} has no image: {why}"));
-        }
-        if waits_for.ends_with("Error") {
-            return cause("PodNotStarted", format!("pod {pod_name} does not start: {why}"));
-        }
-        let ends = [&container["state"]["terminated"], &container["lastState"]["terminated"]];
-        let failed = ends.into_iter().find(|end| end["exitCode"].as_i64().is_some_and(|c| c != 0));
-        if let Some(end) = failed.filter(|_| container["state"]["running"].is_null()) {
-            let lines = || text(&end["message"]).trim_end().lines().rev();
-            let error = lines().find(|l| l.starts_with("error: ") || l.starts_with("weir-"));
-            let last = error.or_else(|| lines().next()).map(|line| format!(": {line}"));
-            let (code, how) = (&end["exitCode"], text(&end["reason"]));
-            let last = last.unwrap_or_default();
-            return cause(
-                "Crashed",
-                format!("pod {pod_name} ended with code {code} ({how}){last}"),
-            );
-        }
-    }
-    let why = warning(objects, pod_name).filter(|_| pod["status"]["phase"] == "Pending")?;
-    cause("PodNotStarted", format!("pod {pod_name} does not start: {why}"))
+
+    let status = serde_json::from_value(pod["status"].clone()).unwrap_or_default();
+    let is_current = |fault: &PodFault| match fault {
+        PodFault::Crashed(crash) => crash.exit_code != 0 && !crash.has_restarted,
+        _ => true,
+    };
+    let fault = pod_cause::faults(&status, None).into_iter().find(is_current).or_else(|| {
+        let why = warning(objects, pod_name).filter(|_| pod["status"]["phase"] == "Pending")?;
+        Some(PodFault::NotStarted(why.to_owned()))
+    })?;
+
+    let reason = match &fault {
+        PodFault::Unschedulable(why) if why.contains("unbound") => Reason::VolumeUnbound,
+        _ => fault.reason(),
+    };
+    let message = match &fault {
+        PodFault::Crashed(crash) => crash_message(pod_name, crash),
+        _ => fault.message(pod_name, str::to_owned),
+    };
+    cause(reason.name(), message)
+}
+
+/// Quotes the error with the name of its program, because the pod may also be the operator's.
+fn crash_message(pod: &str, Crash { exit_code, reason, log, .. }: &Crash) -> String {
+    let error = log.iter().find(|line| line.starts_with("error: ") || line.starts_with("weir-"));
+    let line = error.or(log.first()).map(|line| format!(": {line}")).unwrap_or_default();
+
+    let reason = reason.as_deref().unwrap_or_default();
+    format!("pod {pod} ended with code {exit_code} ({reason}){line}")
 }
 
 /// Compares the pods that are ready with the spec.
@@ -266,7 +277,7 @@ fn too_few(objects: &Objects, is_explained: bool) -> Option<Trouble> {
         && pods.len() < wanted
         && let Some(why) = warning(objects, &format!("{}-broker", name(&objects.cluster)))
     {
-        return cause("PodRefused", why.to_owned());
+        return cause(Reason::PodRefused.name(), why.to_owned());
     }
     let ready = pods.iter().filter(|pod| is_ready(pod)).count();
     let message = format!("{ready} of {wanted} brokers are ready");
@@ -356,6 +367,23 @@ mod tests {
             objects.leases = None;
             assert_eq!(reasons(&objects), "PodRefused BrokersNotReady", "the lease is hidden");
         }
+    }
+
+    #[test]
+    fn a_crash_quotes_the_error_of_a_text_or_json_log_until_the_container_runs_again() {
+        let message = |state: &str, log: &str| {
+            let ended = json!({"exitCode": 1, "reason": "Error", "message": log});
+            let container = json!({"state": {(state): {}}, "lastState": {"terminated": ended}});
+            let status = json!({"containerStatuses": [container]});
+            let pod = json!({"metadata": {"name": "p"}, "status": status});
+            of_pod(&healthy(), &pod).map(|trouble| trouble.message)
+        };
+
+        let expected = "pod p ended with code 1 (Error): weir-operator: a";
+        let json_log = "{\"message\":\"weir-operator: a\"}\n{\"message\":\"b\"}\n";
+        assert_eq!(message("waiting", "weir-operator: a\nb\n").unwrap(), expected);
+        assert_eq!(message("waiting", json_log).unwrap(), expected);
+        assert_eq!(message("running", json_log), None);
     }
 
     #[test]

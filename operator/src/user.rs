@@ -177,10 +177,7 @@ async fn generate(user: &StreamUser, context: &Context) -> Result<Arc<Secret>, B
     let random = random.expect("the system has random numbers").expose();
     let namespace = user.namespace().unwrap_or_default();
     let SecretKeyRef { name, key } = source(user);
-    let data = [
-        (USERNAME_KEY.to_owned(), username(user)),
-        (key, random.map(|byte| format!("{byte:02x}")).concat()),
-    ];
+    let data = [(USERNAME_KEY.to_owned(), username(user)), (key, hex::encode(random))];
     let secret = Secret {
         metadata: ObjectMeta {
             name: Some(name),

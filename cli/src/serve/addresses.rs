@@ -5,6 +5,7 @@ use super::Serve;
 use super::member::Addresses;
 use crate::usage;
 use anyhow::Context as _;
+use backon::{BlockingRetryable as _, ConstantBuilder};
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
@@ -26,14 +27,10 @@ pub(super) fn once_free<T>(
     in_use: impl Fn(&std::io::Error) -> bool,
     take: impl Fn() -> std::io::Result<T>,
 ) -> std::io::Result<T> {
-    loop {
-        match take() {
-            Err(error) if in_use(&error) && Instant::now() < end => {
-                std::thread::sleep(Duration::from_millis(20))
-            }
-            taken => return taken,
-        }
-    }
+    take.retry(ConstantBuilder::new().with_delay(Duration::from_millis(20)).without_max_times())
+        .sleep(std::thread::sleep)
+        .when(|error| in_use(error) && Instant::now() < end)
+        .call()
 }
 
 /// The ports that have been bound.

@@ -4,6 +4,7 @@
 use super::member::Addresses;
 use super::secrets::Secrets;
 use anyhow::Context as _;
+use backon::{ConstantBuilder, Retryable as _};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 use tonic::transport::{Channel, Endpoint};
@@ -120,13 +121,11 @@ impl Control {
         let end = Instant::now() + CHANGE_WITHIN;
         let apply =
             |broker| async { SecurityClient::new(broker).apply_issuer(issuer.clone()).await };
-        let applied = loop {
-            match self.call(apply).await {
-                Err(status) if is_transient(&status) && Instant::now() < end => {}
-                applied => break applied.map_err(weir_client::Error::from),
-            }
-            tokio::time::sleep(PAUSE).await;
-        };
+        let applied = (|| self.call(apply))
+            .retry(ConstantBuilder::new().with_delay(PAUSE).without_max_times())
+            .when(|status| is_transient(status) && Instant::now() < end)
+            .await
+            .map_err(weir_client::Error::from);
         let applied = applied.context(
             "cannot store the issuer of tokens; if the data is from an older version, start \
              without --secure and run `weir cluster finalize-upgrade`",

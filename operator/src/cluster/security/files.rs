@@ -128,7 +128,7 @@ impl Plan {
         settings.push.unrestricted = self.state.is_open && spec.push.allowed.is_empty();
         let content = serde_json::to_vec(&(&settings, &self.files)).expect("keys are texts");
         let hash = ring::digest::digest(&ring::digest::SHA256, &content);
-        settings.revision = hash.as_ref()[..10].iter().map(|byte| format!("{byte:02x}")).collect();
+        settings.revision = hex::encode(&hash.as_ref()[..10]);
         let yaml = serde_yaml_ng::to_string(&settings).expect("settings are YAML");
         self.files.insert(SETTINGS_FILE.to_owned(), yaml);
         if self.state.revision != settings.revision {

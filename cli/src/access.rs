@@ -7,6 +7,7 @@ use crate::{Exit, Output, args};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use std::time::Duration;
+use weir_admin::reports::security::GrantList;
 use weir_client::{Client, Error};
 use weir_proto::v1::access_client::AccessClient;
 use weir_proto::v1::permission::Object;
@@ -112,12 +113,7 @@ pub(crate) async fn access(client: &Client, command: Access, output: Output) -> 
         Access::WhoCan(permission) => {
             let mut broker = AccessClient::new(client.any_broker().await?);
             let answer = broker.who_can(permission.within(namespace)).await.map_err(Error::from)?;
-            let grants = answer.get_ref().grants.iter();
-            let rows =
-                grants.clone().map(|grant| format!("\n{:<50} {}", grant.subject, grant.rule));
-            let text = format!("{:<50} RULE{}", "SUBJECT", rows.collect::<String>());
-            let json = grants.map(|grant| json!({"subject": grant.subject, "rule": grant.rule}));
-            Ok(output.done(text, json.collect())?)
+            Ok(output.print(&GrantList::new(&answer.get_ref().grants))?)
         }
         Access::Suggest { since, cluster } => suggest(client, since, cluster, output).await,
         Access::Request { permission, principal, cluster } => {

@@ -3,12 +3,12 @@
 use crate::consume::Stop;
 use crate::{Output, args, counted, usage};
 use clap::{Args, Subcommand};
-use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
+use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use weir_admin::words;
 use weir_backup::format::{LogId, Topic};
 use weir_backup::{BackupOptions, Contents, Extent, Location, Observer, RestoreOptions, Summary};
 use weir_client::Client;
@@ -149,19 +149,13 @@ fn summary(verb: &str, summary: Summary) -> (String, Value) {
         "{verb} {} with {} ({}){routes}, {} and {}",
         counted(topics, "topic"),
         counted(records, "record"),
-        HumanBytes(bytes),
+        words::size(bytes),
         counted(subscriptions, "subscription"),
         counted(groups, "group"),
     );
     let json = json!({"topics": topics, "subscriptions": subscriptions, "groups": groups,
         "exchanges": exchanges, "bindings": bindings, "records": records, "bytes": bytes});
     (text, json)
-}
-
-fn shown(ms: u64) -> String {
-    // humantime fails after the year 9999
-    let time = UNIX_EPOCH + Duration::from_millis(ms.min(253_402_300_799_000));
-    humantime::format_rfc3339_seconds(time).to_string()
 }
 
 fn check_input<'a>(backups: impl IntoIterator<Item = &'a Location>) -> anyhow::Result<()> {
@@ -188,7 +182,7 @@ pub(crate) async fn backup(
     if target == Location::Standard && std::io::stdout().is_terminal() {
         return Err(usage("a backup is not written to a terminal; use `weir backup > FILE`"));
     }
-    let name = format!("weir-{}.backup", shown(weir_proto::now_ms()).replace(['-', ':'], ""));
+    let name = format!("weir-{}.backup", words::time(weir_proto::now_ms()).replace(['-', ':'], ""));
     let target = target.or_within(&name);
     if since.as_ref().is_some_and(|since| since.is_same_as(&target)) {
         return Err(usage(
@@ -256,10 +250,10 @@ fn topic(contents: &Contents, topic: &Topic) -> (String, Value) {
         topic.name,
         counted(topic.spec.partitions.into(), "partition"),
         counted(records, "record"),
-        HumanBytes(bytes)
+        words::size(bytes)
     );
     if let Some((first, last)) = times {
-        text += &format!("\t{} to {}", shown(first), shown(last));
+        text += &format!("\t{} to {}", words::time(first), words::time(last));
     }
     if topic.spec.memory {
         text += "\tmemory";
@@ -284,8 +278,8 @@ fn contents(contents: &Contents) -> (String, Value) {
         previous.as_ref().map_or("full".to_owned(), |previous| format!("continues {previous}"));
     let mut lines = vec![format!(
         "backup {id}\t{kind}\t{}\t{}\tcluster {}\tweir {}",
-        shown(header.started_ms),
-        HumanBytes(contents.bytes),
+        words::time(header.started_ms),
+        words::size(contents.bytes),
         header.cluster_id,
         header.program
     )];

@@ -5,12 +5,13 @@ mod network;
 
 use self::check::{Check, Verdict};
 use crate::context::Connection;
-use crate::{Exit, Output, health, security};
+use crate::{Exit, Output, health};
 use futures::future::join_all;
 use serde_json::json;
 use std::time::{Duration, UNIX_EPOCH};
 use weir_admin::findings::Finding;
 use weir_admin::survey::Survey;
+use weir_admin::words;
 use weir_client::{Client, Error};
 use weir_proto::{now_ms, v1};
 use weir_stderr::outln;
@@ -111,7 +112,7 @@ async fn identity(client: &Client) -> Result<Check, Error> {
     };
     let text = match tokio::time::timeout(ANSWER_WITHIN, asked).await {
         Ok(Ok(v1::WhoAmIResponse { principal, namespace, until_ms, .. })) => {
-            let until = until_ms.map(|ms| format!(", until {}", security::time(ms)));
+            let until = until_ms.map(|ms| format!(", until {}", words::time(ms)));
             format!("you are {principal} in namespace {namespace}{}", until.unwrap_or_default())
         }
         _ => "they are accepted".to_owned(),

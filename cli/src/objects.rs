@@ -8,6 +8,7 @@ pub(crate) mod user;
 use crate::Output;
 use crate::admin::{deletion, found, note_manifest};
 use serde_json::{Value, json};
+use weir_admin::reports::security::ObjectList;
 use weir_client::transport::Transport;
 use weir_client::{Client, Error};
 use weir_proto::v1;
@@ -45,11 +46,6 @@ async fn list(
             break;
         }
     }
-    let mut text = format!("{:<50} DECLARED", "NAME");
-    let mut json = Vec::new();
-    for v1::OwnedName { name, owner_uid } in all {
-        text += &format!("\n{name:<50} {}", if owner_uid.is_empty() { "no" } else { "yes" });
-        json.push(json!({"name": name, "declared": !owner_uid.is_empty()}));
-    }
-    Ok(output.done(text, json.into())?)
+
+    Ok(output.print(&ObjectList::new(&all))?)
 }

@@ -3,6 +3,9 @@
 use clap::ValueEnum;
 use serde_json::json;
 use std::fmt::Display;
+use std::io::IsTerminal as _;
+use weir_admin::reports::Report;
+use weir_admin::table::Layout;
 pub(crate) use weir_admin::words::counted;
 use weir_stderr::output::{self, Unwritten};
 
@@ -20,7 +23,18 @@ pub(crate) enum Output {
 }
 
 impl Output {
-    /// Prints the result of a command: a text for users or an object for programs.
+    /// Prints the result of a command. On a terminal, tables fit their contents.
+    pub(crate) fn print(self, report: &impl Report) -> Result<(), Unwritten> {
+        if self == Self::Json {
+            return output::line(report.json());
+        }
+
+        let layout = if std::io::stdout().is_terminal() { Layout::Fitted } else { Layout::Fixed };
+        let lines = report.lines(layout);
+        if lines.is_empty() { Ok(()) } else { output::line(lines.join("\n")) }
+    }
+
+    /// Prints a result without a [`Report`]: a text for users or an object for programs.
     pub(crate) fn done(self, text: impl Display, json: serde_json::Value) -> Result<(), Unwritten> {
         if self == Self::Json { output::line(json) } else { output::line(text) }
     }

@@ -4,9 +4,9 @@ use crate::{Output, args, counted};
 use clap::Subcommand;
 use serde_json::json;
 use std::collections::BTreeMap;
-use std::time::{Duration, UNIX_EPOCH};
-use weir_admin::messages::{Event, Message, to_json};
+use weir_admin::messages::{Event, Message};
 use weir_admin::pending::Pending;
+use weir_admin::reports::scheduled::ScheduledList;
 use weir_client::{Client, schedule};
 use weir_proto::v1;
 
@@ -15,8 +15,6 @@ use weir_proto::v1;
 const DELIVER_AT: &str = "weir-deliver-at";
 const FIRST_OFFSET: &str = "weir-scheduled-offset";
 const OWNER: &str = "weir-scheduled-by";
-/// Characters of a key or a value in a line of text.
-const SHOWN_CHARS_MAX: usize = 60;
 
 #[derive(Subcommand)]
 pub(crate) enum Scheduled {
@@ -110,31 +108,14 @@ async fn list(
         }
     }
     progress.finish_and_clear();
-    let mut text =
-        format!("{:<20} {:<32} {:>9} {:>10} KEY, VALUE", "DUE", "TOPIC", "PARTITION", "OFFSET");
-    let mut rows = Vec::new();
-    for ((due_ms, _), message) in earliest {
-        let due = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(due_ms));
-        let Message { topic, partition, offset, record, .. } = &message;
-        let (key, value) = (shown(record.key.as_deref()), shown(record.value.as_deref()));
-        text += &format!("\n{due} {topic:<32} {partition:>9} {offset:>10} {key}, {value}");
-        let mut row = to_json(&message);
-        row["topicId"] = message.topic_id.into();
-        row["deliverAtMs"] = due_ms.into();
-        rows.push(row);
-    }
-    output.done(text, rows.into())?;
+
+    let messages = earliest.iter().map(|((due_ms, _), message)| (*due_ms, message));
+    output.print(&ScheduledList::new(messages))?;
     if count > max {
         let all = counted(count, "scheduled message");
         output.note(format_args!("these are the first {max} of {all}; raise --max for more"));
     }
     Ok(())
-}
-
-fn shown(bytes: Option<&[u8]>) -> String {
-    let Some(text) = bytes.map(String::from_utf8_lossy) else { return "-".to_owned() };
-    let start: String = text.chars().take(SHOWN_CHARS_MAX).collect();
-    format!("{start:?}{}", if start.len() < text.len() { "..." } else { "" })
 }
 
 pub(crate) async fn cancel(client: &Client, message: Cancel, output: Output) -> anyhow::Result<()> {

@@ -3,7 +3,8 @@
 use crate::{Output, args};
 use clap::Subcommand;
 use serde_json::{Value, json};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
+use weir_admin::words::time;
 use weir_client::transport::Transport;
 use weir_client::{Client, Error};
 use weir_proto::v1;
@@ -12,8 +13,6 @@ use weir_records::now_ms;
 
 /// Time within which each broker must answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
-/// End of the year 9999, the last time that can be printed, ms since the epoch.
-const TIME_MS_MAX: u64 = 253_402_300_799_000;
 
 #[derive(Subcommand)]
 pub(crate) enum Security {
@@ -39,10 +38,6 @@ pub(crate) enum Security {
         #[arg(long, conflicts_with = "cancel")]
         force: bool,
     },
-}
-
-pub(crate) fn time(ms: u64) -> impl std::fmt::Display {
-    humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(ms.min(TIME_MS_MAX)))
 }
 
 /// Returns the identity that brokers see.

@@ -1,15 +1,16 @@
 //! `weir top`: the busiest topics and the largest backlogs.
 
 use crate::{Output, args, health};
-use indicatif::HumanBytes;
-use serde_json::{Value, json};
+use serde::Serialize;
 use std::collections::VecDeque;
 use std::io::IsTerminal as _;
 use std::time::Duration;
 use weir_admin::findings::{Finding, findings};
 use weir_admin::rates::Rates;
-use weir_admin::survey::{SubscriptionSummary, Survey, TopicSummary};
-use weir_admin::words::{age, rate};
+use weir_admin::reports::Report;
+use weir_admin::survey::{Survey, TopicSummary};
+use weir_admin::table::{Column, Layout, Table};
+use weir_admin::words::{age, or_dash, rate, size};
 use weir_client::Client;
 use weir_stderr::output;
 
@@ -40,14 +41,50 @@ fn interval(text: &str) -> Result<Duration, String> {
     parsed.ok_or_else(|| "use a duration from 500ms to 1h".to_owned())
 }
 
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 struct Sample<'a> {
-    survey: &'a Survey,
-    rates: Rates,
+    time_ms: u64,
+    seconds: f64,
+    healthy: bool,
+    #[serde(serialize_with = "serialize_findings")]
     findings: Vec<Finding>,
     /// The busiest first.
-    topics: Vec<TopicSummary<'a>>,
+    topics: Vec<TopicRow<'a>>,
     /// The largest backlog first.
-    subscriptions: Vec<SubscriptionSummary<'a>>,
+    subscriptions: Vec<SubscriptionRow<'a>>,
+    #[serde(skip)]
+    survey: &'a Survey,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct TopicRow<'a> {
+    name: &'a str,
+    messages_per_second: f64,
+    bytes_per_second: f64,
+    messages: u64,
+    bytes: u64,
+    unreported: usize,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct SubscriptionRow<'a> {
+    name: &'a str,
+    published_per_second: f64,
+    acknowledged_per_second: f64,
+    backlog: u64,
+    oldest_unacked_ms: Option<u64>,
+    consumers: u32,
+    unreported: usize,
+}
+
+fn serialize_findings<S: serde::Serializer>(
+    findings: &[Finding],
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(findings.iter().map(Finding::json))
 }
 
 impl<'a> Sample<'a> {
@@ -55,69 +92,88 @@ impl<'a> Sample<'a> {
     fn new(earlier: &VecDeque<Survey>, survey: &'a Survey, rows: usize) -> Self {
         let rates = Rates::between(&earlier[earlier.len() - 1], survey);
         let findings = findings(survey, Some(&Rates::between(&earlier[0], survey)));
+
         let mut topics = survey.topics();
         topics.retain(|t| !t.topic.internal);
         let published = |t: &TopicSummary<'_>| rates.topic(&t.topic.name).messages;
         topics.sort_by(|a, b| published(b).total_cmp(&published(a)).then(b.bytes.cmp(&a.bytes)));
-        topics.truncate(rows);
+        let topics = topics.iter().take(rows).map(|summary| TopicRow {
+            name: &summary.topic.name,
+            messages_per_second: published(summary),
+            bytes_per_second: rates.topic(&summary.topic.name).bytes,
+            messages: summary.messages,
+            bytes: summary.bytes,
+            unreported: summary.unreported,
+        });
+
         let mut subscriptions = survey.subscriptions();
         subscriptions.retain(|s| !s.subscription.internal);
         subscriptions.sort_by_key(|s| std::cmp::Reverse(s.backlog));
-        subscriptions.truncate(rows);
-        Self { survey, rates, findings, topics, subscriptions }
-    }
+        let subscriptions = subscriptions.iter().take(rows).map(|summary| SubscriptionRow {
+            name: &summary.subscription.name,
+            published_per_second: rates.subscription(&summary.subscription.name).published,
+            acknowledged_per_second: rates.subscription(&summary.subscription.name).acknowledged,
+            backlog: summary.backlog,
+            oldest_unacked_ms: summary.oldest_age_ms,
+            consumers: summary.consumers,
+            unreported: summary.unreported,
+        });
 
-    fn json(&self) -> Value {
-        let topics = Vec::from_iter(self.topics.iter().map(|t| {
-            let rate = self.rates.topic(&t.topic.name);
-            json!({"name": t.topic.name, "messagesPerSecond": rate.messages,
-                "bytesPerSecond": rate.bytes, "messages": t.messages, "bytes": t.bytes,
-                "unreported": t.unreported})
-        }));
-        let subscriptions = Vec::from_iter(self.subscriptions.iter().map(|s| {
-            let rate = self.rates.subscription(&s.subscription.name);
-            json!({"name": s.subscription.name, "publishedPerSecond": rate.published,
-                "acknowledgedPerSecond": rate.acknowledged, "backlog": s.backlog,
-                "oldestUnackedMs": s.oldest_age_ms, "consumers": s.consumers,
-                "unreported": s.unreported})
-        }));
-        json!({"timeMs": self.survey.taken_ms, "seconds": self.rates.seconds,
-            "healthy": health::is_healthy(&self.findings), "topics": topics,
-            "subscriptions": subscriptions,
-            "findings": Vec::from_iter(self.findings.iter().map(Finding::json))})
+        Self {
+            time_ms: survey.taken_ms,
+            seconds: rates.seconds,
+            healthy: health::is_healthy(&findings),
+            findings,
+            topics: topics.collect(),
+            subscriptions: subscriptions.collect(),
+            survey,
+        }
     }
+}
 
-    fn text(&self) -> String {
+impl Report for Sample<'_> {
+    fn lines(&self, layout: Layout) -> Vec<String> {
         let mut lines = vec![health::summary(self.survey, &self.findings)];
         lines.extend(self.findings.iter().take(FINDINGS_MAX).map(health::headline));
         if self.findings.len() > FINDINGS_MAX {
             let more = self.findings.len() - FINDINGS_MAX;
             lines.push(format!("and {more} more, which `weir cluster health` lists"));
         }
-        let row = |name: &str, cells: &[&str]| {
-            cells.iter().fold(format!("{name:<30}"), |row, cell| format!("{row} {cell:>10}"))
+
+        let table = |name, figures: [&'static str; 4]| {
+            let figures = figures.map(|title| Column::right(title, 10));
+            Table::new([Column::left(name, 30)].into_iter().chain(figures))
         };
         // A sum that lacks partitions is a lower bound.
         let sum = |n: u64, lacks: usize| format!("{n}{}", if lacks > 0 { "+" } else { "" });
-        lines.push(String::new());
-        lines.push(row("TOPIC", &["MESSAGES/S", "BYTES/S", "MESSAGES", "SIZE"]));
-        for t in &self.topics {
-            let published = self.rates.topic(&t.topic.name);
-            let bytes = HumanBytes(published.bytes as u64).to_string();
-            let messages = sum(t.messages, t.unreported);
-            let size = HumanBytes(t.bytes).to_string();
-            lines.push(row(&t.topic.name, &[&rate(published.messages), &bytes, &messages, &size]));
+
+        let mut topics = table("TOPIC", ["MESSAGES/S", "BYTES/S", "MESSAGES", "SIZE"]);
+        for row in &self.topics {
+            topics.add_row(&[
+                &row.name,
+                &rate(row.messages_per_second),
+                &size(row.bytes_per_second as u64),
+                &sum(row.messages, row.unreported),
+                &size(row.bytes),
+            ]);
         }
-        lines.push(String::new());
-        lines.push(row("SUBSCRIPTION", &["ACKS/S", "BACKLOG", "OLDEST", "CONSUMERS"]));
-        for s in &self.subscriptions {
-            let name = &s.subscription.name;
-            let acks = rate(self.rates.subscription(name).acknowledged);
-            let backlog = sum(s.backlog, s.unreported);
-            let oldest = s.oldest_age_ms.map_or("-".to_owned(), age);
-            lines.push(row(name, &[&acks, &backlog, &oldest, &s.consumers.to_string()]));
+
+        let mut subscriptions = table("SUBSCRIPTION", ["ACKS/S", "BACKLOG", "OLDEST", "CONSUMERS"]);
+        for row in &self.subscriptions {
+            subscriptions.add_row(&[
+                &row.name,
+                &rate(row.acknowledged_per_second),
+                &sum(row.backlog, row.unreported),
+                &or_dash(row.oldest_unacked_ms.map(age)),
+                &row.consumers,
+            ]);
         }
-        lines.join("\n")
+
+        for table in [topics, subscriptions] {
+            lines.push(String::new());
+            lines.extend(table.lines(layout));
+        }
+        lines
     }
 }
 
@@ -147,10 +203,12 @@ pub(crate) async fn top(client: &Client, top: Top, output: Output) -> anyhow::Re
         };
         let sample = Sample::new(&earlier, &survey, usize::try_from(rows).unwrap_or(usize::MAX));
         if is_live {
-            redraw(sample.text())?;
+            redraw(sample.lines(Layout::Fitted).join("\n"))?;
         } else {
-            let gap = if number == 0 { "" } else { "\n" };
-            output.done(format_args!("{gap}{}", sample.text()), sample.json())?;
+            if number > 0 && !is_json {
+                output::line("")?;
+            }
+            output.print(&sample)?;
         }
         while earlier.get(1).is_some_and(|next| next.taken_ms + TREND_MS <= survey.taken_ms) {
             earlier.pop_front();

@@ -1,14 +1,15 @@
 //! `weir transaction`: open transactions and half messages.
 
 use crate::confirm::Confirm;
-use crate::{Output, args, counted};
+use crate::{Output, args};
 use clap::Subcommand;
-use serde_json::{Value, json};
-use std::time::{Duration, UNIX_EPOCH};
+use serde_json::json;
+use std::time::Duration;
+use weir_admin::reports::transactions::{TransactionDescription, TransactionList, title};
 use weir_admin::versions::or_too_old;
 use weir_client::transaction::{Options, ProducerGroup};
 use weir_client::{Client, Error};
-use weir_proto::{levels, v1};
+use weir_proto::levels;
 use weir_stderr::output::note;
 
 /// Time within which a decision must be stored.
@@ -118,28 +119,6 @@ pub(crate) async fn transaction(
     }
 }
 
-fn title(name: &str, id: &str) -> String {
-    match id {
-        "" => format!("the transaction of {name}"),
-        // Clients choose the id.
-        id => format!("half message {} of {name}", id.escape_debug()),
-    }
-}
-
-fn time(ms: u64) -> String {
-    match ms {
-        0 => "-".to_owned(),
-        _ => humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(ms)).to_string(),
-    }
-}
-
-fn to_json(of: &v1::TransactionStatus) -> Value {
-    let set = |ms: u64| (ms != 0).then_some(ms);
-    json!({"name": of.name, "id": (!of.id.is_empty()).then_some(&of.id), "kind": of.kind,
-        "state": of.state, "startedMs": set(of.started_ms), "dueMs": set(of.due_ms),
-        "checks": of.checks, "stagedBytes": of.staged_bytes})
-}
-
 async fn list(
     client: &Client,
     all: bool,
@@ -156,47 +135,11 @@ async fn list(
         note("weir: brokers before 0.3.0 list only the caller's namespace; complete the upgrade");
     }
 
-    let mut text = format!(
-        "{:<32} {:<6} {:<10} {:<20} {:>6} ID",
-        "NAME", "KIND", "STATE", "STARTED", "CHECKS"
-    );
-    for v1::TransactionStatus { name, id, kind, state, started_ms, checks, .. } in &found {
-        let started = time(*started_ms);
-        let id = if id.is_empty() { "-" } else { id }.escape_debug();
-        text += &format!("\n{name:<32} {kind:<6} {state:<10} {started:<20} {checks:>6} {id}");
-    }
-    Ok(output.done(text, found.iter().map(to_json).collect())?)
+    Ok(output.print(&TransactionList::new(&found))?)
 }
 
 async fn describe(client: &Client, named: Named, output: Output) -> anyhow::Result<()> {
     let id = named.half_id.unwrap_or_default();
     let found = client.transaction(&named.name, &id).await.map_err(or_too_old)?;
-    let mut text = title(&found.name, &found.id);
-    let mut line = |label: &str, value: &str| text += &format!("\n  {label:<12} {value}");
-    line("kind", &found.kind);
-    line("state", &found.state);
-    line("started", &time(found.started_ms));
-    if found.due_ms != 0 {
-        line(if id.is_empty() { "deadline" } else { "next check" }, &time(found.due_ms));
-    }
-    if !id.is_empty() {
-        line("checks", &format!("{} without a decision", found.checks));
-        line("size", &counted(found.staged_bytes, "byte"));
-    }
-    let mut participants = Vec::new();
-    for v1::TransactionParticipant { topic, partition, group, obstacle } in &found.participants {
-        let why = if obstacle.is_empty() { String::new() } else { format!(": {obstacle}") };
-        let mut row = if group.is_empty() {
-            line("partition", &format!("{topic}/{partition}{why}"));
-            json!({"topic": topic, "partition": partition, "group": null})
-        } else {
-            line("group", &format!("{group}{why}"));
-            json!({"topic": null, "partition": null, "group": group})
-        };
-        row["obstacle"] = json!((!obstacle.is_empty()).then_some(obstacle));
-        participants.push(row);
-    }
-    let mut json = to_json(&found);
-    json["participants"] = participants.into();
-    Ok(output.done(text, json)?)
+    Ok(output.print(&TransactionDescription::new(&found))?)
 }

@@ -1,4 +1,4 @@
-//! The modes of subscriptions, and the durability of topics.
+//! The modes of subscriptions, and the durability and cleanup policy of topics.
 
 use weir_proto::v1;
 
@@ -20,6 +20,19 @@ pub fn durability_of(spec: &v1::TopicSpec) -> &'static str {
         v1::TopicSpec { quorum_memory: true, .. } => "quorumMemory",
         v1::TopicSpec { .. } => "quorumSync",
     }
+}
+
+/// Returns a cleanup policy as it is written in manifests.
+pub fn policy_of(cleanup: v1::Cleanup) -> &'static str {
+    match cleanup.policy() {
+        v1::CleanupPolicy::Delete => "delete",
+        v1::CleanupPolicy::Compact => "compact",
+        v1::CleanupPolicy::CompactAndDelete => "compactAndDelete",
+    }
+}
+
+pub fn is_compacted(spec: &v1::TopicSpec) -> bool {
+    spec.cleanup.is_some_and(|cleanup| cleanup.policy() != v1::CleanupPolicy::Delete)
 }
 
 /// Returns the full name of the consumer group that a subscription has adopted.

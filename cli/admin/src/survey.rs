@@ -68,6 +68,17 @@ pub struct SubscriptionSummary<'a> {
     pub unreported: usize,
 }
 
+/// Returns the partitions that report a subscription, with its status in each.
+pub fn positions_of<'a>(
+    subscription: &str,
+    logs: &'a [v1::PartitionStatus],
+) -> Vec<(&'a v1::PartitionStatus, &'a v1::SubscriptionStatus)> {
+    let with_status = |log: &'a v1::PartitionStatus| {
+        Some((log, log.subscriptions.iter().find(|status| status.subscription == subscription)?))
+    };
+    logs.iter().filter_map(with_status).collect()
+}
+
 /// Returns the partitions that a broker leads.
 async fn describe(
     client: &Client,

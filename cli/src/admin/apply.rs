@@ -1,6 +1,6 @@
 //! Applies files of manifests.
 
-use super::common::{DEAD_MISSING, dry, found, is_missing, note_manifest, result};
+use super::common::{dry, found, is_missing, note_manifest, result};
 use super::differences::{MORE_PARTITIONS, differences};
 use super::resource::Resource;
 use crate::Output;
@@ -192,7 +192,8 @@ pub(super) async fn note_dead_letters(
     let dead = &spec.dead_letter_topic;
     if is_missing(client, dead).await {
         output.note(format_args!(
-            "subscription {name}: dead-letter topic {dead} does not exist; {DEAD_MISSING}"
+            "subscription {name}: {}",
+            weir_admin::words::missing_dead_letter_topic(dead)
         ));
     }
 }

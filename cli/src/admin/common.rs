@@ -1,10 +1,8 @@
 //! What the commands for topics and subscriptions share.
 
 use crate::Output;
-use serde_json::Value;
 use tonic::{Code, Response, Status};
 use weir_client::Error;
-use weir_proto::limits::Number;
 use weir_proto::v1;
 
 /// Arguments of `list`.
@@ -15,18 +13,6 @@ pub(crate) struct Listed {
     #[arg(long)]
     pub(super) all: bool,
 }
-
-/// Adds the numbers of a spec to a JSON object.
-pub(super) fn with_numbers(mut json: Value, numbers: &[Number]) -> Value {
-    for (limit, value) in numbers.iter().filter(|(limit, _)| !limit.json.is_empty()) {
-        json[limit.json] = (*value).into();
-    }
-    json
-}
-
-/// Consequence of a missing dead-letter topic.
-pub(super) const DEAD_MISSING: &str =
-    "until it is created, messages that fail too often stay in their topic";
 
 /// Returns true if a dead-letter topic is named, and the caller may see that it does not exist.
 pub(super) async fn is_missing(client: &weir_client::Client, topic: &str) -> bool {

@@ -7,12 +7,13 @@ use crate::confirm::Confirm;
 use crate::{Output, args, counted};
 use clap::Subcommand;
 use clap::builder::{OsStringValueParser, PossibleValuesParser, TypedValueParser as _};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::HashMap;
 use std::ffi::OsString;
 use tonic::Code;
 use weir_admin::change::await_version;
-use weir_admin::exchanges::{TYPES, arguments_of, declarer_of, destination_kind, type_of};
+use weir_admin::exchanges::{TYPES, type_of};
+use weir_admin::reports::exchanges::{BindingChange, ExchangeDescription, ExchangeList};
 use weir_admin::versions::or_too_old;
 use weir_client::{Client, Error};
 use weir_proto::v1;
@@ -136,22 +137,6 @@ impl Binding {
     }
 }
 
-fn exchange_json(exchange: &v1::Exchange) -> Value {
-    let spec = exchange.spec.clone().unwrap_or_default();
-    json!({"name": exchange.name, "type": type_of(exchange), "declaredBy": declarer_of(exchange),
-        "alternate": Some(spec.alternate).filter(|name| !name.is_empty()),
-        "internal": spec.internal, "delays": spec.delays, "autoDelete": spec.auto_delete})
-}
-
-fn binding_json(binding: &v1::Binding) -> Value {
-    let header = |v1::Header { name, value }: &v1::Header| {
-        (name.clone(), Value::from(value.as_deref().map(String::from_utf8_lossy)))
-    };
-    json!({"exchange": binding.source, "destination": binding.destination, "key": binding.key,
-        "toExchange": binding.to_exchange,
-        "headers": serde_json::Map::from_iter(binding.arguments.iter().map(header))})
-}
-
 /// Prints exchanges with all bindings that a manifest can have, also those of clients.
 async fn print_resources(
     client: &Client,
@@ -188,11 +173,7 @@ async fn list(client: &Client, output: Output) -> anyhow::Result<()> {
     if output == Output::Yaml {
         return print_resources(client, all, output).await;
     }
-    let mut text = format!("{:<40} {:<8} DECLARED BY", "NAME", "TYPE");
-    for one in &all {
-        text += &format!("\n{:<40} {:<8} {}", one.name, type_of(one), declarer_of(one));
-    }
-    Ok(output.done(text, all.iter().map(exchange_json).collect())?)
+    Ok(output.print(&ExchangeList::new(&all))?)
 }
 
 async fn describe(client: &Client, name: String, output: Output) -> anyhow::Result<()> {
@@ -200,37 +181,9 @@ async fn describe(client: &Client, name: String, output: Output) -> anyhow::Resu
     if output == Output::Yaml {
         return print_resources(client, vec![exchange], output).await;
     }
-    let spec = exchange.spec.clone().unwrap_or_default();
-    let mut text = format!("{}, {}, {}", exchange.name, type_of(&exchange), declarer_of(&exchange));
-    let remarks = [
-        (spec.internal, "internal"),
-        (spec.delays, "delays messages"),
-        (spec.auto_delete, "deleted with its last binding"),
-        (!spec.alternate.is_empty(), &*format!("alternate {}", spec.alternate)),
-    ];
-    for (_, remark) in remarks.iter().filter(|(applies, _)| *applies) {
-        text += &format!(", {remark}");
-    }
-    text += &format!("\n{:<24} {:<8} {:<40} {:<6} HEADERS", "KEY", "TO", "DESTINATION", "LISTED");
-    let mut bindings = Vec::new();
-    for v1::BindingStatus { binding, listed } in client.bindings(&[name]).await? {
-        let binding = binding.unwrap_or_default();
-        let row = format!(
-            "\n{:<24} {:<8} {:<40} {:<6} {}",
-            binding.key,
-            destination_kind(&binding),
-            binding.destination,
-            if listed { "yes" } else { "no" },
-            arguments_of(&binding)
-        );
-        text += row.trim_end();
-        let mut json = binding_json(&binding);
-        json["listed"] = listed.into();
-        bindings.push(json);
-    }
-    let mut json = exchange_json(&exchange);
-    json["bindings"] = bindings.into();
-    Ok(output.done(text, json)?)
+
+    let bindings = client.bindings(&[name]).await?;
+    Ok(output.print(&ExchangeDescription::new(&exchange, bindings))?)
 }
 
 async fn create(client: &Client, args: Create, output: Output) -> anyhow::Result<()> {
@@ -273,17 +226,15 @@ async fn set_binding(
     is_wanted: bool,
     output: Output,
 ) -> anyhow::Result<()> {
-    let v1::Binding { source, destination, .. } = &binding;
-    let kind = destination_kind(&binding);
+    let source = &binding.source;
     let mut admin = client.exchange_admin().await?;
-    let text = if is_wanted {
+    if is_wanted {
         await_version(client, admin.bind(binding.clone()).await).await?;
         if let Ok(exchange) = client.exchange(source).await
             && let Some(flag) = unused_flag(&exchange, &binding)
         {
             output.note(format_args!("{flag} has no effect with the type {}", type_of(&exchange)));
         }
-        format!("{kind} {destination} bound to exchange {source}")
     } else {
         // brokers accept a binding that does not exist, which would hide a mistyped key
         let all = client.bindings(std::slice::from_ref(source)).await.map_err(or_too_old)?;
@@ -292,11 +243,9 @@ async fn set_binding(
             return Err(refused(Code::NotFound, "NOT_FOUND", message));
         }
         await_version(client, admin.unbind(binding.clone()).await).await?;
-        format!("{kind} {destination} unbound from exchange {source}")
-    };
-    let mut json = binding_json(&binding);
-    json["bound"] = is_wanted.into();
-    Ok(output.done(text, json)?)
+    }
+
+    Ok(output.print(&BindingChange { binding, bound: is_wanted })?)
 }
 
 async fn delete(

@@ -2,7 +2,7 @@
 
 use crate::counted;
 use weir_admin::redrive::read_by;
-use weir_admin::words::listed;
+use weir_admin::words::{listed, size};
 use weir_client::consumer::From;
 use weir_client::{Client, Error};
 use weir_proto::v1;
@@ -28,7 +28,7 @@ pub(super) async fn of_topic(client: &Client, name: &str) -> Result<String, Erro
         topic.name,
         bound(own.len(), topic.partitions.len()),
         counted(records, "record"),
-        indicatif::HumanBytes(own.iter().map(|log| log.log_bytes).sum())
+        size(own.iter().map(|log| log.log_bytes).sum())
     );
     let scheduled = scheduled.iter().flat_map(|log| &log.subscriptions).map(|s| s.backlog).sum();
     if scheduled > 0 {

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 use weir_admin::exchanges::{destination_kind, type_of};
 use weir_admin::messages::Filter;
-use weir_admin::modes::{durability_of, mode_of};
+use weir_admin::modes::{durability_of, mode_of, policy_of};
 use weir_crds::manifest::{self, Declared};
 use weir_proto::limits::{self, Number, Unit};
 use weir_proto::{names, v1};
@@ -147,15 +147,6 @@ impl Resource {
         let mut text = String::new();
         write_yaml(&self.0, 0, &mut text);
         text
-    }
-}
-
-/// Returns a cleanup policy as it is written in manifests.
-pub(super) fn policy_of(cleanup: v1::Cleanup) -> &'static str {
-    match cleanup.policy() {
-        v1::CleanupPolicy::Delete => "delete",
-        v1::CleanupPolicy::Compact => "compact",
-        v1::CleanupPolicy::CompactAndDelete => "compactAndDelete",
     }
 }
 

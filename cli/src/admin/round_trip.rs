@@ -4,6 +4,7 @@
 
 use super::resource::Resource;
 use serde_json::{Value, json};
+use weir_admin::reports::{subscriptions, topics};
 use weir_crds::fields::{self, Field, FieldKind};
 use weir_proto::limits::{self, Limit, Unit};
 use weir_rpc::declare;
@@ -24,7 +25,7 @@ fn topic(resource: &Value) -> Option<Returned> {
     let sent = weir_crds::Topic::new("t", spec).validate().ok()?.spec;
     assert_eq!(declare::topic_declared(&declare::topic(Some(sent)).ok()?), sent);
     assert_eq!(Resource::of_topic("default/t", &sent).printed_and_read().topics[0].spec, sent);
-    let printed = super::topic::spec_json(&sent).to_string();
+    let printed = topics::spec_json(&sent).to_string();
     Some(Returned { all_fields: format!("{sent:?}"), numbers: limits::of_topic(&sent), printed })
 }
 
@@ -35,7 +36,7 @@ fn subscription(resource: &Value) -> Option<Returned> {
     assert_eq!(declare::subscription_declared(&stored), sent);
     let read = Resource::of_subscription("default/s", &sent).printed_and_read();
     assert_eq!(read.subscriptions[0].spec, sent);
-    let printed = super::subscription::spec::spec_json(&sent).to_string();
+    let printed = subscriptions::spec_json(&sent).to_string();
     let numbers = limits::of_subscription(&sent);
     Some(Returned { all_fields: format!("{sent:?}"), numbers, printed })
 }

@@ -1,21 +1,16 @@
 //! Runs the subcommands of `weir subscription`.
 
-mod describe;
 mod flags;
-mod list;
 mod resources;
 mod seek;
-pub(super) mod spec;
 
 pub(crate) use self::flags::Subscription;
 
-use self::describe::describe_subscription;
 use self::flags::SubscriptionName;
-use self::list::{list, list_snapshots};
 use self::resources::print_resources;
 use self::seek::seek;
 use super::apply::apply_files;
-use super::common::{Listed, deletion};
+use super::common::{Listed, deletion, is_missing};
 use super::pause::set_paused;
 use super::peek::peek;
 use super::purge::purge;
@@ -23,6 +18,8 @@ use super::{declare, removal};
 use crate::{Output, counted};
 use serde_json::json;
 use weir_admin::change::await_version;
+use weir_admin::redrive::{read_by, redrive};
+use weir_admin::reports::subscriptions::{SnapshotList, SubscriptionDescription, SubscriptionList};
 use weir_admin::survey::Survey;
 use weir_client::Client;
 use weir_proto::v1;
@@ -59,9 +56,11 @@ pub(crate) async fn subscription(
             let found = client.subscription(&of.name, v1::Action::Describe).await?;
             print_resources([&found].into_iter(), output)?;
         }
-        Subscription::List(Listed { all }) => list(&Survey::take(client).await?, all, output)?,
+        Subscription::List(Listed { all }) => {
+            output.print(&SubscriptionList::new(&Survey::take(client).await?, all))?;
+        }
         Subscription::Describe(SubscriptionName { name }) => {
-            describe_subscription(client, &name, output).await?
+            describe(client, &name, output).await?
         }
         Subscription::Apply(apply) => apply_files(client, apply, output).await?,
         Subscription::Delete { of: SubscriptionName { name }, confirm } => {
@@ -105,7 +104,7 @@ pub(crate) async fn subscription(
             list_snapshots(client, &name, output).await?
         }
         Subscription::Redrive { of: SubscriptionName { name }, max } => {
-            let done = crate::redrive::redrive(client, &name, max).await?;
+            let done = redrive(client, &name, max).await?;
             let json =
                 json!({"name": client.full_name(&name), "putBack": done.count, "left": done.left});
             let text = format!("{} of {name} redriven", counted(done.count, "dead letter"));
@@ -126,4 +125,24 @@ pub(crate) async fn subscription(
         }
     }
     Ok(())
+}
+
+async fn describe(client: &Client, name: &str, output: Output) -> anyhow::Result<()> {
+    let subscription = client.subscription(name, v1::Action::Describe).await?;
+    let logs = read_by(client, &subscription).await?;
+    let now_ms = weir_records::now_ms();
+
+    let dead_letter_topic = subscription.spec.as_ref().map_or("", |spec| &spec.dead_letter_topic);
+    let lacks_topic = is_missing(client, dead_letter_topic).await;
+    Ok(output.print(&SubscriptionDescription::new(&subscription, &logs, lacks_topic, now_ms))?)
+}
+
+async fn list_snapshots(client: &Client, name: &str, output: Output) -> anyhow::Result<()> {
+    let cluster = client.cluster();
+    let subscription = client.subscription(name, v1::Action::Describe).await?;
+    let logs = read_by(client, &subscription).await?;
+
+    let all = cluster.metadata.subscriptions.iter();
+    let snapshots = all.filter(|snapshot| snapshot.snapshot_of == subscription.id);
+    Ok(output.print(&SnapshotList::new(snapshots, &logs))?)
 }

@@ -1,10 +1,10 @@
 //! `weir topic`.
 
 use super::apply::{Apply, apply_files};
-use super::common::{Listed, deletion, with_numbers};
+use super::common::{Listed, deletion};
 use super::declare::{self, Declare};
 use super::removal;
-use super::resource::{self, Resource, policy_of};
+use super::resource::{self, Resource};
 use super::settings::HasSettings as _;
 use super::trim::{Trim, trim};
 use crate::confirm::Confirm;
@@ -16,11 +16,12 @@ use std::ffi::OsString;
 use std::io::IsTerminal as _;
 use std::os::unix::ffi::OsStringExt as _;
 use weir_admin::change::await_version;
-use weir_admin::modes::durability_of;
+use weir_admin::modes::is_compacted;
+use weir_admin::reports::topics::{TopicDescription, TopicList, TopicOffsets};
 use weir_client::consumer::{self, From};
 use weir_client::{Client, Error};
 use weir_crds::fields::FieldKind;
-use weir_proto::{limits, v1};
+use weir_proto::v1;
 use weir_stderr::outln;
 
 /// Limit of the partitions that are asked at one time.
@@ -113,13 +114,12 @@ fn resource_of(topic: &v1::Topic) -> Resource {
     Resource::of_topic(&topic.name, &topic.spec.unwrap_or_default())
 }
 
-/// Prints each setting under the name of its flag, also those that have their default.
-fn print_settings(topic: &v1::Topic) -> anyhow::Result<()> {
+/// Returns each setting under the name of its flag, also those that have their default.
+fn flag_values(topic: &v1::Topic) -> Vec<(String, String)> {
     let resource = resource_of(topic);
-    let is_compacted = topic.spec.is_some_and(|spec| {
-        spec.cleanup.is_some_and(|cleanup| cleanup.policy() != v1::CleanupPolicy::Delete)
-    });
-    outln!("SETTINGS{}", if topic.owner_uid.is_empty() { "" } else { ", declared by a resource" })?;
+    let is_compacted = is_compacted(&topic.spec.unwrap_or_default());
+
+    let mut values = Vec::new();
     for flag in weir_crds::Topic::flags() {
         let text = match (resource.get(&flag.field.path), &flag.field.kind, flag.limit()) {
             (serde_json::Value::String(text), ..) => text.clone(),
@@ -130,9 +130,9 @@ fn print_settings(topic: &v1::Topic) -> anyhow::Result<()> {
             (_, _, Some(limit)) if limit.default > 0 => limit.text(limit.default),
             _ => "none".to_owned(),
         };
-        outln!("  {:<32} {text}", flag.name)?;
+        values.push((flag.name.clone(), text));
     }
-    Ok(())
+    values
 }
 
 async fn print_offsets(
@@ -145,72 +145,7 @@ async fn print_offsets(
     let offsets = |partition: u32| consumer::offsets(client, name, partition, at);
     let logs = stream::iter(0..count).map(offsets).buffered(CONCURRENT_MAX);
     let logs: Vec<v1::ListOffsetsResponse> = logs.try_collect().await?;
-    let column = |text: &str| at.map_or(String::new(), |_| format!(" {text:>12}"));
-    let mut text = format!("{:>9} {:>12} {:>12}{}", "PARTITION", "START", "END", column("AT"));
-    let mut rows = Vec::new();
-    for (partition, log) in logs.into_iter().enumerate() {
-        let v1::ListOffsetsResponse { start_offset, high_watermark, offset, .. } = log;
-        let found = column(&offset.to_string());
-        text += &format!("\n{partition:>9} {start_offset:>12} {high_watermark:>12}{found}");
-        rows.push(json!({"partition": partition, "startOffset": start_offset,
-            "highWatermark": high_watermark, "offset": at.map(|_| offset)}));
-    }
-    Ok(output.done(text, rows.into())?)
-}
-
-fn topic_json(topic: &v1::Topic, statuses: &[v1::PartitionStatus]) -> serde_json::Value {
-    let spec = topic.spec.unwrap_or_default();
-    let partition = |p: &v1::Partition| {
-        let mut json = json!({"partition": p.partition, "leader": p.leader, "replicas": p.replicas,
-            "settled": p.settled});
-        if let Some(s) = statuses.iter().find(|s| s.group == p.group) {
-            json["inSync"] = in_sync(s).into();
-            json["term"] = s.term.into();
-            json["startOffset"] = s.start_offset.into();
-            json["highWatermark"] = s.high_watermark.into();
-            json["logBytes"] = s.log_bytes.into();
-        }
-        json
-    };
-    let mut json = spec_json(&spec);
-    json["name"] = topic.name.clone().into();
-    json["declared"] = (!topic.owner_uid.is_empty()).into();
-    json["temporary"] = topic.temporary.into();
-    json["assignment"] = topic.partitions.iter().map(partition).collect();
-    json
-}
-
-pub(super) fn spec_json(spec: &v1::TopicSpec) -> serde_json::Value {
-    let (of_cleanup, numbers): (Vec<_>, Vec<_>) =
-        limits::of_topic(spec).into_iter().partition(|(of, _)| of.wire.starts_with("cleanup."));
-    let policy = spec.cleanup.map(policy_of);
-    let others = json!({
-        "cleanup": policy.map(|policy| with_numbers(json!({"policy": policy}), &of_cleanup)),
-        "maxMessageBytes": spec.message_bytes_max,
-        "durability": durability_of(spec),
-        "untilAcknowledged": spec.until_acknowledged,
-        "timestampType": if spec.log_append_time { "logAppendTime" } else { "createTime" },
-    });
-    with_numbers(others, &numbers)
-}
-
-fn heading(topic: &v1::Topic) -> String {
-    let spec = topic.spec.unwrap_or_default();
-    let mut heading = topic.name.clone();
-    if spec.cleanup.is_some_and(|cleanup| cleanup.policy() != v1::CleanupPolicy::Delete) {
-        heading += ", compacted";
-    }
-    if topic.temporary {
-        heading += ", a temporary queue";
-    }
-    if let Some(limit) = spec.publish_bytes_per_second {
-        heading += &format!(", limited to {limit} published bytes per second");
-    }
-    heading
-}
-
-fn in_sync(status: &v1::PartitionStatus) -> Vec<u64> {
-    status.replicas.iter().filter(|r| r.in_sync && r.voter).map(|r| r.broker).collect()
+    Ok(output.print(&TopicOffsets::new(&logs, at))?)
 }
 
 async fn print_latest(client: &Client, get: Get, output: Output) -> anyhow::Result<()> {
@@ -258,59 +193,13 @@ pub(crate) async fn topic(
             resource::print(&[resource_of(&client.topic(&name, v1::Action::Describe).await?)])?;
         }
         Topic::List(Listed { all }) => {
-            let listed: Vec<&v1::Topic> =
-                cluster.metadata.topics.iter().filter(|t| all || !t.internal).collect();
-            if output == Output::Json {
-                outln!(
-                    "{}",
-                    serde_json::Value::Array(listed.iter().map(|t| topic_json(t, &[])).collect())
-                )?;
-                return Ok(());
-            }
-            outln!("{:<40} {:>10} {:>8}", "NAME", "PARTITIONS", "REPLICAS")?;
-            for topic in listed {
-                let spec = topic.spec.unwrap_or_default();
-                outln!("{:<40} {:>10} {:>8}", topic.name, spec.partitions, spec.replicas)?;
-            }
+            let listed = cluster.metadata.topics.iter().filter(|t| all || !t.internal);
+            output.print(&TopicList::new(listed))?;
         }
         Topic::Describe(TopicName { name }) => {
             let topic = &client.topic(&name, v1::Action::Describe).await?;
             let statuses = client.describe(std::slice::from_ref(&topic.name)).await?;
-            if output == Output::Json {
-                outln!("{}", topic_json(topic, &statuses))?;
-                return Ok(());
-            }
-            outln!("{}", heading(topic))?;
-            outln!(
-                "{:>9} {:>7} {:<12} {:<12} {:>12} {:>12} {:>11} MOVING",
-                "PARTITION",
-                "LEADER",
-                "REPLICAS",
-                "IN SYNC",
-                "START",
-                "END",
-                "SIZE"
-            )?;
-            for p in &topic.partitions {
-                let list =
-                    |ids: &[u64]| ids.iter().map(u64::to_string).collect::<Vec<_>>().join(",");
-                let status = statuses.iter().find(|s| s.group == p.group);
-                let offset = |get: fn(&v1::PartitionStatus) -> u64| {
-                    status.map_or("-".into(), |s| get(s).to_string())
-                };
-                outln!(
-                    "{:>9} {:>7} {:<12} {:<12} {:>12} {:>12} {:>11} {}",
-                    p.partition,
-                    if p.leader == 0 { "none".to_owned() } else { p.leader.to_string() },
-                    list(&p.replicas),
-                    status.map_or("-".into(), |s| list(&in_sync(s))),
-                    offset(|s| s.start_offset),
-                    offset(|s| s.high_watermark),
-                    status.map_or("-".into(), |s| indicatif::HumanBytes(s.log_bytes).to_string()),
-                    if p.settled { "no" } else { "yes" }
-                )?;
-            }
-            print_settings(topic)?;
+            output.print(&TopicDescription::new(topic, &statuses, flag_values(topic)))?;
         }
         Topic::Get(get) => print_latest(client, get, output).await?,
         Topic::Unschedule(message) => {

@@ -1,11 +1,8 @@
 //! The format string of `weir consume --format`.
 
-use std::time::{Duration, UNIX_EPOCH};
+use weir_admin::words;
 use weir_client::Record;
 use weir_client::consumer::Message;
-
-/// Last time that RFC 3339 can express, in ms since the epoch.
-const TIME_MS_MAX: u64 = 253_402_300_799_999;
 
 #[derive(Clone, Debug)]
 enum Part {
@@ -90,8 +87,7 @@ impl Template {
 
 /// Returns the time at which a message was appended, in RFC 3339.
 pub(super) fn append_time(message: &Message) -> String {
-    let time = UNIX_EPOCH + Duration::from_millis(message.append_time_ms.min(TIME_MS_MAX));
-    humantime::format_rfc3339_millis(time).to_string()
+    words::precise_time(message.append_time_ms)
 }
 
 /// Returns the headers as `a=1, b`, where `b` has no value.

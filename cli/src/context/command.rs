@@ -3,8 +3,11 @@
 use super::{Connection, Contexts, Exec, variable};
 use crate::{Output, args, usage};
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 use std::path::Path;
+use weir_admin::reports::Report;
+use weir_admin::table::{Column, Layout, Table};
 
 #[derive(Subcommand)]
 pub(crate) enum ContextCommand {
@@ -74,7 +77,7 @@ pub(crate) fn run(
             let text = format!("{} is the current context", name.as_deref().unwrap_or("none"));
             Ok(output.done(text, json!({"current": name}))?)
         }
-        ContextCommand::List => list(&Contexts::read(&path)?, output),
+        ContextCommand::List => Ok(output.print(&ContextList::new(&Contexts::read(&path)?))?),
         ContextCommand::Remove { name } => {
             Contexts::edit(&path, |before, file| {
                 before.find(&name, &path)?;
@@ -144,23 +147,45 @@ fn identity(context: &Connection) -> String {
     }
 }
 
-fn list(file: &Contexts, output: Output) -> anyhow::Result<()> {
-    let mut rows = vec![["", "NAME", "SERVER", "IDENTITY"].map(str::to_owned)];
-    let mut objects = Vec::new();
-    for (name, context) in &file.contexts {
-        let is_current = file.current_context.as_ref() == Some(name);
-        let server = context.server.as_deref().unwrap_or(super::SERVER_DEFAULT);
-        let identity = identity(context);
-        let mark = if is_current { "*" } else { "" };
-        rows.push([mark, name.as_str(), server, identity.as_str()].map(str::to_owned));
-        objects.push(
-            json!({"name": name, "current": is_current, "server": server, "identity": identity}),
-        );
+#[derive(Serialize)]
+struct ContextList<'a>(Vec<ContextRow<'a>>);
+
+#[derive(Serialize)]
+struct ContextRow<'a> {
+    name: &'a str,
+    current: bool,
+    server: &'a str,
+    identity: String,
+}
+
+impl<'a> ContextList<'a> {
+    fn new(file: &'a Contexts) -> Self {
+        let rows = file.contexts.iter().map(|(name, context)| ContextRow {
+            name,
+            current: file.current_context.as_ref() == Some(name),
+            server: context.server.as_deref().unwrap_or(super::SERVER_DEFAULT),
+            identity: identity(context),
+        });
+        Self(rows.collect())
     }
-    let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0);
-    let (names, servers) = (width(1), width(2));
-    let lines = rows.iter().map(|[mark, name, server, identity]| {
-        format!("{mark:1} {name:names$}  {server:servers$}  {identity}")
-    });
-    Ok(output.done(Vec::from_iter(lines).join("\n"), Value::Array(objects))?)
+}
+
+impl Report for ContextList<'_> {
+    fn lines(&self, layout: Layout) -> Vec<String> {
+        let column = |title: &'static str, length: fn(&ContextRow<'_>) -> usize| {
+            Column::left(title, self.0.iter().map(length).fold(title.len(), usize::max) + 1)
+        };
+
+        let mut table = Table::new([
+            Column::left("", 1),
+            column("NAME", |row| row.name.len()),
+            column("SERVER", |row| row.server.len()),
+            Column::unpadded("IDENTITY"),
+        ]);
+        for row in &self.0 {
+            let mark = if row.current { "*" } else { "" };
+            table.add_row(&[&mark, &row.name, &row.server, &row.identity]);
+        }
+        table.lines(layout)
+    }
 }

@@ -1,8 +1,7 @@
 //! The result of one check, and the checks that are pure.
 
-use crate::security::time;
 use serde_json::{Value, json};
-use weir_admin::words::{age, listed};
+use weir_admin::words::{age, listed, time};
 use weir_proto::v1;
 use weir_tls::Certificate;
 

@@ -80,7 +80,7 @@ fn archive(folder: &str, files: &[(String, String)], now_ms: u64) -> std::io::Re
 
 pub(super) async fn write(flags: &Flags, file: Option<PathBuf>) -> anyhow::Result<()> {
     let now_ms = weir_proto::now_ms();
-    let time = crate::security::time(now_ms).to_string().replace(['-', ':'], "");
+    let time = weir_admin::words::time(now_ms).replace(['-', ':'], "");
     let folder = format!("weir-{}-{}-{time}", flags.cluster.0, flags.cluster.1);
     let file = file.unwrap_or_else(|| format!("{folder}.tar.gz").into());
     anyhow::ensure!(!file.exists(), "{} exists; name another --file", file.display());

@@ -5,6 +5,7 @@ use super::objects::{Objects, condition, event_ms, list, name, text};
 use super::trouble::{Rank, Trouble, is_ready, of_pod, troubles};
 use crate::Exit;
 use serde_json::Value;
+use weir_admin::table::{Column, Layout, Table};
 use weir_admin::words::age;
 use weir_stderr::outln;
 
@@ -82,7 +83,7 @@ fn facts(objects: &Objects) -> Vec<String> {
 
 fn brokers(objects: &Objects) -> Vec<String> {
     let header = ["BROKER", "STATE", "RESTARTS", "NODE", "ZONE", "VOLUME", "LEADS", "REPLICAS"];
-    let mut rows = vec![header.map(str::to_owned)];
+    let mut table = Table::new(header.map(Column::unpadded));
     for pod in objects.pods.iter().flatten() {
         let members = list(&objects.cluster["status"]["members"]).iter();
         let member = members.rev().find(|m| m["name"] == name(pod)).unwrap_or(&Value::Null);
@@ -93,23 +94,19 @@ fn brokers(objects: &Objects) -> Vec<String> {
             Value::Null => of_pod(objects, pod).map_or("NotReady".to_owned(), |t| t.reason),
             _ => "Terminating".to_owned(),
         };
-        rows.push([
-            name(pod).to_owned(),
-            state,
-            containers.filter_map(|c| c["restartCount"].as_u64()).sum::<u64>().to_string(),
-            cell(&pod["spec"]["nodeName"]),
-            cell(&member["zone"]),
-            cell(&claim.unwrap_or(&Value::Null)["status"]["capacity"]["storage"]),
-            cell(&member["leads"]),
-            cell(&member["replicas"]),
+        table.add_row(&[
+            &name(pod),
+            &state,
+            &containers.filter_map(|c| c["restartCount"].as_u64()).sum::<u64>(),
+            &cell(&pod["spec"]["nodeName"]),
+            &cell(&member["zone"]),
+            &cell(&claim.unwrap_or(&Value::Null)["status"]["capacity"]["storage"]),
+            &cell(&member["leads"]),
+            &cell(&member["replicas"]),
         ]);
     }
-    let width = |column: usize| rows.iter().map(|row| row[column].len()).max().unwrap_or(0) + 2;
-    let line = |row: &[String; 8]| {
-        let cells = row.iter().enumerate().map(|(at, cell)| format!("{cell:<0$}", width(at)));
-        String::from_iter(cells).trim_end().to_owned()
-    };
-    if rows.len() == 1 { Vec::new() } else { rows.iter().map(line).collect() }
+
+    if table.is_empty() { Vec::new() } else { table.lines(Layout::Fitted) }
 }
 
 fn events(objects: &Objects, now_ms: u64) -> Vec<String> {

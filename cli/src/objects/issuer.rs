@@ -5,8 +5,8 @@ use crate::confirm::Confirm;
 use crate::{Output, args};
 use anyhow::Context as _;
 use clap::{ArgGroup, Args, Subcommand};
-use serde_json::json;
 use std::path::{Path, PathBuf};
+use weir_admin::reports::security::IssuerList;
 use weir_client::{Client, Error};
 use weir_proto::v1;
 use weir_security::jwt;
@@ -111,18 +111,7 @@ pub(crate) async fn issuer(client: &Client, command: Issuer, output: Output) -> 
             broker.apply_issuer(new).await.map_err(Error::from)?;
             Ok(output.done(line, json)?)
         }
-        Issuer::List => {
-            let mut text = format!("{:<20} {:<5} ISS", "NAME", "KEYS");
-            let mut json = Vec::new();
-            for v1::Issuer { name, issuer, audiences, keys, .. } in stored(&mut broker).await? {
-                let keys = keys.len();
-                text += &format!("\n{name:<20} {keys:<5} {}", issuer.escape_debug());
-                json.push(
-                    json!({"name": name, "iss": issuer, "audiences": audiences, "keys": keys}),
-                );
-            }
-            Ok(output.done(text, json.into())?)
-        }
+        Issuer::List => Ok(output.print(&IssuerList::new(&stored(&mut broker).await?))?),
         Issuer::Delete { name, confirm } => {
             if confirm.asks() {
                 confirm.require(

@@ -1,11 +1,10 @@
 //! Numbers, times and users' texts, as pages show them. NaN stands for a number that is unknown.
 
-use std::time::{Duration, UNIX_EPOCH};
+pub(crate) use weir_admin::words::precise_time as time;
+
 use weir_admin::words;
 
 pub(crate) const UNKNOWN: &str = "–";
-/// End of the year 9999, the last time that can be written.
-const TIME_MS_MAX: u64 = 253_402_300_799_999;
 
 fn known(value: f64, text: impl FnOnce() -> String) -> String {
     if value.is_nan() { UNKNOWN.to_owned() } else { text() }
@@ -54,12 +53,6 @@ pub(crate) fn bytes(value: f64) -> String {
 /// Writes the label of an axis, such as `1.5k`.
 pub(crate) fn short(value: f64) -> String {
     scaled(value, 1_000.0, &["", "k", "M", "G", "T"])
-}
-
-/// Writes a time in UTC as RFC 3339 does, which the forms and the command line accept.
-pub(crate) fn time(ms: u64) -> String {
-    let time = UNIX_EPOCH + Duration::from_millis(ms.min(TIME_MS_MAX));
-    humantime::format_rfc3339_millis(time).to_string()
 }
 
 /// Begins a text with a capital, for a place in which it stands alone.

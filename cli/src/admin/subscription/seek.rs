@@ -1,8 +1,9 @@
 //! `weir subscription seek`.
 
-use super::describe::positions;
 use crate::{Output, group};
 use weir_admin::modes::adopted_group;
+use weir_admin::redrive::read_by;
+use weir_admin::survey::positions_of;
 use weir_client::consumer::From;
 use weir_client::{Client, subscriber};
 use weir_proto::v1;
@@ -47,7 +48,9 @@ async fn take_from_snapshot(
     let Some(snapshot) = all.find(|s| s.snapshot_of == of.id && s.snapshot == name) else {
         anyhow::bail!("{} has no snapshot {name}; see `weir subscription snapshots`", of.name);
     };
-    let stored = positions(client, snapshot).await?;
+
+    let logs = read_by(client, snapshot).await?;
+    let stored = positions_of(&snapshot.name, &logs);
     for v1::GroupTopic { name: topic, offsets } in topics {
         for at in offsets {
             let own = stored.iter().find(|(p, _)| p.topic == *topic && p.partition == at.partition);

@@ -1,13 +1,13 @@
 //! The settings of a subscription, as JSON and as text.
 
-use crate::admin::common::with_numbers;
+use crate::modes::mode_of;
+use crate::reports::with_numbers;
+use crate::words::{duration, size};
 use serde_json::json;
-use weir_admin::modes::mode_of;
-use weir_crds::duration::text as time;
 use weir_proto::{limits, v1};
 
 /// Returns the fields of a subscription's spec except the names of topics.
-pub(crate) fn spec_json(spec: &v1::SubscriptionSpec) -> serde_json::Value {
+pub fn spec_json(spec: &v1::SubscriptionSpec) -> serde_json::Value {
     let others = json!({
         "mode": mode_of(spec), "priorities": spec.priorities,
         "groupId": (!spec.group_id.is_empty()).then_some(&spec.group_id),
@@ -35,24 +35,26 @@ pub(super) fn spec_lines(
         let group = format!("group {}", spec.group_id);
         return vec![("mode", format!("{}{hold}", group.trim_end()))];
     }
-    let bytes = |bytes: u64| indicatif::HumanBytes(bytes).to_string();
+
     let rate = [
         spec.messages_per_second.map(|n| format!("{n} messages/s")),
-        spec.bytes_per_second.map(|n| format!("{}/s", bytes(n))),
+        spec.bytes_per_second.map(|n| format!("{}/s", size(n))),
         spec.burst_messages.map(|n| format!("bursts of {n} messages")),
     ];
     let in_flight = [
         spec.in_flight_max.map(|n| format!("at most {n} in each partition")),
         spec.in_flight_consumer_max.map(|n| format!("at most {n} of each consumer")),
     ];
+
     // The first backoff is doubled. If it is 0, all are, and the longest one has no effect.
     let backoff = match (spec.backoff_min_ms, spec.backoff_max_ms) {
         (0, _) => "at once".to_owned(),
-        (first, None) => format!("after {}", time(first)),
+        (first, None) => format!("after {}", duration(first)),
         (first, Some(most)) => {
-            format!("after {}, doubled each time up to {}", time(first), time(most))
+            format!("after {}, doubled each time up to {}", duration(first), duration(most))
         }
     };
+
     let listed =
         |parts: &[Option<String>]| parts.iter().flatten().cloned().collect::<Vec<_>>().join(", ");
     let exchange = queue.and_then(|queue| queue.dead_letters.as_ref());
@@ -63,9 +65,10 @@ pub(super) fn spec_lines(
     };
     let push = spec.push.as_ref().map_or(String::new(), |push| {
         let one = push.concurrency.map(|n| format!("{n} at a time in each partition"));
-        let within = push.timeout_ms.map(|ms| format!("answered within {}", time(ms)));
+        let within = push.timeout_ms.map(|ms| format!("answered within {}", duration(ms)));
         listed(&[Some(push.endpoint.clone()), one, within])
     });
+
     let mode = format!("{}{}", mode_of(spec), if spec.priorities { ", by priority" } else { "" });
     let lines = [
         ("mode", mode),
@@ -73,7 +76,7 @@ pub(super) fn spec_lines(
         ("selector", spec.selector.clone()),
         ("routing keys", spec.routing_keys.join(", ")),
         ("rate", listed(&rate)),
-        ("ack deadline", spec.ack_deadline_ms.map_or(String::new(), time)),
+        ("ack deadline", spec.ack_deadline_ms.map_or(String::new(), duration)),
         ("redelivery", backoff),
         ("in flight", listed(&in_flight)),
         (

@@ -1,0 +1,114 @@
+//! The result of `weir cluster status`.
+
+use crate::reports::Report;
+use crate::survey::{BrokerSummary, Survey};
+use crate::table::{Column, Layout, Table};
+use serde::Serialize;
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ClusterStatus<'a> {
+    cluster_id: &'a str,
+    version: u64,
+    controller: u64,
+    brokers: Vec<BrokerRow<'a>>,
+    leaderless: usize,
+    /// The metadata counts as one of these partitions.
+    under_replicated: usize,
+    moving: usize,
+    rolled_back: Vec<String>,
+    feature_level: u32,
+    feature_level_supported: u32,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct BrokerRow<'a> {
+    id: u64,
+    name: &'a str,
+    phase: &'a str,
+    answers: bool,
+    client: &'a str,
+    admin: &'a str,
+    leads: usize,
+    replicas: usize,
+    version: &'a str,
+    feature_level_max: u32,
+}
+
+impl<'a> ClusterStatus<'a> {
+    pub fn new(survey: &'a Survey) -> Self {
+        let row =
+            |BrokerSummary { broker, answers, leads, replicas, .. }: BrokerSummary<'a>| BrokerRow {
+                id: broker.id,
+                name: &broker.name,
+                phase: &broker.phase,
+                answers,
+                client: &broker.client_address,
+                admin: &broker.admin_address,
+                leads,
+                replicas,
+                version: &broker.version,
+                feature_level_max: broker.feature_level_max,
+            };
+
+        let metadata = &survey.metadata;
+        let groups = survey.assignments().chain(&metadata.metadata_group);
+        Self {
+            cluster_id: &metadata.cluster_id,
+            version: metadata.version,
+            controller: metadata.controller,
+            brokers: survey.brokers().into_iter().map(row).collect(),
+            leaderless: survey.assignments().filter(|partition| partition.leader == 0).count(),
+            under_replicated: groups.filter(|group| survey.is_under_replicated(group)).count(),
+            moving: survey.assignments().filter(|partition| !partition.settled).count(),
+            rolled_back: weir_proto::rolled_back(metadata),
+            feature_level: metadata.feature_level,
+            feature_level_supported: weir_proto::common_feature_level(metadata),
+        }
+    }
+}
+
+impl Report for ClusterStatus<'_> {
+    fn lines(&self, layout: Layout) -> Vec<String> {
+        let Self { cluster_id, feature_level, feature_level_supported: supported, .. } = self;
+        let controller = self.brokers.iter().find(|broker| broker.id == self.controller);
+        let controller = controller.map_or("none", |broker| broker.name);
+        let mut lines = vec![
+            format!("cluster {cluster_id}, controller {controller}, feature level {feature_level}"),
+            format!(
+                "partitions: {} without leader, {} under-replicated, {} moving",
+                self.leaderless, self.under_replicated, self.moving
+            ),
+        ];
+
+        if !self.rolled_back.is_empty() {
+            let brokers = self.rolled_back.join(", ");
+            lines.push(format!("volumes rolled back to older copies: {brokers}"));
+        }
+        if supported > feature_level {
+            lines.push(format!(
+                "upgrade not finalized: feature level {feature_level} of {supported}; until `weir \
+                 cluster finalize-upgrade`, brokers can return to the earlier version"
+            ));
+        }
+
+        let mut table = Table::new([
+            Column::right("ID", 4),
+            Column::left("NAME", 20),
+            Column::left("PHASE", 9),
+            Column::left("ANSWERS", 7),
+            Column::left("VERSION", 9),
+            Column::right("LEADS", 6),
+            Column::right("REPLICAS", 8),
+            Column::unpadded("CLIENTS"),
+        ]);
+        for broker in &self.brokers {
+            let BrokerRow { id, name, phase, version, leads, replicas, client, .. } = broker;
+            let answers = if broker.answers { "yes" } else { "NO" };
+            table.add_row(&[id, name, phase, &answers, version, leads, replicas, client]);
+        }
+        lines.extend(table.lines(layout));
+        lines
+    }
+}

@@ -1,0 +1,225 @@
+//! The results of `weir group`. Their text has tab-separated fields and no header.
+
+use crate::groups::Row;
+use crate::reports::Report;
+use crate::table::Layout;
+use crate::words::counted;
+use serde::Serialize;
+use std::collections::HashMap;
+use weir_proto::v1;
+
+fn lag_text(records: Option<u64>, seconds: Option<u64>) -> String {
+    match records.zip(seconds) {
+        Some((records, seconds)) => format!("lag {records} ({seconds} s)"),
+        None => "lag unknown".to_owned(),
+    }
+}
+
+/// A group with its total lag, which is unknown if the lag of any partition is.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct GroupSummary<'a> {
+    name: &'a str,
+    state: &'a str,
+    r#type: &'a str,
+    member_count: u32,
+    lag: Option<u64>,
+    lag_seconds: Option<u64>,
+}
+
+impl<'a> GroupSummary<'a> {
+    pub fn new(group: &'a v1::Group, offsets: &[Row]) -> Self {
+        Self {
+            name: &group.name,
+            state: &group.state,
+            r#type: &group.group_type,
+            member_count: group.members,
+            lag: offsets.iter().map(|row| row.lag.map(|lag| lag.records)).sum(),
+            lag_seconds: offsets.iter().try_fold(0, |max, row| Some(row.lag?.seconds.max(max))),
+        }
+    }
+
+    fn line(&self) -> String {
+        let members = counted(self.member_count.into(), "member");
+        let lag = lag_text(self.lag, self.lag_seconds);
+        [self.name, self.state, &members, &lag, self.r#type].join("\t")
+    }
+}
+
+#[derive(Serialize)]
+pub struct GroupList<'a>(pub Vec<GroupSummary<'a>>);
+
+impl Report for GroupList<'_> {
+    fn lines(&self, _: Layout) -> Vec<String> {
+        self.0.iter().map(GroupSummary::line).collect()
+    }
+}
+
+#[derive(Serialize)]
+pub struct GroupDescription<'a> {
+    #[serde(flatten)]
+    summary: GroupSummary<'a>,
+    generation: i32,
+    protocol: &'a str,
+    members: Vec<MemberRow<'a>>,
+    partitions: Vec<OffsetRow<'a>>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct MemberRow<'a> {
+    id: &'a str,
+    instance_id: Option<&'a str>,
+    client_id: &'a str,
+    host: &'a str,
+    assigned: Vec<String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct OffsetRow<'a> {
+    topic: &'a str,
+    partition: u32,
+    offset: i64,
+    end: Option<u64>,
+    lag: Option<u64>,
+    lag_seconds: Option<u64>,
+}
+
+impl<'a> GroupDescription<'a> {
+    pub fn new(
+        group: &'a v1::Group,
+        details: &'a v1::DescribeGroupResponse,
+        offsets: &'a [Row],
+    ) -> Self {
+        let assigned = |v1::GroupAssignment { topic, partitions }: &'a v1::GroupAssignment| {
+            partitions.iter().map(move |partition| format!("{topic}/{partition}"))
+        };
+        let members = details.members.iter().map(|member| MemberRow {
+            id: &member.id,
+            instance_id: member.instance_id.as_deref(),
+            client_id: &member.client_id,
+            host: &member.host,
+            assigned: member.assignment.iter().flat_map(assigned).collect(),
+        });
+
+        let partitions = offsets.iter().map(|Row { topic, at, lag }| OffsetRow {
+            topic,
+            partition: at.partition,
+            offset: at.offset,
+            end: lag.map(|lag| lag.end),
+            lag: lag.map(|lag| lag.records),
+            lag_seconds: lag.map(|lag| lag.seconds),
+        });
+
+        Self {
+            summary: GroupSummary::new(group, offsets),
+            generation: details.generation,
+            protocol: &details.protocol,
+            members: members.collect(),
+            partitions: partitions.collect(),
+        }
+    }
+}
+
+impl Report for GroupDescription<'_> {
+    fn lines(&self, _: Layout) -> Vec<String> {
+        let mut lines = vec![self.summary.line()];
+        for MemberRow { id, host, assigned, .. } in &self.members {
+            // Clients choose these texts.
+            let id = id.escape_debug();
+            lines.push(format!("  member {id}\t{host}\t{}", assigned.join(" ").escape_debug()));
+        }
+
+        for OffsetRow { topic, partition, offset, lag, lag_seconds, .. } in &self.partitions {
+            let lag = lag_text(*lag, *lag_seconds);
+            lines.push(format!("  {topic}/{partition}\toffset {offset}\t{lag}"));
+        }
+        lines
+    }
+}
+
+#[derive(Serialize)]
+pub struct GroupReset<'a> {
+    name: String,
+    moved: bool,
+    partitions: Vec<NewOffset<'a>>,
+    /// The name as the user has typed it.
+    #[serde(skip)]
+    typed_name: &'a str,
+    #[serde(skip)]
+    before: Option<&'a v1::Group>,
+}
+
+#[derive(Serialize)]
+struct NewOffset<'a> {
+    topic: &'a str,
+    partition: u32,
+    offset: i64,
+    #[serde(skip)]
+    previous: Option<i64>,
+}
+
+impl<'a> GroupReset<'a> {
+    pub fn new(
+        typed_name: &'a str,
+        full_name: String,
+        before: Option<&'a v1::Group>,
+        topic: &'a v1::GroupTopic,
+        is_dry_run: bool,
+    ) -> Self {
+        let topics = before.iter().flat_map(|group| &group.topics);
+        let offsets = topics.filter(|old| old.name == topic.name).flat_map(|old| &old.offsets);
+        let previous: HashMap<_, _> = offsets.map(|old| (old.partition, old.offset)).collect();
+
+        let rows = topic.offsets.iter().map(|new| NewOffset {
+            topic: &topic.name,
+            partition: new.partition,
+            offset: new.offset,
+            previous: previous.get(&new.partition).copied(),
+        });
+        Self { name: full_name, moved: !is_dry_run, partitions: rows.collect(), typed_name, before }
+    }
+
+    /// Lists the new offsets, with the previous ones so that a mistake can be undone.
+    pub fn offset_lines(&self) -> Vec<String> {
+        let line = |NewOffset { topic, partition, offset, previous }: &NewOffset<'_>| {
+            let was = previous.map_or(String::new(), |old| format!("\twas {old}"));
+            format!("{topic}/{partition}\toffset {offset}{was}")
+        };
+        self.partitions.iter().map(line).collect()
+    }
+}
+
+impl Report for GroupReset<'_> {
+    fn lines(&self, _: Layout) -> Vec<String> {
+        let result = match (self.moved, self.before.map(|group| group.members)) {
+            (true, None) => "created",
+            (true, Some(_)) => "moved",
+            (false, None) => "does not exist, and would be created (dry run)",
+            (false, Some(0)) => "is unchanged (dry run)",
+            (false, Some(_)) => "is unchanged (dry run); stop its members before the reset",
+        };
+
+        let mut lines = self.offset_lines();
+        lines.push(format!("group {} {result}", self.typed_name));
+        lines
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::groups::Lag;
+
+    #[test]
+    fn the_total_lag_is_unknown_if_one_partition_cannot_be_read() {
+        let group = v1::Group::default();
+        let row = |lag| Row { topic: String::new(), at: v1::GroupOffset::default(), lag };
+        let known = |records, seconds| row(Some(Lag { end: 9, records, seconds }));
+        let line = |offsets: &[Row]| GroupSummary::new(&group, offsets).line();
+
+        assert!(line(&[known(2, 7), known(3, 4)]).contains("lag 5 (7 s)"));
+        assert!(line(&[known(2, 7), row(None)]).contains("lag unknown"));
+    }
+}

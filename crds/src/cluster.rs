@@ -178,7 +178,7 @@ pub struct StreamClusterSpec {
     /// Acknowledged records may be lost. Set it during a hibernation, and remove it afterwards.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub accept_data_loss: Option<AcceptDataLoss>,
-    /// Log filter of the brokers, such as `info` or `info,weir_core=debug`. The levels are `off`,
+    /// Log filter of the brokers, such as `info` or `info,weir_engine=debug`. The levels are `off`,
     /// `error`, `warn`, `info`, `debug` and `trace`.
     #[serde(default = "info")]
     #[schemars(length(min = limits::LOG_FILTER.min, max = limits::LOG_FILTER.max))]

@@ -7,7 +7,7 @@ pub const PATTERN: &str =
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 
 /// Checks that a filter consists of levels. Each applies to all modules or, as in
-/// `weir_core=debug`, to one. The library for logs accepts any other word as the name of a module,
+/// `weir_engine=debug`, to one. The library for logs accepts any other word as the name of a module,
 /// and then drops the messages of all other modules.
 pub fn check(filter: &str) -> Result<(), String> {
     match filter.split(',').find(|part| !is_valid(part)) {
@@ -49,7 +49,8 @@ mod tests {
 
     #[test]
     fn a_word_that_is_no_level_is_refused_and_replaced_by_info() {
-        for right in ["info", "WARN", "off", "info,weir_core=debug", "weir_core::node=trace,error"]
+        for right in
+            ["info", "WARN", "off", "info,weir_engine=debug", "weir_core::node=trace,error"]
         {
             assert_eq!(or_info(right), (right, None));
         }

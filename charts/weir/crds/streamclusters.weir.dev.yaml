@@ -514,7 +514,7 @@ spec:
               logLevel:
                 default: info
                 description: |-
-                  Log filter of the brokers, such as `info` or `info,weir_core=debug`. The levels are `off`,
+                  Log filter of the brokers, such as `info` or `info,weir_engine=debug`. The levels are `off`,
                   `error`, `warn`, `info`, `debug` and `trace`.
                 maxLength: 200
                 minLength: 1

@@ -402,6 +402,7 @@ mutate "repair: empty replicas stand in for a damaged store" core/node::controll
 mutate "repair: a damaged store keeps leading" scenarios/a_broker_with_a_damaged_table $core/node/repair.rs 'self.set_store_damage(self.broker, true);' ''
 mutate "repair: blocked moves hold up the others" core/metadata:: $moves '!blocked.contains(id)' '!blocked.contains(id) || true'
 mutate "disks: a hung leader with idle followers keeps leading" scenarios/whose_disk_hangs $core/node/sync_times.rs 'mine >= HUNG_MS' 'mine / 1_000 >= HUNG_MS'
+mutate "disks: quiescent groups stay on a hung disk" scenarios/leave_a_hung_disk $core/node/messages.rs 'pulse.slow &&' 'false &&'
 mutate "disks: a full leader passes over slow followers" scenarios/a_full_leader_gives $core/node/maintenance.rs 'lacks_space && resign(' 'false && resign('
 mutate "repair: an entry is copied again before its write" scenarios/not_repaired_again $core/node/repair.rs 'repair.index == index' 'repair.index > index'
 mutate "a move never returns to its source" core/metadata:: $moves 'group.replicas.len() >= 3 &&' 'false &&'

@@ -90,7 +90,8 @@ impl World {
         self.claims_of(self.group())
     }
 
-    pub(crate) fn claims_of(&self, group: RaftGroupId) -> Vec<(u64, BrokerId)> {
+    /// The same for any group.
+    pub fn claims_of(&self, group: RaftGroupId) -> Vec<(u64, BrokerId)> {
         let claim = |id: &BrokerId| {
             self.group_at(*id, group).filter(|g| g.is_leader()).map(|g| (g.term(), *id))
         };

@@ -55,6 +55,10 @@ impl Node {
     fn take_pulse(&mut self, from: BrokerId, pulse: &Pulse) {
         self.take_incarnation(from, pulse.incarnation);
         self.compare_clocks(from, pulse.log_ms);
+        if pulse.slow && !self.syncs.is_slow_at(from) {
+            // A broker whose disk hangs cannot send the transfers of its quiescent groups.
+            self.quiescence.wake_with(&mut self.groups, from, 0);
+        }
         self.syncs.report(from, pulse.sync_ms, pulse.slow, self.now.mono_ms);
         self.set_store_damage(from, pulse.is_damaged);
     }

@@ -133,6 +133,7 @@ impl Syncs {
             && now_ms.saturating_sub(last) > WINDOW_MS;
         if is_quiet && last == self.compared_ms {
             // Without a new sync, nothing confirms that the disk is still slow.
+            self.since_ms.take_if(|_| self.seen_ms >= last + WINDOW_MS);
             self.slow &= now_ms.saturating_sub(self.seen_ms) < OVER_AFTER_MS;
             return before != self.slow;
         }
@@ -240,6 +241,16 @@ mod tests {
             syncs.report(BrokerId(2), 2, false, now);
             syncs.compare(now);
             assert!(!syncs.is_slow(), "at {now}");
+        }
+    }
+
+    #[test]
+    fn separate_short_stalls_of_writes_without_syncs_do_not_add_up() {
+        let mut syncs = Syncs::default();
+        for now in (10_000..40_000).step_by(200) {
+            syncs.round_waiting_ms = if now % 10_000 <= 2_000 { now % 10_000 } else { 0 };
+            syncs.report(BrokerId(2), 2, false, now);
+            assert!(!syncs.compare(now), "at {now}");
         }
     }
 

@@ -166,6 +166,25 @@ fn a_leader_whose_disk_hangs_is_replaced_also_if_the_other_disks_sync_nothing() 
 }
 
 #[test]
+fn quiescent_partitions_leave_a_hung_disk_together_with_the_busy_one() {
+    let limits = Limits { rounds_max: 1, ..Default::default() };
+    for seed in 0..5 {
+        let mut world = World::with(seed, 3, TopicSpec::default(), limits.clone());
+        world.run(3_000, Faults::None);
+        world.make_topic("default/unused", 6);
+        world.run(20_000, Faults::None);
+
+        let (_, hung) = world.claims()[0];
+        world.hang_disk(hung);
+        world.run(7_000, Faults::None);
+        for group in world.metadata().unwrap().groups.keys() {
+            let claims = world.claims_of(RaftGroupId(*group));
+            assert!(claims.iter().any(|(_, at)| *at != hung), "seed {seed}, group {group}");
+        }
+    }
+}
+
+#[test]
 fn a_full_leader_gives_way_also_to_followers_that_hold_back() {
     for seed in 0..10 {
         let mut world = healthy(seed, 7_000);

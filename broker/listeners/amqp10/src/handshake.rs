@@ -104,7 +104,11 @@ pub(crate) async fn log_in(
 
     send_sasl_outcome(output, SaslCode::Ok);
     output.push(None, |out| out.extend(HEADER));
-    if input.exactly().await? == HEADER { Ok(found) } else { Err(End::Lost) }
+    if input.exactly().await? != HEADER {
+        on.disconnect.fault("invalid protocol header after SASL");
+        return Err(End::Lost);
+    }
+    Ok(found)
 }
 
 /// Leads a connection from its login to `open`.

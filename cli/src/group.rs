@@ -126,7 +126,12 @@ async fn list(client: &Client, output: Output) -> anyhow::Result<()> {
     let groups = groups::list(client).await?;
     let mut summaries = Vec::new();
     for group in &groups {
-        summaries.push(GroupSummary::new(group, &rows(client, group).await));
+        let summary = GroupSummary::new(group, &rows(client, group).await);
+        if output == Output::Json {
+            summaries.push(summary);
+        } else {
+            output.print(&GroupList(vec![summary]))?; // reading many groups takes long
+        }
     }
     Ok(output.print(&GroupList(summaries))?)
 }

@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 import weir
-from harness import Program
+from cluster import Program
 from weir import v1
 
 WEIR = Path(os.environ["WEIR_BIN_DIR"], "weir")

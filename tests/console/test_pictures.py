@@ -8,7 +8,7 @@ import threading
 import time
 
 import pytest
-from harness import ROOT
+from cluster import ROOT
 from PIL import Image
 from playwright.sync_api import expect
 from served import Served

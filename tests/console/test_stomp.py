@@ -10,7 +10,7 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
-from harness import Program
+from cluster import Program
 from served import WEIR
 
 TEXT = "ü€" * 20_000

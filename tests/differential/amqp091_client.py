@@ -5,9 +5,9 @@ from collections import Counter
 from typing import Any, NamedTuple
 
 import wire
-from harness import Broker
 from pika import BasicProperties, spec
 from pika.spec import Basic
+from probe import Broker
 
 CONSUMER_NUMBERS = itertools.count()
 

@@ -7,11 +7,11 @@ from typing import Any
 
 from amqp091_client import Channel, Refusal
 from grammar import REPEAT, Grammar, Operation
-from harness import Broker
 from intended import OLDEST_DELIVERY
 from lockstep import Driver, Server, columns
 from pika import BasicProperties
 from pika.spec import Basic, Exchange, Queue, Tx
+from probe import Broker
 from program import parse
 
 QUEUES = ["q", "r", "s"]

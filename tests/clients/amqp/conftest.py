@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 import observations
 import pytest
-from harness import IS_RABBITMQ, Broker
+from probe import IS_RABBITMQ, Broker
 
 IS_RECORDING = IS_RABBITMQ and bool(os.environ.get("WEIR_BLESS"))
 recorded: dict[str, str] = {}

@@ -2,8 +2,8 @@
 
 import pika
 import pytest
-from harness import PATIENCE_FOR_WEIR, QUORUM, Consumer, eventually, get
 from pika import spec
+from probe import PATIENCE_FOR_WEIR, QUORUM, Consumer, eventually, get
 from wire import opened, publish
 
 pytestmark = pytest.mark.probe

@@ -1,7 +1,7 @@
 """The probe: exchanges, bindings and routing."""
 
 import pytest
-from harness import eventually
+from probe import eventually
 
 pytestmark = pytest.mark.probe
 

@@ -3,7 +3,7 @@
 import datetime
 
 import pytest
-from harness import (
+from probe import (
     PATIENCE_FOR_WEIR,
     QUORUM,
     Consumer,

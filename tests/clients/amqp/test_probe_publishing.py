@@ -5,8 +5,8 @@ import struct
 
 import pika
 import pytest
-from harness import eventually, get, synchronize
 from pika import spec
+from probe import eventually, get, synchronize
 from wire import describe, headers, long, opened, publish, short
 
 pytestmark = pytest.mark.probe

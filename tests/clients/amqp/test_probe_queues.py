@@ -3,8 +3,8 @@
 import time
 
 import pytest
-from harness import QUORUM, Consumer, eventually, get
 from pika import spec
+from probe import QUORUM, Consumer, eventually, get
 from wire import opened
 
 pytestmark = pytest.mark.probe

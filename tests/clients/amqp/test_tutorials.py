@@ -7,7 +7,7 @@ import uuid
 
 import pika
 import pytest
-from harness import PATIENCE, QUORUM, connect, eventually
+from probe import PATIENCE, QUORUM, connect, eventually
 
 
 class Listener:

@@ -4,8 +4,8 @@ import socket
 import struct
 from typing import Any
 
-from harness import PATIENCE, PORT, Broker
 from pika import spec
+from probe import PATIENCE, PORT, Broker
 
 HEADER = b"AMQP\x00\x00\x09\x01"
 METHOD, CONTENT_HEADER, BODY, HEARTBEAT = 1, 2, 3, 8

@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from harness import Cluster, Program
+from cluster import Cluster, Program
 
 for inherited in [name for name in os.environ if name.startswith("WEIR_") and name != "WEIR_BIN_DIR"]:
     del os.environ[inherited]

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from harness import ROOT, Cluster, Program, until
+from cluster import ROOT, Cluster, Program, until
 from weir import v1
 
 Serve = Callable[..., Cluster]

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from pathlib import Path
 
-from harness import Cluster, Program, until
+from cluster import Cluster, Program, until
 
 Serve = Callable[..., Cluster]
 Drive = Callable[..., Program]

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 import weir
-from harness import PATIENCE, Cluster
+from cluster import PATIENCE, Cluster
 from weir import _settings, v1
 
 Serve = Callable[..., Cluster]

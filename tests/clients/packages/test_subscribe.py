@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from harness import Cluster, Program, until
+from cluster import Cluster, Program, until
 from weir import v1
 
 Serve = Callable[..., Cluster]

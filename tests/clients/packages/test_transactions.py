@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 import weir
-from harness import Cluster, Program, until
+from cluster import Cluster, Program, until
 from weir import v1
 
 Serve = Callable[..., Cluster]

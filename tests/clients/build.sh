@@ -5,7 +5,7 @@
 set -euo pipefail
 IFS=@ read -r name variant <<<"$(basename "${1:?usage: build.sh FOLDER[@VARIANT]}")"
 here=$(cd "$(dirname "$0")" && pwd)
-cache=$HOME/.cache/weir/clients
+cache=${WEIR_CACHE:-$HOME/.cache/weir}/clients
 out=$cache/adapters/$name${variant:+@$variant}
 
 need() {

@@ -1,9 +1,8 @@
 # Functions for the scripts that run another project's tests against Weir. See README.md.
 # A script sets `here` to its folder, which has the file exceptions.txt.
-# shellcheck shell=bash
-work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
-export here work WEIR=${WEIR_BIN_DIR:?it must name the folder of the program weir}/weir
+# shellcheck shell=bash source=tests/harness/harness.sh
+. "$(dirname "${BASH_SOURCE[0]}")/../harness/harness.sh"
+export here work WEIR=$WEIR_BIN_DIR/weir
 
 # reason_for VERB NAME prints the comment above the first line `VERB PATTERN` that matches a test.
 reason_for() {

@@ -1,22 +1,17 @@
 """`weir serve` with its console, and the calls that give it something to show."""
 
 import json
-import os
 import subprocess
-from pathlib import Path
 
 import weir
-from cluster import Program
 from weir import v1
-
-WEIR = Path(os.environ["WEIR_BIN_DIR"], "weir")
+from weir_harness import WEIR, Program, Weir
 
 
 class Served:
     def __init__(self, folder, brokers=1):
-        flags = [f"--data={folder}", f"--brokers={brokers}", "--listen=127.0.0.1:0", "--kafka=0", "--output=json"]
-        self.programs = [Program([WEIR, "serve", "--console-allow-changes", *flags], {"WEIR_LOG": "error"})]
-        printed = json.loads(self.programs[0].read())
+        self.programs = [Weir(folder, f"--brokers={brokers}", "--kafka=0", "--console-allow-changes")]
+        printed = self.programs[0].addresses
         self.url = printed["console"]
         self.origin = self.url.partition("/?")[0]
         self.brokers = printed["brokers"]

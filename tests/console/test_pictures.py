@@ -8,11 +8,11 @@ import threading
 import time
 
 import pytest
-from cluster import ROOT
 from PIL import Image
 from playwright.sync_api import expect
 from served import Served
 from weir import v1
+from weir_harness import ROOT
 
 LOAD_SECONDS = 75
 DAY_MS = 86_400_000

@@ -2,16 +2,11 @@
 
 import contextlib
 import functools
-import json
-import shutil
-import subprocess
 import threading
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
-from pathlib import Path
 
 import pytest
-from cluster import Program
-from served import WEIR
+from weir_harness import ROOT, node_project, weir
 
 TEXT = "ü€" * 20_000
 BYTES = list(range(256)) * 300  # with NUL, and no UTF-8
@@ -34,12 +29,9 @@ EXCHANGE = """([brokerURL, destination, text, bytes]) => {
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory):
+def site():
     """A folder with a page that loads stompjs, in the version of the tests with Node.js."""
-    assert shutil.which("npm"), "NOT TESTED: install npm"
-    folder = tmp_path_factory.mktemp("site")
-    shutil.copytree(Path(__file__).parent / "../clients/activemq/node", folder, dirs_exist_ok=True)
-    subprocess.run(["npm", "ci", "--silent", "--no-audit", "--no-fund", "--prefer-offline"], cwd=folder, check=True)
+    folder = node_project(ROOT / "tests/clients/activemq/node")
     (folder / "index.html").write_text('<script src="node_modules/@stomp/stompjs/bundles/stomp.umd.js"></script>')
     return folder
 
@@ -63,13 +55,8 @@ def allowed(site):
 
 @pytest.fixture(scope="module")
 def socket_url(allowed, tmp_path_factory):
-    flags = ["--listen=127.0.0.1:0", "--stomp=0", "--http-port=0", f"--cors-origin={allowed}", "--no-console"]
-    data = tmp_path_factory.mktemp("data")
-    broker = Program([WEIR, "serve", f"--data={data}", "--output=json", *flags], {"WEIR_LOG": "error"})
-    try:
-        yield f"ws://{json.loads(broker.read())['brokers'][0]['http']}/ws"
-    finally:
-        broker.kill()
+    with weir(tmp_path_factory.mktemp("weir"), "--stomp=0", "--http-port=0", f"--cors-origin={allowed}") as [broker]:
+        yield f"ws://{broker['http']}/ws"
 
 
 def exchange(page, origin, socket_url):

@@ -14,7 +14,7 @@ from jms_client import (
 )
 from proton import Delivery, Described, Endpoint, Link, Message, Terminus, symbol, ulong
 from proton.reactor import DurableSubscription, Selector
-from servers import unique, until
+from weir_harness import unique, until
 
 DECLARED = 0x33
 TRANSACTIONAL = 0x34

@@ -8,7 +8,7 @@ import socket
 from dataclasses import dataclass, field
 from typing import Any
 
-from servers import PATIENCE
+from weir_harness import PATIENCE
 
 # Times of expiry in ms, in 2001 and 2096. No speed of the machine changes their effect.
 EXPIRY = {"past": 1_000_000_000_000, "future": 4_000_000_000_000}

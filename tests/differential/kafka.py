@@ -15,7 +15,7 @@ from grammar import Grammar, Operation
 from kafka_client import Cluster, encode_batch, error_of, visible_batches
 from lockstep import Driver, Server
 from program import parse
-from servers import PATIENCE, port_of, until
+from weir_harness import PATIENCE, port_of, until
 
 # The letter is the transactional id, so a1 and a2 fence each other.
 PRODUCER = ["a1", "a1", "a1", "b1", "b1", "a2"]

@@ -18,7 +18,7 @@ from kio.records.schema import NewRecordBatch, Record
 from kio.records.writers import write_batch
 from kio.schema.errors import ErrorCode
 from kio.serial import entity_reader, entity_writer
-from servers import PATIENCE
+from weir_harness import PATIENCE
 
 TRANSACTIONAL = 0x10
 CONTROL = 0x20

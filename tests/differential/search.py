@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import intended
-import servers
+import weir_harness
 from grammar import generate
 from lockstep import Difference, Patience, Server, compare
 from program import Pattern, Program, contains, features, parse, shrink, text_of
@@ -79,8 +79,8 @@ def weir_server(protocols: list[str]) -> Iterator[Server]:
 
         def restart() -> None:
             process.close()
-            [broker] = process.enter_context(servers.weir(Path(folder), *(f"--{name}=0" for name in protocols)))
-            ports.update({name: servers.port_of(broker[name]) for name in protocols})
+            [broker] = process.enter_context(weir_harness.weir(Path(folder), *(f"--{name}=0" for name in protocols)))
+            ports.update({name: weir_harness.port_of(broker[name]) for name in protocols})
 
         restart()
         yield Server(ports, restart)
@@ -112,7 +112,7 @@ class Subject:
         """Starts a new Weir."""
 
         def run(program: Program, patience: Patience) -> Difference | None:
-            prefix = servers.unique()
+            prefix = weir_harness.unique()
             with (
                 contextlib.closing(self.module.Run(self.original, prefix)) as theirs,
                 contextlib.closing(self.module.Run(weir, prefix)) as ours,

@@ -10,8 +10,8 @@ from jms_client import (
     Client,
     Subscriber,
 )
-from servers import unique, until
 from stomp.utils import Frame, convert_frame, parse_headers
+from weir_harness import unique, until
 
 
 class StompClient(Client):

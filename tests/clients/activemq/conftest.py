@@ -3,7 +3,7 @@
 import os
 
 import pytest
-from servers import IS_WEIR, port_of, weir
+from weir_harness import IS_WEIR, port_of, weir
 
 
 def pytest_collection_modifyitems(config, items):

@@ -12,9 +12,9 @@ from typing import Any, NamedTuple
 import pika
 from proton import Delivery, Message, ProtonException, SSLDomain, Timeout
 from proton.utils import BlockingConnection
-from servers import PATIENCE, port_of, unique, until
 from test_frames import DECLARE, DISCHARGE, TRANSACTIONAL, of
 from test_security import Coordinator
+from weir_harness import PATIENCE, port_of, unique, until
 
 
 class RefusedError(Exception):

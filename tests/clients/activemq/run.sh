@@ -4,25 +4,12 @@
 #   run.sh -m application     Qpid JMS, Spring JMS, JeroMQ, rhea, stomp.js and go-amqp
 #   AGAINST=oracles run.sh    the same with ActiveMQ, RabbitMQ's STOMP plugin and zmq_proxy
 set -euo pipefail
-here=$(cd "$(dirname "$0")" && pwd)
-root=$(cd "$here/../../.." && pwd)
-python=$("$here/python.sh")
-WEIR_BIN_DIR=$(realpath -m "${WEIR_BIN_DIR:-$root/target/release}")
-export WEIR_BIN_DIR AGAINST=${AGAINST:-weir}
-work=$(mktemp -d)
-# shellcheck source=tests/clients/activemq/servers.sh
-. "$here/servers.sh"
-trap stop_server EXIT
+# shellcheck source=tests/harness/harness.sh
+. "$(dirname "$0")/../../harness/harness.sh"
+export AGAINST=${AGAINST:-weir}
 case $AGAINST in
 weir) ;; # the tests start it
-oracles)
-  STOMP_PORT=$(free_ports 1)
-  export STOMP_PORT
-  start_rabbitmq
-  start_activemq
-  ;;
+oracles) for server in rabbitmq-stomp activemq; do serve $server; done ;;
 *) echo "AGAINST=$AGAINST: it must be weir or oracles" >&2 && exit 1 ;;
 esac
-cd "$here"
-PYTHONDONTWRITEBYTECODE=1 "$python" -m pytest --quiet -p no:cacheprovider --basetemp "$work/tests" \
-  -m 'not application and not failover' "$@"
+run_pytest 'stomp.py pyzmq python-qpid-proton pika' -m 'not application and not failover' "$@"

@@ -1,7 +1,6 @@
 """AMQP 1.0 beyond JMS, with Qpid Proton. The oracle is ActiveMQ."""
 
 import socket
-import subprocess
 import uuid
 
 import pytest
@@ -14,7 +13,7 @@ from proton.utils import (
     SendException,
     SyncRequestResponse,
 )
-from servers import IS_WEIR, PATIENCE, WEIR, port_of, unique, weir
+from weir_harness import IS_WEIR, PATIENCE, cli, port_of, unique, weir
 
 
 @pytest.fixture
@@ -238,7 +237,7 @@ def test_a_drain_gets_a_message_while_any_partition_has_one(tmp_path):
             "subscription create jobs --topic jobs --mode shared",
             "publish jobs --key-separator :",
         ):
-            subprocess.run([WEIR, "--server", broker["client"], *command.split()], input=jobs, text=True, check=True)
+            cli(broker, command, input=jobs)
         connection = BlockingConnection(f"amqp://127.0.0.1:{port_of(broker['amqp'])}", timeout=PATIENCE)
         receiver = connection.create_receiver("jobs", credit=0)
 

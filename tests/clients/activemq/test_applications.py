@@ -1,11 +1,11 @@
 """Runs the programs in other languages. Each fails if it observes something wrong."""
 
 import os
-import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
+from weir_harness import classpath, node_project
 
 pytestmark = [pytest.mark.application, pytest.mark.timeout(600)]
 HERE = Path(__file__).parent
@@ -19,16 +19,12 @@ def run(broker, amqp_port):
 
 @pytest.fixture(scope="session")
 def java():
-    path = subprocess.check_output(["bash", "-c", "work=. && . ./servers.sh && classpath jms"], cwd=HERE, text=True)
-    return "java", "-XX:TieredStopAtLevel=1", "-cp", path
+    return "java", "-XX:TieredStopAtLevel=1", "-cp", classpath(HERE / "jms")
 
 
 @pytest.fixture(scope="session")
 def node():
-    folder = Path.home() / ".cache/weir/clients/activemq-node"
-    shutil.copytree(HERE / "node", folder, dirs_exist_ok=True)
-    subprocess.run(["npm", "ci", "--silent", "--no-audit", "--no-fund", "--prefer-offline"], cwd=folder, check=True)
-    return folder
+    return node_project(HERE / "node")
 
 
 @pytest.mark.parametrize(

@@ -17,8 +17,8 @@ import stomp
 from proton import Delivery, Message, ProtonException
 from proton.reactor import Copy
 from proton.utils import BlockingConnection
-from servers import PATIENCE, WEIR, port_of, until, weir
 from stomp.exception import StompException
+from weir_harness import PATIENCE, WEIR, port_of, until, weir
 
 KILLS = int(os.environ.get("KILLS", "3"))
 QUEUE = "jobs"

@@ -5,7 +5,7 @@ import struct
 
 import pytest
 from proton import Data, Described, symbol, ubyte, uint, ulong
-from servers import PATIENCE, unique
+from weir_harness import PATIENCE, unique
 
 pytestmark = pytest.mark.differs("it expects Weir's choice of frames")
 

@@ -9,7 +9,7 @@ import pytest
 import zmq
 from proton import ConnectionException, Message
 from proton.utils import BlockingConnection, LinkDetached
-from servers import PATIENCE, port_of, unique, until, weir
+from weir_harness import PATIENCE, port_of, unique, until, weir
 
 pytestmark = pytest.mark.differs("the quotas and the metrics are those of Weir")
 

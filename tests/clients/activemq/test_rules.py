@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 from peers import PROTOCOLS, Amqp, Amqp10, Login, Peer, RefusedError, Stomp
-from servers import unique, until, weir
 from test_security import Server
+from weir_harness import unique, until, weir
 
 pytestmark = [
     pytest.mark.differs("no oracle has all three protocols with these rules"),

@@ -13,8 +13,8 @@ import zmq
 from proton import ConnectionException, Delivery, Message, SSLDomain, Terminus, symbol
 from proton.reactor import Container, Copy, LinkOption
 from proton.utils import BlockingConnection, LinkDetached
-from servers import PATIENCE, WEIR, port_of, unique, until, weir
 from test_frames import DECLARE, DISCHARGE, TRANSACTIONAL, of
+from weir_harness import PATIENCE, WEIR, cli, free_ports, port_of, unique, until, weir
 from zmq.utils.monitor import recv_monitor_message
 
 pytestmark = [
@@ -53,8 +53,7 @@ class Server:
         return [line for line in audited if line["decision"] == "deny"]
 
     def lists(self, kind, names):
-        command = [WEIR, "--server", self.broker["client"], "--ca-file", self.ca, "-o", "json", kind, "list"]
-        listed = subprocess.check_output([*command, "--token-file", self.secrets / "admin.token"], text=True)
+        listed = cli(self.broker, f"{kind} list -o json --ca-file ca.crt --token-file admin.token", cwd=self.secrets)
         return all(f'"{name}"' in listed for name in names)
 
     def has_topic(self, name):
@@ -74,8 +73,7 @@ def server(tmp_path_factory):
     (folder / "manifests/access.yaml").write_text("\n---\n".join(manifests))
     # `weir serve` does not print the ports of declared listeners
     topics = {"default": "default/work", "shop": "shop/work", "audited": "default/audited"}
-    with contextlib.ExitStack() as held:
-        zmtp = {name: held.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for name in topics}
+    zmtp = dict(zip(topics, free_ports(len(topics)), strict=True))
     plain = {"protocol": "zmtp", "tls": "Off", "authentication": ["plain"], "allowPlaintextCredentials": True}
     listeners = [{"name": f"zmtp-{name}", "topic": topics[name], "port": port, **plain} for name, port in zmtp.items()]
     (folder / "settings.yaml").write_text(json.dumps({"listeners": listeners}))

@@ -10,7 +10,7 @@ import pytest
 import stomp
 from proton import Message, byte, symbol
 from proton.utils import BlockingConnection
-from servers import IS_WEIR, PATIENCE, port_of, unique
+from weir_harness import IS_WEIR, PATIENCE, port_of, unique
 
 
 class Client(stomp.ConnectionListener):

@@ -9,8 +9,8 @@ from collections.abc import Callable
 
 import pytest
 import zmq
-from servers import IS_WEIR, PATIENCE, WEIR, port_of, until, weir
 from test_stomp import Client
+from weir_harness import IS_WEIR, PATIENCE, WEIR, cli, port_of, until, weir
 from zmq.utils.monitor import recv_monitor_message
 
 
@@ -171,8 +171,7 @@ def test_zmtp_3_0_with_plain_and_a_ping_and_a_false_size(zmtp_topic):
 def test_a_request_whose_reply_has_no_destination_is_handled_once(broker_of_zmtp, context, zmtp_topic):
     topic, address = zmtp_topic
     worker = connected(context, zmq.REP, address)
-    publish = [WEIR, "--server", broker_of_zmtp["client"], "publish", topic, "--header", "weir-reply-to=/queue/none"]
-    subprocess.run(publish, input=b"first\nsecond\n", check=True)
+    cli(broker_of_zmtp, f"publish {topic} --header weir-reply-to=/queue/none", input="first\nsecond\n")
     for request in (b"first", b"second"):
         assert worker.recv() == request
         worker.send(b"reply")
@@ -249,8 +248,8 @@ def test_replies_reach_their_requesters_after_a_worker_has_connected_again(conte
 @pytest.mark.differs("only Weir has subscriptions")
 def test_a_second_worker_of_an_exclusive_subscription_takes_over(broker_of_zmtp, context, zmtp_topic):
     topic, address = zmtp_topic
-    for command in (["topic", "create", topic, "--partitions=1"], ["subscription", "create", topic, "--topic", topic]):
-        subprocess.run([WEIR, "--server", broker_of_zmtp["client"], *command], check=True, capture_output=True)
+    cli(broker_of_zmtp, f"topic create {topic} --partitions=1")
+    cli(broker_of_zmtp, f"subscription create {topic} --topic {topic}")
     first, second = connected(context, zmq.REP, address), context.socket(zmq.REP)
     assert first_event(second, address) == zmq.EVENT_DISCONNECTED
     first.close()

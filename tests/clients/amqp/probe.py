@@ -17,6 +17,7 @@ from pika.exceptions import (
     NackError,
     UnroutableError,
 )
+from weir_harness import poll
 
 IS_RABBITMQ = os.environ["AGAINST"] == "rabbitmq"
 PORT = int(os.environ["AMQP_PORT"])
@@ -35,10 +36,7 @@ def connect(**parameters: Any) -> pika.BlockingConnection:
 
 def eventually(observe: Callable[[], Any], expected: object) -> Any:
     """Returns the observation once it is the expected one, or the last one."""
-    end = time.monotonic() + PATIENCE
-    while (observed := observe()) != expected and time.monotonic() < end:
-        time.sleep(0.03)
-    return observed
+    return poll(observe, lambda observed: observed == expected, PATIENCE)
 
 
 class Message(NamedTuple):
@@ -60,10 +58,7 @@ def get(channel: BlockingChannel, queue: str, auto_ack: bool = False) -> Message
 
 
 def await_message(channel: BlockingChannel, queue: str, auto_ack: bool = False) -> Message | None:
-    end = time.monotonic() + PATIENCE
-    while not (message := get(channel, queue, auto_ack)) and time.monotonic() < end:
-        time.sleep(0.03)
-    return message
+    return poll(lambda: get(channel, queue, auto_ack), patience=PATIENCE)
 
 
 def synchronize(channel: BlockingChannel) -> None:

@@ -1,69 +1,15 @@
-"""Brokers, a proxy in front of them, and programs whose output a test reads."""
+"""Brokers, and a proxy in front of them."""
 
 import contextlib
-import json
-import os
-import queue
-import signal
 import socket
-import subprocess
 import threading
-import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
 import weir
 from weir import v1
-
-ROOT = Path(__file__).resolve().parents[3]
-# Seconds for which a test waits for anything.
-PATIENCE = 90
-
-
-def until(condition: Callable[[], object]) -> None:
-    end = time.monotonic() + PATIENCE
-    while not condition():
-        assert time.monotonic() < end, "the condition is not met"
-        time.sleep(0.05)
-
-
-class Program:
-    """A process in a group of its own. Its standard error is that of the test."""
-
-    def __init__(self, command: Sequence[object], variables: Mapping[str, str], folder: Path | None = None) -> None:
-        self.process = subprocess.Popen(
-            [str(part) for part in command],
-            env={**os.environ, **variables},
-            cwd=folder,
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            text=True,
-            start_new_session=True,
-        )
-        self._lines: queue.Queue[str] = queue.Queue()
-        threading.Thread(target=self._collect, daemon=True).start()
-
-    def _collect(self) -> None:
-        assert self.process.stdout
-        for line in self.process.stdout:
-            self._lines.put(line.rstrip("\n"))
-        self._lines.put("(end of output)")
-
-    def read(self, patience: float = PATIENCE) -> str:
-        return self._lines.get(timeout=patience)
-
-    def write(self, line: str) -> None:
-        print(line, file=self.process.stdin, flush=True)
-
-    def ask(self, line: str) -> str:
-        self.write(line)
-        return self.read()
-
-    def kill(self) -> None:
-        if self.process.poll() is None:
-            os.killpg(self.process.pid, signal.SIGKILL)
-        self.process.wait()
+from weir_harness import Program, Weir, port_of
 
 
 class Proxy:
@@ -127,11 +73,9 @@ class Cluster:
         }
 
     def start(self) -> None:
-        program = Path(os.environ["WEIR_BIN_DIR"], "weir")
-        flags = ["--secure", "--listen=127.0.0.1:0", f"--data={self._folder}", "--output=json", *self._flags]
-        self._serve = Program([program, "serve", *flags], {"WEIR_LOG": "warn"})
-        self.brokers = json.loads(self._serve.read())["brokers"]
-        self.proxy.port_of_broker = int(self.brokers[0]["client"].rpartition(":")[2])
+        self._serve = Weir(self._folder, "--secure", *self._flags)
+        self.brokers = self._serve.addresses["brokers"]
+        self.proxy.port_of_broker = port_of(self.brokers[0]["client"])
         address = self.brokers[-1]["client"]
         self._admin = weir.Client(address, ca_file=self.security / "ca.crt", token_file=self.security / "admin.token")
         self._channel = weir.channel(address, self.security / "ca.crt", self.security / "admin.token")
@@ -173,3 +117,8 @@ class Cluster:
     def pull(self, subscription: str, wait_ms: int = 30_000) -> list[v1.ReceivedMessage]:
         request = v1.PullMessagesRequest(subscription=subscription, wait_ms=wait_ms)
         return list(v1.SubscriberStub(self._channel).Pull(request).messages)
+
+
+# The types of the fixtures.
+Serve = Callable[..., Cluster]
+Drive = Run = Callable[..., Program]

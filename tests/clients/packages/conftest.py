@@ -24,9 +24,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from cluster import Cluster, Program
+from cluster import Cluster
+from weir_harness import Program
 
-for inherited in [name for name in os.environ if name.startswith("WEIR_") and name != "WEIR_BIN_DIR"]:
+for inherited in [name for name in os.environ if name.startswith("WEIR_") and name not in ("WEIR_BIN_DIR", "WEIR_CACHE")]:
     del os.environ[inherited]
 
 
@@ -46,7 +47,7 @@ def serve(tmp_path: Path) -> Iterator[Callable[..., Cluster]]:
     for cluster in clusters:
         cluster.kill()
         cluster.proxy.close()
-    # pytest keeps the folders of three runs, and each broker reserves 256 MiB.
+    # Each broker reserves 256 MiB.
     shutil.rmtree(tmp_path, ignore_errors=True)
 
 
@@ -54,8 +55,8 @@ def serve(tmp_path: Path) -> Iterator[Callable[..., Cluster]]:
 def run() -> Iterator[Callable[..., Program]]:
     programs: list[Program] = []
 
-    def start(*arguments: Any) -> Program:
-        programs.append(Program(*arguments))
+    def start(*arguments: Any, **options: Any) -> Program:
+        programs.append(Program(*arguments, **options))
         return programs[-1]
 
     yield start

@@ -5,15 +5,12 @@ import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from cluster import ROOT, Cluster, Program, until
+from cluster import Run, Serve
 from weir import v1
-
-Serve = Callable[..., Cluster]
-Run = Callable[..., Program]
+from weir_harness import ROOT, Program, until
 
 GUIDE = ROOT / "docs/guides/python.md"
 SERVICES = ROOT / "examples/services"
@@ -108,7 +105,7 @@ def test_a_program_depends_on_a_client_by_the_commands_of_the_guide(
         '[protocol]\nallow = never\n[protocol "file"]\nallow = always\n'
     )
     variables = {"REPOSITORY": "https://git.test/weir", "REVISION": head, "GIT_CONFIG_GLOBAL": str(git)}
-    program = run(["bash", "-ec", commands(language.capitalize())], {**cluster.variables, **OUTSIDE, **variables}, folder)
+    program = run(["bash", "-ec", commands(language.capitalize())], {**cluster.variables, **OUTSIDE, **variables}, cwd=folder)
     while (line := program.read(INSTALL_WITHIN)) != "two coffees":
         assert line != "(end of output)"
     until(lambda: cluster.position() == 1)

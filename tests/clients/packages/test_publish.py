@@ -1,12 +1,9 @@
 """Publishing, and the security of connections."""
 
-from collections.abc import Callable
 from pathlib import Path
 
-from cluster import Cluster, Program, until
-
-Serve = Callable[..., Cluster]
-Drive = Callable[..., Program]
+from cluster import Drive, Serve
+from weir_harness import until
 
 
 def test_a_publish_whose_answer_is_lost_is_stored_once(serve: Serve, drive: Drive) -> None:

@@ -2,16 +2,14 @@
 
 import shutil
 import threading
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 import weir
-from cluster import PATIENCE, Cluster
+from cluster import Serve
 from weir import _settings, v1
-
-Serve = Callable[..., Cluster]
+from weir_harness import PATIENCE
 
 
 def test_a_channel_for_stubs_follows_a_new_ca(serve: Serve) -> None:

@@ -4,15 +4,12 @@ import os
 import shutil
 import signal
 import time
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from cluster import Cluster, Program, until
+from cluster import Drive, Serve
 from weir import v1
-
-Serve = Callable[..., Cluster]
-Drive = Callable[..., Program]
+from weir_harness import until
 
 
 def test_a_failed_message_is_redelivered_in_order_and_a_rejected_one_is_a_dead_letter(serve: Serve, drive: Drive) -> None:

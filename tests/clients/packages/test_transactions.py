@@ -1,14 +1,11 @@
 """Transactions and half messages."""
 
-from collections.abc import Callable
 
 import pytest
 import weir
-from cluster import Cluster, Program, until
+from cluster import Cluster, Drive, Serve
 from weir import v1
-
-Serve = Callable[..., Cluster]
-Drive = Callable[..., Program]
+from weir_harness import until
 
 
 def shop(serve: Serve) -> Cluster:

@@ -5,7 +5,6 @@
 set -euo pipefail
 module=github.com/rabbitmq/amqp091-go@v1.17.0
 here=$(cd "$(dirname "$0")" && pwd)
-WEIR_BIN_DIR=$(realpath -m "${WEIR_BIN_DIR:-$here/../../../target/release}")
 # shellcheck source=tests/compat/suite.sh
 . "$here/../suite.sh"
 # shellcheck source=tests/clients/amqp/server.sh

@@ -3,16 +3,13 @@
 # of each and the share that passes. See ../../clients/README.md.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
-WEIR_BIN_DIR=$(realpath -m "${WEIR_BIN_DIR:-$here/../../../target/release}")
 # shellcheck source=tests/compat/suite.sh
 . "$here/../suite.sh"
-# shellcheck source=tests/clients/activemq/servers.sh
-. "$here/../../clients/activemq/servers.sh"
 
-path=$(classpath "$here"):$work
+path=$(harness classpath "$here"):$work
 javac -nowarn -cp "$path" -d "$work" "$here/Suite.java"
 printf '%s\n' jms.provider.admin.class=Suite timeout=10000 | tee "$work/provider.properties" >"$work/test.properties"
-if [ "${AGAINST:-}" = activemq ]; then trap stop_server EXIT && start_activemq; else AGAINST=weir start_server; fi
+serve "${AGAINST:-weir}"
 java -XX:TieredStopAtLevel=1 -cp "$path" Suite 2>"$work/suite.log" | grep '^[A-Za-z]*Test\.' >"$work/outcomes"
 
 run_one() { ! sed -n "s/^$1 //p" "$work/outcomes" | grep .; }

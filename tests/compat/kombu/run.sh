@@ -5,7 +5,6 @@
 set -euo pipefail
 version=5.7.0
 here=$(cd "$(dirname "$0")" && pwd)
-WEIR_BIN_DIR=$(realpath -m "${WEIR_BIN_DIR:-$here/../../../target/release}")
 # shellcheck source=tests/compat/suite.sh
 . "$here/../suite.sh"
 # shellcheck source=tests/clients/amqp/server.sh
@@ -13,7 +12,7 @@ WEIR_BIN_DIR=$(realpath -m "${WEIR_BIN_DIR:-$here/../../../target/release}")
 
 venv=$("$here/../../../clients/venv.sh" kombu kombu==$version amqp==5.4.2 pytest==9.1.1)
 # Only the source archive has the tests.
-archive=$HOME/.cache/weir/compat/kombu-$version.tar.gz
+archive=$WEIR_CACHE/compat/kombu-$version.tar.gz
 [ -f "$archive" ] || "$venv/bin/pip" download --quiet --disable-pip-version-check --no-deps --no-binary kombu \
   --dest "$(dirname "$archive")" kombu==$version >&2
 cd "$work"

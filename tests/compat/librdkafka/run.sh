@@ -7,7 +7,7 @@ crate=4.11.1
 here=$(cd "$(dirname "$0")" && pwd)
 # shellcheck source=tests/compat/suite.sh
 . "$here/../suite.sh"
-export cache=$HOME/.cache/weir/compat/librdkafka-$crate
+export cache=$WEIR_CACHE/compat/librdkafka-$crate
 
 build() {
   cargo new -q --vcs none "$work/download"

@@ -9,12 +9,13 @@ from typing import Any
 
 import pika
 import pubsub_pb2 as pubsub
-from brokers import HOST, PATIENCE_SECONDS, Brokers, until
+from brokers import HOST, PATIENCE_SECONDS, Brokers
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from weir.v1 import security_pb2 as security
 from weir.v1 import transactions_pb2 as transactions
 from weir.v1 import weir_pb2 as v1
+from weir_harness import until
 
 YEAR_MS = 365 * 86_400_000
 CENTURY_MS = 100 * YEAR_MS
@@ -178,7 +179,7 @@ class Contents:
             ids.extend(m.ack_id for m in self.brokers.subscriber.Pull(request).messages)
             return len(ids) == count
 
-        until(f"{subscription} delivers {count} messages", has_all)
+        until(has_all, f"{subscription} delivers {count} messages", PATIENCE_SECONDS)
         return ids
 
     def acknowledge(self, subscription: str, ids: list[str]) -> None:
@@ -190,7 +191,7 @@ class Contents:
         assert not self.brokers.subscriber.NackIds(request).failures
 
     def wait_for(self, line: str, value: object) -> None:
-        until(f"{line} prints {value}", lambda: self.brokers.run(line) == [value])
+        until(lambda: self.brokers.run(line) == [value], f"{line} prints {value}", PATIENCE_SECONDS)
 
     def wait_for_count(self, topic: str, count: int) -> None:
         self.wait_for(f"{records(topic)} | jq -s length", count)

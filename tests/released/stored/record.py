@@ -62,7 +62,7 @@ def record(name: str, parent: Path) -> None:
     # An orderly stop writes checkpoints, and the next start flushes the write-ahead log.
     with Brokers(data) as brokers:
         contents.fill(brokers, "flushed")
-        brokers.stop()
+        brokers.serve.stop()
     with Brokers(data) as brokers:
         contents.fill(brokers, "unflushed")
         contents.extend(brokers, "flushed")

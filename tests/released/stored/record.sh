@@ -2,17 +2,14 @@
 # Records the data of a release with its programs: NAME.tar.xz, NAME.backup and NAME.json beside this script.
 set -euo pipefail
 usage='usage: record.sh FOLDER_OF_PROGRAMS NAME'
-programs=$(realpath "${1:?$usage}")
+WEIR_BIN_DIR=$(realpath "${1:?$usage}")
 name=${2:?$usage}
 here=$(cd "$(dirname "$0")" && pwd)
-root=$(cd "$here/../../.." && pwd)
-tools=$HOME/.cache/weir/recorder
-[ -x "$tools/bin/pip" ] || python3 -m venv "$tools"
-"$tools/bin/pip" install -q --disable-pip-version-check -r "$here/requirements.txt"
+# shellcheck source=tests/harness/harness.sh
+. "$(dirname "$0")/../../harness/harness.sh"
+python=$(harness python recorder 'confluent-kafka grpcio-tools pika')
 
-stubs=$(mktemp -d)
-trap 'rm -r "$stubs"' EXIT
-"$tools/bin/python" -m grpc_tools.protoc -I "$root/proto/proto" -I "$root/broker/listeners/pubsub/proto" \
-  --python_out="$stubs" --grpc_python_out="$stubs" weir/v1/weir.proto weir/v1/security.proto \
+"$python" -m grpc_tools.protoc -I "$root/proto/proto" -I "$root/broker/listeners/pubsub/proto" \
+  --python_out="$work" --grpc_python_out="$work" weir/v1/weir.proto weir/v1/security.proto \
   weir/v1/transactions.proto pubsub.proto
-PATH=$programs:$here:$PATH PYTHONPATH=$stubs "$tools/bin/python" -B "$here/record.py" "$name"
+PATH=$WEIR_BIN_DIR:$here:$PATH PYTHONPATH+=:$work "$python" "$here/record.py" "$name"

@@ -3,12 +3,11 @@
 import os
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 from celery import Celery, chain
+from weir_harness import PATIENCE, until
 
-PATIENCE = 60
 app = Celery("with_celery", broker=os.environ["AMQP_URL"], backend="rpc://")
 
 
@@ -22,13 +21,6 @@ def invert(number):
     return 1 / number
 
 
-def until(what, condition):
-    end = time.monotonic() + PATIENCE
-    while not condition():
-        assert time.monotonic() < end, f"waited in vain for {what}"
-        time.sleep(0.1)
-
-
 class Worker:
     def __init__(self, name):
         self.name = name
@@ -40,7 +32,7 @@ class Worker:
             self.process = subprocess.Popen(command, stdout=log, stderr=log)
 
     def await_log(self, text):
-        until(f"`{text}` in the log of {self.name}", lambda: text in self.log.read_text())
+        until(lambda: text in self.log.read_text(), f"`{text}` in the log of {self.name}")
 
 
 def pinged():
@@ -60,7 +52,7 @@ def use(workers):
     first.await_log("sync with w2@h")
     second.await_log("mingle: sync with 1 nodes")
     first.await_log("w2@h joined the party")
-    until("two answers to a ping", lambda: pinged() == ["w1@h", "w2@h"])
+    until(lambda: pinged() == ["w1@h", "w2@h"], "two answers to a ping")
 
     results = [add.delay(number, 1) for number in range(20)]
     assert [result.get(PATIENCE) for result in results] == list(range(1, 21))
@@ -78,8 +70,8 @@ def use(workers):
     second.process.terminate()
     assert second.process.wait(PATIENCE) == 0
     first.await_log("w2@h left")
-    until("one answer to a ping", lambda: pinged() == ["w1@h"])
-    until("all delayed tasks at w1@h", lambda: len(scheduled_at("w1@h")) == delayed)
+    until(lambda: pinged() == ["w1@h"], "one answer to a ping")
+    until(lambda: len(scheduled_at("w1@h")) == delayed, "all delayed tasks at w1@h")
     for worker in workers:
         assert "Connection to broker lost" not in worker.log.read_text()
 

@@ -170,5 +170,8 @@ pub(crate) async fn tail(visit: &Visit) -> Result<Response, Failure> {
         let event = sse::Event::default().data(data.to_string());
         Some((Ok::<_, Infallible>(event), next.is_ok().then_some((reader, permit))))
     });
-    Ok(Sse::new(events).keep_alive(KeepAlive::default()).into_response())
+
+    // Without this header, nginx holds events back until its buffer is full.
+    let unbuffered = [("x-accel-buffering", "no")];
+    Ok((unbuffered, Sse::new(events).keep_alive(KeepAlive::default())).into_response())
 }

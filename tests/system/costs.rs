@@ -73,7 +73,7 @@ async fn publishing_with_and_without_the_scrub_in_turns() {
     weir(&cluster, &["topic", "create", "t", "--partitions=3", "--retention-bytes=64Mi"]);
 
     let mut ratios = Vec::new();
-    for round in 0..setting("ROUNDS", 9) {
+    for round in 0..setting("ROUNDS", 40) {
         let mut rates = [0.0; 2];
         for scrubs in [round % 2 == 0, round % 2 == 1] {
             cluster = restarted(cluster, scrubs).await;

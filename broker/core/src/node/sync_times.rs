@@ -255,6 +255,21 @@ mod tests {
     }
 
     #[test]
+    fn a_hung_disk_is_slow_beside_idle_brokers_but_not_alone() {
+        for has_peer in [true, false] {
+            let mut syncs = Syncs::default();
+            syncs.begun(1, 0);
+            let noticed = (0..60_000).step_by(100).find(|now| {
+                if has_peer {
+                    syncs.report(BrokerId(2), 0, false, *now);
+                }
+                syncs.compare(*now)
+            });
+            assert_eq!(noticed, has_peer.then_some(u64::from(HUNG_MS) + SLOW_FOR_MS));
+        }
+    }
+
+    #[test]
     fn a_sync_that_does_not_end_is_a_slow_one() {
         let mut syncs = Syncs::default();
         pass(&mut syncs, 1_000, 5_000, 2, 2);

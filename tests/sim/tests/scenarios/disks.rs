@@ -144,7 +144,7 @@ fn assert_another_leads(world: &World, former: BrokerId, seed: u64) {
 }
 
 #[test]
-fn a_leader_whose_disk_hangs_is_replaced_also_if_the_other_disks_sync_nothing() {
+fn a_leader_whose_disk_hangs_is_replaced_whether_or_not_its_topic_waits_for_syncs() {
     for seed in 0..16 {
         let topic = TopicSpec { quorum_memory: seed % 2 == 1, ..Default::default() };
         let limits = Limits { rounds_max: 1 + seed as usize / 8 * 31, ..Default::default() };

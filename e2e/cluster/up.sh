@@ -28,9 +28,10 @@ net_of() { [ "$1" = 0 ] && echo "$net" || echo "$net-$1"; }
 
 down() {
   trap '' INT TERM
-  kill "${pid[@]}" 2>/dev/null || true
-  for _ in $(seq 30); do kill -0 "${pid[@]}" 2>/dev/null || break; sleep 0.1; done
-  kill -9 "${pid[@]}" 2>/dev/null || true
+  # Only running jobs: the id of a process that ended earlier may belong to another program by now.
+  jobs -pr | xargs -r kill 2>/dev/null || true
+  for _ in $(seq 30); do [ -n "$(jobs -pr)" ] || break; sleep 0.1; done
+  jobs -pr | xargs -r kill -9 2>/dev/null || true
   for n in $(seq 0 $((nodes - 1))); do end_pods "$n"; done
   awk -v h="$home/" 'index($2, h) == 1 {print $2}' /proc/mounts | sort -r | xargs -r umount -l 2>/dev/null || true
   for n in $(seq 0 $((nodes - 1))); do ip netns del "$(net_of "$n")" 2>/dev/null || true; done

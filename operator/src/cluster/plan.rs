@@ -76,7 +76,7 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     let mut health = Health::of(names, seen, pods);
     let deletion = |ordinal: &i32| format!("the deletion of the claim {}", names.claim(*ordinal));
     health.joining.extend(claims.occupied.iter().map(deletion));
-    let (replace, roll) = roll(seen, &health, pods, now);
+    let (replace, roll) = roll(seen, &health, pods, &cluster_id, now);
     let replace = replace.or(repair.restart.take());
     drain_replaced(&repair, replace.is_some(), &mut calls);
     let disruption = disruption(names, seen, pods, &wanted.cluster_id, replace.is_some(), now);

@@ -24,6 +24,7 @@ pub(super) fn roll(
     seen: &Seen,
     health: &Health,
     pods: i32,
+    cluster_id: &str,
     now: Timestamp,
 ) -> (Option<PodSeen>, Roll) {
     // a broker whose replicas catch up becomes ready without help
@@ -62,7 +63,9 @@ pub(super) fn roll(
     if let Some(broken) = old.iter().find(|p| all_there && is_broken(p) && others(p)) {
         return (Some((*broken).clone()), running(broken.name.clone()));
     }
-    if !health.formed && old.iter().all(|p| !p.ready) {
+    // Without a majority no broker responds. One that has just restarted may be restoring it.
+    let is_useless = |p: &&PodSeen| !p.ready && (cluster_id.is_empty() || is_broken(p));
+    if !health.formed && old.iter().all(is_useless) {
         return (old.last().map(|p| (*p).clone()), running("the first cluster".to_owned()));
     }
     if !health.complete || health.ready != pods {

@@ -231,6 +231,24 @@ fn a_roll_stops_at_a_broken_pod_which_a_corrected_template_replaces() {
     assert_eq!(decide(3, &s).replace.map(|p| p.uid), Some("uid-2".into()));
 }
 
+#[test]
+fn a_short_loss_of_the_majority_does_not_make_a_roll_replace_a_second_pod() {
+    let mut s = seen(3, snapshot(3));
+    let formed = StreamCluster { status: Some(decide(3, &s).status), ..cluster(3) };
+    let replaced = |s: &Seen| plan(&formed, &NAMES(), s, ago(0).unwrap()).replace.map(|p| p.uid);
+
+    // Broker 0 crashes while broker 1 is being replaced.
+    (s.snapshot, s.pods[0].current) = (None, false);
+    for pod in &mut s.pods[..2] {
+        (pod.ready, pod.unready_since) = (false, ago(4));
+    }
+    assert_eq!(replaced(&s), None);
+    assert!(decide(3, &s).replace.is_some(), "a cluster that was never formed has no clients");
+
+    s.pods[0].unready_since = ago(BROKEN_AFTER_SECONDS + 1);
+    assert_eq!(replaced(&s), Some("uid-0".into()), "the new template may repair it");
+}
+
 fn cannot_start(pod: &mut PodSeen) {
     let fault = Blocked { reason: Reason::ImagePullFailed, message: "no image".into() };
     (pod.ready, pod.is_pending, pod.fault) = (false, true, Some(fault));

@@ -1,4 +1,4 @@
-//! `weir doctor`: checks the way from this machine to each broker, and then the cluster.
+//! `weir doctor`: checks the connection to each broker, and then the cluster.
 
 mod check;
 mod network;
@@ -9,8 +9,10 @@ use crate::{Exit, Output, health};
 use futures::future::join_all;
 use serde_json::json;
 use std::time::{Duration, UNIX_EPOCH};
-use weir_admin::findings::Finding;
+use weir_admin::reports::Report as _;
+use weir_admin::reports::health::ClusterHealth;
 use weir_admin::survey::Survey;
+use weir_admin::table::Layout;
 use weir_admin::words;
 use weir_client::{Client, Error};
 use weir_proto::{now_ms, v1};
@@ -21,12 +23,12 @@ use weir_stderr::output::Unwritten;
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 
 /// The checks so far. Text is printed at once, because a later check may wait for its time limit.
-struct Report {
+struct Checklist {
     output: Output,
     checks: Vec<Check>,
 }
 
-impl Report {
+impl Checklist {
     fn add(&mut self, checks: impl IntoIterator<Item = Check>) -> Result<(), Unwritten> {
         for check in checks {
             if self.output != Output::Json {
@@ -39,55 +41,58 @@ impl Report {
 }
 
 pub(crate) async fn doctor(connection: Connection, output: Output) -> anyhow::Result<()> {
-    let mut report = Report { output, checks: Vec::new() };
-    let examined = examine(connection, &mut report).await?;
-    let found = examined.as_ref().map_or(&[][..], |(_, found)| found);
-    let is_ok = report.checks.iter().all(|check| check.verdict != Verdict::Failed)
-        && health::is_healthy(found);
-    let summary = match &examined {
-        Some((survey, _)) => format!("\nthe cluster is {}", health::summary(survey, found)),
+    let mut checklist = Checklist { output, checks: Vec::new() };
+    let cluster = examine(connection, &mut checklist).await?;
+    let is_ok = checklist.checks.iter().all(|check| check.verdict != Verdict::Failed)
+        && cluster.as_ref().is_none_or(|cluster| cluster.healthy);
+
+    let text = match &cluster {
+        Some(cluster) => format!("\nthe cluster is {}", cluster.lines(Layout::Fixed).join("\n")),
         None => "\nthe cluster was not checked".to_owned(),
     };
-    let json = json!({"ok": is_ok, "checks": Vec::from_iter(report.checks.iter().map(Check::json)),
-        "findings": Vec::from_iter(found.iter().map(Finding::json))});
-    output.done([vec![summary], health::lines(found)].concat().join("\n"), json)?;
+    let checks = Vec::from_iter(checklist.checks.iter().map(Check::json));
+    let findings = cluster.map(|cluster| cluster.findings).unwrap_or_default();
+    output.done(text, json!({"ok": is_ok, "checks": checks, "findings": findings}))?;
     if is_ok { Ok(()) } else { Err(Exit(1).into()) }
 }
 
 /// Returns `None` after a failed check on which the later ones depend.
 async fn examine(
     connection: Connection,
-    report: &mut Report,
-) -> Result<Option<(Survey, Vec<Finding>)>, Unwritten> {
+    checklist: &mut Checklist,
+) -> Result<Option<ClusterHealth>, Unwritten> {
     let is_tunneled = !connection.tunnels.is_empty();
     let opened = connection.servers().and_then(|servers| Ok((servers, connection.client()?)));
     let ((servers, origin), client) = match opened {
         Ok(opened) => opened,
         Err(error) => {
-            return report
+            return checklist
                 .add([Verdict::Failed.of("context", format!("{error:#}"))])
                 .map(|()| None);
         }
     };
-    report.add([Verdict::Ok.of("context", format!("{servers}, from {origin}"))])?;
+    checklist.add([Verdict::Ok.of("context", format!("{servers}, from {origin}"))])?;
+
     let seeds = Vec::from_iter(servers.split(',').map(str::trim));
     let ways = join_all(Vec::from_iter(seeds.iter().map(|seed| network::checks(seed)))).await;
     let is_cut_off = ways.iter().all(|way| way.iter().any(|c| c.verdict == Verdict::Failed));
-    report.add(ways.into_iter().flatten())?;
+    checklist.add(ways.into_iter().flatten())?;
     if is_cut_off {
         return Ok(None);
     }
+
     let examined = match identity(&client).await {
         Ok(check) => {
-            report.add([check])?;
+            checklist.add([check])?;
             health::examine(&client).await
         }
         Err(error) => Err(error),
     };
-    let (survey, found) = match examined {
+    let (survey, cluster) = match examined {
         Ok(examined) => examined,
-        Err(error) => return report.add([refusal(&error)]).map(|()| None),
+        Err(error) => return checklist.add([refusal(&error)]).map(|()| None),
     };
+
     let brokers = Vec::from_iter(weir_proto::running(&survey.metadata));
     let mut asked = Vec::new();
     for broker in &brokers {
@@ -95,11 +100,12 @@ async fn examine(
         let is_known = is_tunneled || seeds.contains(&broker.client_address.as_str());
         asked.push(advertised(&survey, broker, is_known));
     }
-    report.add(join_all(asked).await.into_iter().flatten())?;
+    checklist.add(join_all(asked).await.into_iter().flatten())?;
+
     let skews = join_all(Vec::from_iter(brokers.iter().map(|broker| skew(&client, broker)))).await;
-    report.add(check::clocks(&Vec::from_iter(skews.into_iter().flatten())))?;
-    report.add(check::versions(env!("CARGO_PKG_VERSION"), &survey.metadata))?;
-    Ok(Some((survey, found)))
+    checklist.add(check::clocks(&Vec::from_iter(skews.into_iter().flatten())))?;
+    checklist.add(check::versions(env!("CARGO_PKG_VERSION"), &survey.metadata))?;
+    Ok(Some(cluster))
 }
 
 async fn identity(client: &Client) -> Result<Check, Error> {

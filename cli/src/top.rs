@@ -1,6 +1,6 @@
 //! `weir top`: the busiest topics and the largest backlogs.
 
-use crate::{Output, args, health};
+use crate::{Output, args};
 use serde::Serialize;
 use std::collections::VecDeque;
 use std::io::IsTerminal as _;
@@ -8,6 +8,7 @@ use std::time::Duration;
 use weir_admin::findings::{Finding, findings};
 use weir_admin::rates::Rates;
 use weir_admin::reports::Report;
+use weir_admin::reports::health::ClusterHealth;
 use weir_admin::survey::{Survey, TopicSummary};
 use weir_admin::table::{Column, Layout, Table};
 use weir_admin::words::{age, or_dash, rate, size};
@@ -46,15 +47,12 @@ fn interval(text: &str) -> Result<Duration, String> {
 struct Sample<'a> {
     time_ms: u64,
     seconds: f64,
-    healthy: bool,
-    #[serde(serialize_with = "serialize_findings")]
-    findings: Vec<Finding>,
+    #[serde(flatten)]
+    health: ClusterHealth,
     /// The busiest first.
     topics: Vec<TopicRow<'a>>,
     /// The largest backlog first.
     subscriptions: Vec<SubscriptionRow<'a>>,
-    #[serde(skip)]
-    survey: &'a Survey,
 }
 
 #[derive(Serialize)]
@@ -78,13 +76,6 @@ struct SubscriptionRow<'a> {
     oldest_unacked_ms: Option<u64>,
     consumers: u32,
     unreported: usize,
-}
-
-fn serialize_findings<S: serde::Serializer>(
-    findings: &[Finding],
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(findings.iter().map(Finding::json))
 }
 
 impl<'a> Sample<'a> {
@@ -122,21 +113,20 @@ impl<'a> Sample<'a> {
         Self {
             time_ms: survey.taken_ms,
             seconds: rates.seconds,
-            healthy: health::is_healthy(&findings),
-            findings,
+            health: ClusterHealth::new(survey, findings),
             topics: topics.collect(),
             subscriptions: subscriptions.collect(),
-            survey,
         }
     }
 }
 
 impl Report for Sample<'_> {
     fn lines(&self, layout: Layout) -> Vec<String> {
-        let mut lines = vec![health::summary(self.survey, &self.findings)];
-        lines.extend(self.findings.iter().take(FINDINGS_MAX).map(health::headline));
-        if self.findings.len() > FINDINGS_MAX {
-            let more = self.findings.len() - FINDINGS_MAX;
+        let ClusterHealth { summary, findings, .. } = &self.health;
+        let mut lines = vec![summary.clone()];
+        lines.extend(findings.iter().take(FINDINGS_MAX).map(Finding::headline));
+        if findings.len() > FINDINGS_MAX {
+            let more = findings.len() - FINDINGS_MAX;
             lines.push(format!("and {more} more, which `weir cluster health` lists"));
         }
 

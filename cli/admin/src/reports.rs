@@ -4,6 +4,7 @@
 pub mod cluster;
 pub mod exchanges;
 pub mod groups;
+pub mod health;
 pub mod scheduled;
 pub mod security;
 pub mod subscriptions;

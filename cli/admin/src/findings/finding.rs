@@ -1,6 +1,7 @@
 //! One thing that is wrong.
 
-use serde_json::{Value, json};
+use serde::{Serialize, Serializer};
+use serde_json::json;
 use std::fmt::{Display, Formatter};
 
 /// Urgency of a finding. The most severe one is the smallest.
@@ -70,9 +71,17 @@ pub struct Finding {
 }
 
 impl Finding {
-    pub fn json(&self) -> Value {
-        json!({"severity": self.severity.as_str(), "reason": self.reason,
+    /// Returns one line with the severity, the subject and the cause.
+    pub fn headline(&self) -> String {
+        format!("{:<9}{}: {}", self.severity.as_str(), self.subject, self.cause)
+    }
+}
+
+impl Serialize for Finding {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let fields = json!({"severity": self.severity.as_str(), "reason": self.reason,
             "kind": self.subject.kind(), "name": self.subject.name(),
-            "cause": self.cause, "remedy": self.remedy})
+            "cause": self.cause, "remedy": self.remedy});
+        fields.serialize(serializer)
     }
 }

@@ -47,6 +47,15 @@ pub async fn find(client: &Client, name: &str) -> Result<Option<v1::DescribeGrou
     }
 }
 
+/// Returns the partitions that are assigned to a member, such as `orders/0`.
+pub fn assigned_partitions(member: &v1::GroupMember) -> Vec<String> {
+    let mut assigned = Vec::new();
+    for v1::GroupAssignment { topic, partitions } in &member.assignment {
+        assigned.extend(partitions.iter().map(|partition| format!("{topic}/{partition}")));
+    }
+    assigned
+}
+
 /// Sets offsets of a group without members, all or none.
 pub async fn reset(client: &Client, name: &str, topics: Vec<v1::GroupTopic>) -> Result<(), Error> {
     let request = &v1::ResetGroupRequest { name: name.to_owned(), topics };

@@ -1,4 +1,4 @@
-//! The modes of subscriptions, and the durability and cleanup policy of topics.
+//! The modes and policies of topics and subscriptions.
 
 use weir_proto::v1;
 
@@ -29,6 +29,16 @@ pub fn policy_of(cleanup: v1::Cleanup) -> &'static str {
         v1::CleanupPolicy::Compact => "compact",
         v1::CleanupPolicy::CompactAndDelete => "compactAndDelete",
     }
+}
+
+/// Returns a timestamp type as it is written in manifests.
+pub fn timestamp_type_of(spec: &v1::TopicSpec) -> &'static str {
+    if spec.log_append_time { "logAppendTime" } else { "createTime" }
+}
+
+/// Returns the policy of a backlog quota as it is written in manifests.
+pub fn when_full(quota: v1::BacklogQuota) -> &'static str {
+    if quota.refuse_publish { "refusePublish" } else { "dropOldest" }
 }
 
 pub fn is_compacted(spec: &v1::TopicSpec) -> bool {

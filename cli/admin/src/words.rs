@@ -22,6 +22,14 @@ pub fn held_back(records: u64) -> Option<String> {
     ))
 }
 
+/// Returns the cause and the remedy for the `stalled_by` of a subscription's status.
+pub fn stall(bound: &str) -> (&'static str, &'static str) {
+    match bound {
+        "deadLetters" => ("too many dead letters cannot be moved", "check the dead-letter topic"),
+        _ => ("too many messages wait for redelivery or for their keys", "correct the consumers"),
+    }
+}
+
 /// Returns a duration in one unit, rounded down, such as `90s` or `5m`.
 pub fn age(ms: u64) -> String {
     match ms / 1_000 {

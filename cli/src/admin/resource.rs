@@ -4,10 +4,10 @@
 use crate::usage;
 use serde_json::{Value, json};
 use std::path::Path;
-use std::time::{Duration, UNIX_EPOCH};
 use weir_admin::exchanges::{destination_kind, type_of};
 use weir_admin::messages::Filter;
 use weir_admin::modes::{durability_of, mode_of, policy_of};
+use weir_admin::words::precise_time;
 use weir_crds::manifest::{self, Declared};
 use weir_proto::limits::{self, Number, Unit};
 use weir_proto::{names, v1};
@@ -61,7 +61,6 @@ impl Resource {
         let namespace = &name[..name.find('/').map_or(0, |at| at + 1)];
         let short = |topic: &str| topic.strip_prefix(namespace).unwrap_or(topic).to_owned();
         let set = |text: &str| Value::from((!text.is_empty()).then_some(text));
-        let time = |ms| humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(ms));
         Self::new("Subscription", name).with_numbers(numbers).edited(|resource| {
             let own = &mut resource["spec"];
             own["topic"] = short(&spec.topic).into();
@@ -69,7 +68,7 @@ impl Resource {
             own["groupId"] = set(&spec.group_id);
             own["holdRetention"] = spec.hold_retention.into();
             own["start"] = spec.from_earliest.then_some("earliest").into();
-            own["startTime"] = spec.start_ms.map(|ms| time(ms).to_string()).into();
+            own["startTime"] = spec.start_ms.map(precise_time).into();
             own["priorities"] = spec.priorities.into();
             own["routingKeys"] = spec.routing_keys.clone().into();
             own["filter"] = set(&spec.filter);

@@ -3,7 +3,7 @@
 use super::finding::{Finding, Severity, Subject};
 use crate::rates::{Rates, SubscriptionRate};
 use crate::survey::{SubscriptionSummary, Survey};
-use crate::words::{age, counted, rate};
+use crate::words::{age, counted, rate, stall};
 use std::collections::HashSet;
 use weir_proto::limits::{ACK_DEADLINE, BYTE_RATE, IN_FLIGHT};
 use weir_proto::v1;
@@ -129,11 +129,8 @@ impl Case<'_> {
     fn stalled(&self) -> Option<Finding> {
         let bound = self.statuses().map(|s| s.stalled_by.as_str()).find(|by| !by.is_empty())?;
         let partitions = self.partitions(|status| status.stalled_by == bound)?;
-        let (what, remedy) = match bound {
-            "deadLetters" => ("dead letters cannot be moved", "check the dead-letter topic"),
-            _ => ("messages wait for redelivery or for their keys", "correct the consumers"),
-        };
-        let cause = format!("delivery has stopped in {partitions}: too many {what}");
+        let (cause, remedy) = stall(bound);
+        let cause = format!("delivery has stopped in {partitions}: {cause}");
         Some(self.found(Severity::Critical, "Stalled", &cause, remedy))
     }
 

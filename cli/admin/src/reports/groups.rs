@@ -1,6 +1,6 @@
 //! The results of `weir group`. Their text has tab-separated fields and no header.
 
-use crate::groups::Row;
+use crate::groups::{Row, assigned_partitions};
 use crate::reports::Report;
 use crate::table::Layout;
 use crate::words::counted;
@@ -92,15 +92,12 @@ impl<'a> GroupDescription<'a> {
         details: &'a v1::DescribeGroupResponse,
         offsets: &'a [Row],
     ) -> Self {
-        let assigned = |v1::GroupAssignment { topic, partitions }: &'a v1::GroupAssignment| {
-            partitions.iter().map(move |partition| format!("{topic}/{partition}"))
-        };
         let members = details.members.iter().map(|member| MemberRow {
             id: &member.id,
             instance_id: member.instance_id.as_deref(),
             client_id: &member.client_id,
             host: &member.host,
-            assigned: member.assignment.iter().flat_map(assigned).collect(),
+            assigned: assigned_partitions(member),
         });
 
         let partitions = offsets.iter().map(|Row { topic, at, lag }| OffsetRow {

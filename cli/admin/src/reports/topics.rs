@@ -1,6 +1,6 @@
 //! The results of `weir topic`.
 
-use crate::modes::{durability_of, is_compacted, policy_of};
+use crate::modes::{durability_of, is_compacted, policy_of, timestamp_type_of};
 use crate::reports::{Report, with_numbers};
 use crate::table::{Column, Layout, Table};
 use crate::words::{self, or_dash};
@@ -18,7 +18,7 @@ pub fn spec_json(spec: &v1::TopicSpec) -> serde_json::Value {
         "maxMessageBytes": spec.message_bytes_max,
         "durability": durability_of(spec),
         "untilAcknowledged": spec.until_acknowledged,
-        "timestampType": if spec.log_append_time { "logAppendTime" } else { "createTime" },
+        "timestampType": timestamp_type_of(spec),
     });
     with_numbers(others, &numbers)
 }

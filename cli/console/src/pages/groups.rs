@@ -148,10 +148,7 @@ fn members(all: &[v1::GroupMember]) -> Markup {
         .minor()
         .text("Host", |member| html! { (member.host) })
         .text("Partitions", |member| {
-            let mut assigned = Vec::new();
-            for of in &member.assignment {
-                assigned.extend(of.partitions.iter().map(|p| format!("{}/{p}", of.topic)));
-            }
+            let assigned = groups::assigned_partitions(member);
             html! { (format::visible(&listed(&assigned))) }
         })
         .first(usize::MAX)

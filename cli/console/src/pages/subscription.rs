@@ -15,7 +15,7 @@ use crate::visit::Visit;
 use maud::{Markup, html};
 use std::time::Duration;
 use weir_admin::messages::{Direction, Limits, Position, Query};
-use weir_admin::modes::{adopted_group, mode_of};
+use weir_admin::modes::{adopted_group, mode_of, when_full};
 use weir_admin::rates::SubscriptionRate;
 use weir_admin::survey::SubscriptionSummary;
 use weir_proto::{limits, v1};
@@ -154,10 +154,6 @@ fn partitions(visit: &Visit, summary: &SubscriptionSummary<'_>) -> Result<Markup
 
 fn settings(subscription: &v1::Subscription, spec: &v1::SubscriptionSpec) -> Markup {
     let routing_keys = spec.routing_keys.join(", ");
-    let when_full = |quota: v1::BacklogQuota| match quota.refuse_publish {
-        true => "refusePublish",
-        false => "dropOldest",
-    };
     let texts = [
         ("topic", spec.topic.as_str()),
         ("mode", mode_of(spec)),

@@ -13,7 +13,7 @@ use crate::visit::Visit;
 use maud::{Markup, html};
 use std::cmp::Reverse;
 use std::collections::HashMap;
-use weir_admin::modes::durability_of;
+use weir_admin::modes::{durability_of, policy_of, timestamp_type_of};
 use weir_admin::survey::{Survey, TopicSummary};
 use weir_proto::{limits, v1};
 
@@ -144,11 +144,6 @@ fn partitions(visit: &Visit, topic: &v1::Topic) -> Result<Markup, Failure> {
 }
 
 fn settings(spec: &v1::TopicSpec) -> Markup {
-    let policy = match spec.cleanup.unwrap_or_default().policy() {
-        v1::CleanupPolicy::Delete => "delete",
-        v1::CleanupPolicy::Compact => "compact",
-        v1::CleanupPolicy::CompactAndDelete => "compactAndDelete",
-    };
     let is_unlimited = spec.retention_ms.is_none() && spec.retention_bytes.is_none();
     let retention = match spec {
         v1::TopicSpec { until_acknowledged: true, .. } => "until acknowledged",
@@ -157,8 +152,8 @@ fn settings(spec: &v1::TopicSpec) -> Markup {
     };
     let texts = [
         ("durability", durability_of(spec)),
-        ("cleanup.policy", policy),
-        ("timestampType", if spec.log_append_time { "logAppendTime" } else { "createTime" }),
+        ("cleanup.policy", policy_of(spec.cleanup.unwrap_or_default())),
+        ("timestampType", timestamp_type_of(spec)),
         ("retention", retention),
     ];
     parts::settings(&texts, &limits::of_topic(spec))

@@ -1,7 +1,8 @@
 //! The result of `weir subscription describe`.
 
 use super::list::or_zero;
-use super::spec::{spec_json, spec_lines, when_full};
+use super::spec::{spec_json, spec_lines};
+use crate::modes::when_full;
 use crate::reports::{Report, labelled, non_empty};
 use crate::survey::positions_of;
 use crate::table::{Column, Layout, Table};
@@ -145,13 +146,11 @@ impl<'a> SubscriptionDescription<'a> {
         let overflowed = self.sum(|row| row.overflowed);
         let removed = format!("{expired} expired, {overflowed} from a full backlog");
 
-        let stalled = |bound: &str, cause: &str| {
+        let stalled = |bound: &str| {
+            let (cause, remedy) = words::stall(bound);
             let count = self.sum(|row| (row.stalled_by == Some(bound)).into());
-            (count > 0).then(|| format!("in {}: {cause}", counted(count, "partition")))
+            (count > 0).then(|| format!("in {}: {cause}; {remedy}", counted(count, "partition")))
         };
-        let waiting =
-            "too many messages wait for redelivery or for their keys; correct the consumers";
-        let unmoved = "too many dead letters cannot be moved; check the dead-letter topic";
 
         let undecodable = self.sum(|row| row.undecodable);
         let skipped = format!(
@@ -172,8 +171,8 @@ impl<'a> SubscriptionDescription<'a> {
             ("push refused", self.push_refusal.map(str::to_owned)),
             ("push error", push_error),
             ("skipped", (self.skipped + undecodable > 0).then_some(skipped)),
-            ("stalled", stalled("waiting", waiting)),
-            ("stalled", stalled("deadLetters", unmoved)),
+            ("stalled", stalled("waiting")),
+            ("stalled", stalled("deadLetters")),
             ("message ttl", spec.message_ttl_ms.map(duration)),
             ("quota", quota),
             ("expires", expires),

@@ -1,6 +1,6 @@
 //! The settings of a subscription, as JSON and as text.
 
-use crate::modes::mode_of;
+use crate::modes::{mode_of, when_full};
 use crate::reports::with_numbers;
 use crate::words::{duration, size};
 use serde_json::json;
@@ -18,10 +18,6 @@ pub fn spec_json(spec: &v1::SubscriptionSpec) -> serde_json::Value {
         "whenFull": spec.backlog_quota.map(when_full),
     });
     with_numbers(others, &limits::of_subscription(spec))
-}
-
-pub(super) fn when_full(quota: v1::BacklogQuota) -> &'static str {
-    if quota.refuse_publish { "refusePublish" } else { "dropOldest" }
 }
 
 /// Returns the fields of a subscription's spec except its topic, one line each. Fields without a

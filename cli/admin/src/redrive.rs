@@ -1,6 +1,7 @@
 //! Returns dead letters to the topic from which they came, for the subscription that failed to
 //! process them.
 
+use crate::survey::partition_count;
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 use weir_client::consumer::Message;
@@ -168,11 +169,7 @@ pub async fn progress(client: &Client, subscription: &str) -> anyhow::Result<Vec
         let cluster = client.cluster();
         if let Some(found) = cluster.subscription(subscription) {
             let statuses = read_by(client, found).await?;
-            let partitions: usize = found
-                .topics
-                .iter()
-                .map(|topic| cluster.topic(topic).map_or(0, |t| t.partitions.len()))
-                .sum();
+            let partitions = partition_count(&cluster, found);
             if let Some(progress) = progress_of(&statuses, subscription, partitions) {
                 return Ok(progress);
             }

@@ -3,6 +3,7 @@
 use crate::groups::{self, CONCURRENT_MAX};
 use crate::modes::adopted_group;
 use crate::redrive::read_by;
+use crate::survey::partition_count;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::time::Duration;
 use tonic::{Code, Status};
@@ -154,9 +155,7 @@ impl Seek {
                         ..Move::default()
                     });
                 }
-                let cluster = client.cluster();
-                let topics = found.topics.iter().filter_map(|topic| cluster.topic(topic));
-                if moves.len() < topics.map(|topic| topic.partitions.len()).sum() {
+                if moves.len() < partition_count(&client.cluster(), &found) {
                     let message = format!("not all leaders report the position of {name}; retry");
                     return Err(refused(Code::Unavailable, "UNAVAILABLE", message));
                 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 use tonic::Status;
-use weir_client::{Client, Error};
+use weir_client::{Client, Cluster, Error};
 use weir_proto::{pages, v1};
 
 /// Time within which some broker must return the metadata.
@@ -66,6 +66,12 @@ pub struct SubscriptionSummary<'a> {
     pub lagging_share: f64,
     /// Partitions without a report, which the sums lack.
     pub unreported: usize,
+}
+
+/// Returns the number of partitions that a subscription reads.
+pub fn partition_count(cluster: &Cluster, subscription: &v1::Subscription) -> usize {
+    let topics = subscription.topics.iter().filter_map(|topic| cluster.topic(topic));
+    topics.map(|topic| topic.partitions.len()).sum()
 }
 
 /// Returns the partitions that report a subscription, with its status in each.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use weir_admin::change;
 use weir_admin::redrive::read_by;
+use weir_admin::survey::partition_count;
 use weir_client::{Client, Error};
 use weir_proto::v1;
 
@@ -41,9 +42,7 @@ pub(super) async fn set_paused(
 /// Waits until the leader of each partition reports the pause. Returns false if one does not.
 async fn has_stopped(client: &Client, name: &str) -> Result<bool, Error> {
     let found = client.subscription(name, v1::Action::Describe).await?;
-    let cluster = client.cluster();
-    let topics = found.topics.iter().filter_map(|topic| cluster.topic(topic));
-    let partitions: usize = topics.map(|topic| topic.partitions.len()).sum();
+    let partitions = partition_count(&client.cluster(), &found);
     let until = Instant::now() + WITHIN;
     while Instant::now() < until {
         let reports = read_by(client, &found).await?;

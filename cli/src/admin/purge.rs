@@ -10,6 +10,7 @@ use tonic::Status;
 use weir_admin::groups;
 use weir_admin::modes::adopted_group;
 use weir_admin::redrive::read_by;
+use weir_admin::survey::partition_count;
 use weir_client::Client;
 use weir_proto::v1::{self, subscriber_client::SubscriberClient};
 
@@ -88,9 +89,7 @@ pub(super) async fn purge(
     let name = &found.name;
     anyhow::ensure!(found.access_denied.is_empty(), "{}", found.access_denied);
     let logs = read_by(client, &found).await?;
-    let cluster = client.cluster();
-    let topics = found.topics.iter().filter_map(|topic| cluster.topic(topic));
-    let partitions: usize = topics.map(|topic| topic.partitions.len()).sum();
+    let partitions = partition_count(&client.cluster(), &found);
     anyhow::ensure!(logs.len() >= partitions, "a partition of {name} has no leader; retry");
     crate::held_back::note(logs.iter().map(|log| log.held_back).sum(), output);
     // taken before the question, so that later messages are kept

@@ -2,6 +2,7 @@
 
 use crate::counted;
 use weir_admin::redrive::read_by;
+use weir_admin::survey::partition_count;
 use weir_admin::words::{listed, size};
 use weir_client::consumer::From;
 use weir_client::{Client, Error};
@@ -50,9 +51,7 @@ async fn backlog(client: &Client, of: &v1::Subscription) -> Result<String, Error
     let reports = read_by(client, of).await?;
     let all = reports.iter().flat_map(|log| &log.subscriptions);
     let own: Vec<_> = all.filter(|status| status.subscription == of.name).collect();
-    let cluster = client.cluster();
-    let topics = of.topics.iter().filter_map(|topic| cluster.topic(topic));
-    let bound = bound(own.len(), topics.map(|topic| topic.partitions.len()).sum());
+    let bound = bound(own.len(), partition_count(&client.cluster(), of));
     let messages = own.iter().map(|status| status.backlog).sum();
     Ok(format!("{bound}{}", counted(messages, "unacknowledged message")))
 }

@@ -8,13 +8,16 @@ use crate::memory::unpack::Unpacker;
 use crate::metrics::Metrics;
 use crate::quota::Quotas;
 use crate::read::latest::KeyIndexes;
+use crate::retry::retry_until;
 use crate::runtime::driver::Driver;
 use crate::runtime::readiness::why_not_ready;
 use crate::runtime::remote::Remote;
 use crate::runtime::view::{BrokerView, PartitionReader};
+use crate::runtime::wait::HANDOVER_TIMEOUT;
 use crate::subscribe::activity::Activities;
 use crate::subscribe::consumer_counts::ConsumerCounts;
 use backon::{ConstantBuilder, Retryable as _};
+use futures::FutureExt as _;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -364,24 +367,42 @@ impl Engine {
 
     /// Proposes a metadata command at the leader of the metadata group. Returns the id of the new
     /// broker or the first new producer id, and 0 for other commands.
+    ///
+    /// It waits for a handover of that leadership, but never repeats a proposal that may have been
+    /// appended.
     pub async fn propose(&self, command: impl Into<Command>) -> Result<u64, Error> {
-        // The caller has named no partition, so it cannot follow a leader.
-        let moved = |error: Error| match error.kind {
-            ErrorKind::NotLeader => {
-                Error::new(ErrorKind::NoController, "the metadata leader has changed; retry")
+        let command: Command = command.into();
+        let deadline = Instant::now() + HANDOVER_TIMEOUT;
+        let is_refused = |error: &Error| error.kind == ErrorKind::NotLeader;
+        // boxed, so that the futures of requests that rarely propose stay small
+        let attempt = || self.propose_once(command.clone()).boxed();
+
+        match retry_until(deadline, is_refused, attempt).await {
+            // The caller has named no partition, so it cannot follow a leader.
+            Err(error) if is_refused(&error) => {
+                Err(Error::new(ErrorKind::NoController, "the metadata leader has changed; retry"))
             }
-            _ => error,
-        };
-        let controller = self.view.controller();
-        if controller == Some(self.view.broker) {
-            return Ok(self.driver.propose(command.into()).await.map_err(moved)?.number);
+            outcome => outcome,
         }
+    }
+
+    /// Fails with [`ErrorKind::NotLeader`] only if the command was not appended. After the append,
+    /// brokers of every version report [`ErrorKind::LeadershipLost`] instead.
+    async fn propose_once(&self, command: Command) -> Result<u64, Error> {
+        let controller = self.view.wait_for_handover().await.ok_or_else(no_controller)?;
+        if controller == self.view.broker {
+            return Ok(self.driver.propose(command).await?.number);
+        }
+
         let meta = self.view.metadata();
-        let controller = controller.and_then(|id| meta.broker(id)).ok_or_else(no_controller)?;
+        let controller = meta.broker(controller).ok_or_else(no_controller)?;
         let applied = tokio::select! {
             biased;
-            applied = self.remote.propose(controller, command.into()) => applied,
-            () = self.replaced(BrokerId(controller.id)) => Err(Error::not_leader(None)),
+            applied = self.remote.propose(controller, command) => applied,
+            () = self.replaced(BrokerId(controller.id)) => {
+                let text = "the metadata leader has changed before it answered; retry";
+                Err(Error::new(ErrorKind::NoController, text))
+            }
         };
         let applied = applied.map_err(|error| match error.kind {
             ErrorKind::LeaderUnreachable => {
@@ -390,8 +411,9 @@ impl Engine {
                 let text = format!("cannot reach the metadata leader at {address}: {why}");
                 Error::new(ErrorKind::NoController, text)
             }
-            _ => moved(error),
+            _ => error,
         })?;
+
         // waits until the result is applied here, so that the caller's next request sees it
         self.await_version(applied.version).await;
         Ok(applied.number)
@@ -445,5 +467,85 @@ impl Engine {
             }
         };
         attempt.retry(STALE_RETRIES).when(|error| error.kind == ErrorKind::Stale).await?
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::follower::{Follower, LEADER, Reaction};
+    use std::iter::repeat_n;
+    use std::pin::pin;
+    use tokio::time::sleep;
+    use weir_core::machine::metadata::command::CommandKind;
+
+    const REFUSAL: Reaction = Reaction::Fail(ErrorKind::NotLeader);
+
+    async fn allocate(engine: &Engine) -> Result<u64, ErrorKind> {
+        engine.propose(CommandKind::AllocateProducers(1)).await.map_err(|error| error.kind)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_refused_proposal_is_repeated_until_it_is_accepted_or_the_deadline_passes() {
+        let follower = Follower::start(Duration::ZERO).await;
+        let first = allocate(&follower.engine).await.unwrap();
+
+        follower.script(repeat_n(REFUSAL, 10));
+        assert_eq!(allocate(&follower.engine).await, Ok(first + 1));
+
+        follower.script(repeat_n(REFUSAL, 1_000));
+        assert_eq!(allocate(&follower.engine).await, Err(ErrorKind::NoController));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_proposal_with_an_unknown_outcome_is_not_repeated() {
+        let follower = Follower::start(Duration::ZERO).await;
+        for (failure, reported) in [
+            (ErrorKind::LeadershipLost, ErrorKind::LeadershipLost),
+            (ErrorKind::Stopping, ErrorKind::Stopping),
+            (ErrorKind::LeaderUnreachable, ErrorKind::NoController),
+        ] {
+            follower.script([Reaction::Fail(failure)]);
+            assert_eq!(allocate(&follower.engine).await, Err(reported));
+        }
+
+        follower.script([Reaction::Hang]);
+        let mut abandoned = pin!(allocate(&follower.engine));
+        assert_eq!(abandoned.as_mut().now_or_never(), None);
+        follower.set_controller(None);
+        let outcome = timeout(2 * CONTROLLER_GRACE_PERIOD, abandoned).await;
+        assert_eq!(outcome, Ok(Err(ErrorKind::NoController)), "it waits for no successor");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_proposal_waits_for_a_successor_but_not_for_a_lost_majority() {
+        let follower = Follower::start(Duration::ZERO).await;
+        follower.set_controller(None);
+        let mut waiting = pin!(allocate(&follower.engine));
+        assert_eq!(waiting.as_mut().now_or_never(), None);
+        sleep(HANDOVER_TIMEOUT / 2).await;
+        follower.set_controller(Some(LEADER));
+        waiting.await.unwrap();
+
+        follower.set_controller(None);
+        assert_eq!(allocate(&follower.engine).await, Err(ErrorKind::NoController));
+        follower.set_controller(None); // a failed election
+        assert_eq!(allocate(&follower.engine).now_or_never(), Some(Err(ErrorKind::NoController)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lagging_broker_knows_its_own_change_when_it_answers() {
+        let follower = Follower::start(APPLIED_WITHIN / 2).await;
+        let id = allocate(&follower.engine).await.unwrap();
+        assert!(follower.engine.view.metadata().next_producer_id > id);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lagging_broker_accepts_a_producer_id_from_another_broker() {
+        let follower = Follower::start(APPLIED_WITHIN / 2).await;
+        let id = allocate(&follower.leader).await.unwrap();
+        assert!(follower.engine.view.metadata().next_producer_id <= id);
+
+        follower.engine.check_producer(&Session::default(), "default/t", id).await.unwrap();
     }
 }

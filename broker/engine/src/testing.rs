@@ -1,5 +1,6 @@
 //! An engine for tests: a broker without others, over the memory store.
 
+pub(crate) mod follower;
 mod simulated;
 
 use crate::Engine;

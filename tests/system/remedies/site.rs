@@ -96,10 +96,6 @@ impl Site {
     /// Turns a new stopped site into one like [`Self::running`].
     pub(super) async fn open(&mut self) {
         self.start(0..self.size()).await;
-        // A change is refused with NO_CONTROLLER while the first leader hands over to this one.
-        let is_settled = |known: &weir_client::Cluster| known.metadata.controller == 1;
-        metadata_shows(&self.client, "the preferred broker leads the metadata", is_settled).await;
-
         self.create_topic("t").await;
         self.weir("publish t kept");
         self.is_healthy().await;

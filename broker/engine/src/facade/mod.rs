@@ -8,7 +8,7 @@
 //! | `fetch` | `fetch` by offset, `latest` by key, `offsets` by time |
 //! | `log` | `open_log` for readers of many partitions; `pending`, `delete_records` |
 //! | `routes` | the partitions of a topic, and their leaders |
-//! | `wait` | `wait_for_metadata`, `wait_for_leaders`; `once_known` for an object that may be new |
+//! | `wait` | `wait_for_metadata`, `wait_for_leaders`, `wait_for_handover`; `once_known` for new objects |
 //! | `lookup` | one topic or subscription, if the session may see it or manage it |
 //! | `cluster` | `cluster`: listings, leaders and status; `render_metrics` |
 //! | `admin` | changes of topics, subscriptions, snapshots, brokers, policies and users; restores |

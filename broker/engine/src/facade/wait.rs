@@ -38,6 +38,12 @@ impl Broker {
         }
     }
 
+    /// Waits while the leadership of the metadata group passes to another broker. In that time, the
+    /// lookup of a missing object fails with [`ErrorKind::NotReady`].
+    pub async fn wait_for_handover(&self) {
+        self.engine.view.wait_for_handover().await;
+    }
+
     /// Looks up a topic or a subscription that another broker may have created a moment ago.
     pub async fn once_known<T>(&self, find: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
         match find() {

@@ -13,4 +13,4 @@ pub(crate) mod readiness;
 pub mod remote;
 pub(crate) mod tasks;
 pub mod view;
-mod wait;
+pub(crate) mod wait;

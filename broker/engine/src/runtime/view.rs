@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use weir_core::effects::Now;
 use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
 use weir_core::machine::metadata::index::Metadata;
@@ -264,6 +265,8 @@ pub struct BrokerView {
     pub(crate) leader_losses: watch::Sender<()>,
     /// Changes with the leader of any group.
     pub(super) leader_changes: watch::Sender<()>,
+    /// When the metadata group last lost its leader without a known successor.
+    pub(super) controller_lost_at: Mutex<Option<Instant>>,
     /// Highest term of any leader since this broker's start.
     pub(crate) term_max: AtomicU64,
     partitions: RwLock<HashMap<RaftGroupId, Slot>>,
@@ -303,6 +306,7 @@ impl BrokerView {
             leaders: RwLock::default(),
             leader_losses: Default::default(),
             leader_changes: Default::default(),
+            controller_lost_at: Mutex::default(),
             term_max: AtomicU64::new(0),
             partitions: RwLock::default(),
             store,
@@ -513,7 +517,12 @@ impl BrokerView {
             Some(leader) => leaders.insert(group, leader),
             None => leaders.remove(&group),
         };
+        if group == METADATA_GROUP && before.is_some() && leader.is_none() {
+            // under the lock, so that a task that finds no leader also finds this time
+            *self.controller_lost_at.lock() = Some(Instant::now());
+        }
         drop(leaders);
+
         if before.is_some() && before != leader && self.metadata().assignment(group).is_some() {
             self.leader_losses.send_replace(());
         }

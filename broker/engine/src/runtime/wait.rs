@@ -4,8 +4,11 @@ use super::view::BrokerView;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
-use weir_core::ids::{BrokerId, RaftGroupId};
+use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
 use weir_core::machine::metadata::index::Metadata;
+
+/// Time within which the leadership of the metadata group passes to another broker.
+pub(crate) const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Calls `find` at once, after each change and at the deadline, until it returns a value. Unlike
 /// [`watch::Receiver::wait_for`], it holds no lock meanwhile, so `find` may read the view.
@@ -42,6 +45,17 @@ impl BrokerView {
         deadline: Instant,
     ) -> Option<BrokerId> {
         wait_until(&self.leader_changes, deadline, || self.leader(group)).await
+    }
+
+    /// Returns the metadata leader, and waits for one if the last was lost a moment ago. The time
+    /// counts from that loss, so that requests do not queue up in a cluster without a majority.
+    pub(crate) async fn wait_for_handover(&self) -> Option<BrokerId> {
+        if let Some(controller) = self.controller() {
+            return Some(controller);
+        }
+
+        let lost_at = *self.controller_lost_at.lock();
+        self.wait_for_leader(METADATA_GROUP, lost_at? + HANDOVER_TIMEOUT).await
     }
 
     /// Waits until a broker no longer leads a Raft group, in order to abandon a call that a failed

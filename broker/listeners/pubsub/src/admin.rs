@@ -55,7 +55,9 @@ impl PubsubCall {
 
     pub(crate) async fn create_topic(&self, given: wire::Topic) -> Result<wire::Topic> {
         let name = TOPICS.name(&given.name)?;
+        self.wait_for_handover().await;
         check_absent(&name, self.visible_topic(&self.session, Manage, &name))?;
+
         let defaults = weir_rpc::declare::topic_defaults(self, &self.session)?;
         self.store_topic(&name, 0, specs::new_topic(defaults, &given)?).await
     }
@@ -104,7 +106,9 @@ impl PubsubCall {
             given.name = SUBSCRIPTIONS.random_beside(&TOPICS.name(&given.topic)?);
         }
         let name = SUBSCRIPTIONS.name(&given.name)?;
+        self.wait_for_handover().await;
         check_absent(&name, self.visible_subscription(&self.session, Manage, &name))?;
+
         let spec = specs::new_subscription(&given)?;
         self.check_visible(&self.session, Read, Resource::Topic(&spec.topic))?;
         self.store_subscription(&name, 0, spec).await

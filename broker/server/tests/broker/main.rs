@@ -12,6 +12,7 @@ mod deliveries;
 mod detours;
 mod forwarding;
 mod gateway;
+mod handover;
 mod inproc;
 mod ipv6;
 mod issuer_keys;

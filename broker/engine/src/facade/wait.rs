@@ -68,6 +68,7 @@ impl Broker {
 mod tests {
     use super::*;
     use crate::testing;
+    use crate::testing::follower::{Follower, LEADER};
     use futures::FutureExt as _;
     use weir_security::{Action, Session};
 
@@ -82,5 +83,55 @@ mod tests {
 
         broker.engine.create_topic(2).await;
         assert_eq!(lookup.await.unwrap().partitions, 2);
+    }
+
+    /// Much longer than [`KNOWN_WITHIN`].
+    const LAG: Duration = Duration::from_millis(800);
+
+    /// Returns a broker that does not know the new topic `default/t` yet, and the topic's group.
+    async fn lagging(lag: Duration) -> (Broker, RaftGroupId) {
+        let follower = Follower::start(lag).await;
+        let groups = follower.leader.create_topic(1).await;
+
+        let broker = Broker::new(follower.engine);
+        assert!(find_topic(&broker, "default/t").is_err());
+        (broker, groups[0])
+    }
+
+    fn find_topic(broker: &Broker, name: &str) -> Result<(), Error> {
+        broker.topic_route(&Session::default(), Action::Read, name).map(drop)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lagging_broker_tells_a_new_topic_from_a_missing_one() {
+        let (broker, _) = lagging(LAG).await;
+        broker.once_known(|| find_topic(&broker, "default/t")).await.unwrap();
+
+        let missing = broker.once_known(|| find_topic(&broker, "default/missing")).await;
+        assert_eq!(missing.unwrap_err().kind, ErrorKind::UnknownTopic);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lookup_ends_at_a_broker_that_does_not_catch_up() {
+        let (broker, _) = lagging(100 * LAG).await;
+        assert!(broker.once_known(|| find_topic(&broker, "default/t")).await.is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lagging_broker_catches_up_before_it_looks_for_a_queue() {
+        let (broker, _) = lagging(LAG).await;
+        broker.queues.catch_up().await.unwrap();
+        find_topic(&broker, "default/t").unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lagging_broker_waits_for_a_new_topic_and_then_for_its_leader() {
+        let (broker, group) = lagging(LAG).await;
+        let deadline = Instant::now() + 100 * LAG;
+        let mut elected = std::pin::pin!(broker.wait_for_leaders("default/t", deadline));
+        assert!(timeout(2 * LAG, &mut elected).await.is_err());
+
+        broker.engine.view.set_leader(group, Some((1, LEADER)), None);
+        timeout(LAG, elected).await.unwrap();
     }
 }

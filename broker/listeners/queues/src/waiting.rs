@@ -76,3 +76,60 @@ pub(crate) async fn unthrottled<T, F: Future<Output = Result<T, Error>>>(
         .adjust(|error, pause| pause.max(Some(Duration::from_millis(error.retry_after_ms.into()))))
         .await
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt as _;
+    use std::pin::pin;
+    use std::sync::Arc;
+    use tokio::sync::watch;
+    use tokio::time::{pause, timeout};
+    use weir_engine::model::{ApplyTopic, Routed, TopicSpec};
+    use weir_engine::{Engine, alone};
+    use weir_security::Session;
+    use weir_security::settings::Settings;
+
+    /// Returns a broker with one topic. Its core is stopped and the clock is paused, so that only
+    /// the test changes the metadata.
+    async fn frozen_broker() -> (Engine, Broker, Target) {
+        let (_, settings) = watch::channel(Arc::new(Settings::open()));
+        let engine = alone::start("unused", settings).unwrap();
+        alone::ready(&engine).await;
+
+        let broker = Broker::new(engine.clone());
+        let session = Session::default();
+        let spec = TopicSpec { partitions: 1, replicas: 1, ..Default::default() };
+        let topic = ApplyTopic { name: "default/q".into(), spec, ..Default::default() };
+        broker.apply_topic(&session, topic).await.unwrap();
+        let message = Routed { keys: &["q"], headers: &[] };
+        let mut route = broker.queues.route(&session, "default", "", message).unwrap();
+
+        engine.driver.stop().await.unwrap();
+        pause();
+        (engine, broker, route.targets.remove(0))
+    }
+
+    #[tokio::test]
+    async fn a_deletion_is_recognized_by_a_broker_that_learns_of_it_late() {
+        let (engine, broker, target) = frozen_broker().await;
+        let error = Error::new(ErrorKind::UnknownTopic, "");
+        let has_waited = AtomicBool::new(false);
+
+        let mut verdict = pin!(is_deleted(&broker, &target, &error, &has_waited));
+        assert!(timeout(Duration::from_millis(700), &mut verdict).await.is_err());
+
+        engine.view.metadata.send_replace(Arc::default());
+        assert!(verdict.await);
+    }
+
+    #[tokio::test]
+    async fn only_the_first_failure_waits_for_a_deletion_that_does_not_come() {
+        let (_, broker, target) = frozen_broker().await;
+        let error = Error::new(ErrorKind::UnknownTopic, "");
+        let has_waited = AtomicBool::new(false);
+
+        assert!(!is_deleted(&broker, &target, &error, &has_waited).await);
+        assert_eq!(is_deleted(&broker, &target, &error, &has_waited).now_or_never(), Some(false));
+    }
+}

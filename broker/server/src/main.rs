@@ -85,8 +85,9 @@ fn main() -> ExitCode {
         return tool.run();
     }
 
-    let program = Program::parse();
-    // parsing again reports which arguments are missing
+    let program = Program::from_arg_matches(&matches)
+        .unwrap_or_else(|error| error.format(&mut Program::command()).exit());
+    // Without any of its arguments, the parser of `Config` reports which are missing.
     let mut config = program.config.unwrap_or_else(Config::parse);
     if program.dual_stack {
         let Config { client_listen, peer_listen, admin_listen, metrics_listen, .. } = &mut config;

@@ -258,10 +258,11 @@ impl Node {
         let avoided = assignment.replicas.iter().filter(|r| self.is_avoided(BrokerId(r.broker)));
         let avoided: Vec<u64> = avoided.map(|r| r.id).collect();
         let holds_back = self.holds_back();
-        let cause = self.resignation_cause();
+        let lacks_space =
+            self.disk.is_low() && self.groups.get(&id).is_some_and(|g| g.profile().needs_space);
+        let cause = self.resignation_cause(lacks_space);
         let may_delete = self.may_delete_replicas(id, &assignment);
         let Some(group) = self.groups.get_mut(&id) else { return };
-        let lacks_space = self.disk.is_low() && group.profile().needs_space;
         let term = group.term();
         // The successor of this replica starts here without data. Until it has caught up, a replica
         // on another broker must lead.

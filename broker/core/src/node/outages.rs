@@ -6,8 +6,9 @@ use crate::machine::metadata::outages::{Outage, Outages};
 use crate::node::Node;
 
 impl Node {
-    /// The cause to report if this broker gives up a leadership now.
-    pub(super) fn resignation_cause(&self) -> TransferCause {
+    /// The cause to report if this broker gives up a leadership now. `lacks_space` is true if
+    /// the disk is low and the group needs space on it.
+    pub(super) fn resignation_cause(&self, lacks_space: bool) -> TransferCause {
         if self.resigning {
             TransferCause::Stopping
         } else if self.has_damaged_store(self.broker) {
@@ -16,7 +17,7 @@ impl Node {
             TransferCause::DiskSlow
         } else if self.clocks.is_skewed() {
             TransferCause::ClockSkew
-        } else if self.disk.is_low() {
+        } else if lacks_space {
             TransferCause::DiskFull
         } else {
             TransferCause::Reassigned

@@ -46,7 +46,7 @@ impl Certificate {
         let ms = |time: ASN1Time| u64::try_from(time.timestamp()).unwrap_or(0) * 1_000;
         Ok(Self {
             der: der.to_vec().into(),
-            fingerprint: hex(ring::digest::digest(&ring::digest::SHA256, der).as_ref()),
+            fingerprint: hex::encode(ring::digest::digest(&ring::digest::SHA256, der)),
             subject: distinguished_name(x509.subject()),
             uris: uris.collect(),
             not_before_ms: ms(x509.validity().not_before),
@@ -77,10 +77,6 @@ impl Certificate {
     }
 }
 
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// Formats a name as in RFC 4514. The parser's own format does not escape, so a value could pose as
 /// further attributes.
 fn distinguished_name(name: &X509Name<'_>) -> String {
@@ -94,7 +90,7 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
     let oid = attribute.attr_type();
     let mut text = oid2abbrev(oid, oid_registry()).map_or(oid.to_id_string(), str::to_owned) + "=";
     let Ok(value) = attribute.as_str() else {
-        return text + "#" + &hex(&attribute.attr_value().to_der_vec().unwrap_or_default());
+        return text + "#" + &hex::encode(attribute.attr_value().to_der_vec().unwrap_or_default());
     };
     for (at, c) in value.char_indices() {
         let is_special_here = matches!((at, c), (0, ' ' | '#')) || &value[at..] == " ";

@@ -1,6 +1,6 @@
 //! Certificates with their private keys: issuing and checking.
 
-use crate::certificate::{Certificate, hex};
+use crate::certificate::Certificate;
 use crate::error::Error;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
@@ -48,7 +48,7 @@ impl Identity {
     /// Creates a CA with a new P-256 key. Its name gets a suffix, so that successive CAs differ.
     pub fn authority(name: &str, now_ms: u64, lifetime: Duration) -> Result<Self, Error> {
         let key = KeyPair::generate()?;
-        let name = format!("{name} {}", hex(&key.public_key_raw()[1..5]));
+        let name = format!("{name} {}", hex::encode(&key.public_key_raw()[1..5]));
         let mut params = params(&name, Vec::new(), now_ms, end_ms(now_ms, lifetime))?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];

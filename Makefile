@@ -50,6 +50,7 @@ fast: lint cargo-deny ## check format, lint, licences, the patterns of the mutat
 	./tests/includes.py
 	python3 -B tests/test_suites.py
 	python3 -B tests/test_includes.py
+	python3 -B tests/harness/test_compat.py
 	cargo deny --locked --log-level error check licenses bans sources
 
 build: deps rocksdb ## build the optimized programs into target/release

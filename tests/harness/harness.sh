@@ -15,12 +15,21 @@ trap clean_up EXIT
 
 harness() { python3 -m weir_harness "$@"; }
 
-# serve SERVER starts a server of weir_harness/__main__.py, and exports its ports.
+# serve SERVER FLAG… starts a server of weir_harness/__main__.py, and exports its ports.
 serve() {
   local ports
-  exec 3< <(exec python3 -m weir_harness serve "$1" "$work")
+  exec 3< <(exec python3 -m weir_harness serve "$1" "$work" "${@:2}")
   servers+=("$!")
   read -r -u 3 -a ports && export "${ports[@]}"
+}
+
+# run_all FOLDER PARALLEL runs another project's tests, and compares their results with FOLDER/exceptions.txt. Each input
+# line has a test's name and further arguments for the script's function `run_one`. That function prints a message, and
+# returns 0 if the test passes, or 3 if the test does not apply.
+run_all() {
+  export -f run_one
+  export work
+  TMPDIR=$work harness compat "$1/exceptions.txt" "$2"
 }
 
 # run_pytest 'PACKAGE…' ARGUMENT… runs the tests in the script's folder, and sets `python` to their interpreter.

@@ -5,8 +5,8 @@
 set -euo pipefail
 module=github.com/rabbitmq/amqp091-go@v1.17.0
 here=$(cd "$(dirname "$0")" && pwd)
-# shellcheck source=tests/compat/suite.sh
-. "$here/../suite.sh"
+# shellcheck source=tests/harness/harness.sh
+. "$here/../../harness/harness.sh"
 # shellcheck source=tests/clients/amqp/server.sh
 . "$here/../../clients/amqp/server.sh"
 
@@ -14,8 +14,6 @@ cd "$work"
 source=$(go mod download -json $module | jq -r .Dir)
 go -C "$source" test -vet=off -tags integration -ldflags=-s -c -o "$work/tests" .
 start_server
-# exceptions.txt lists the failures with Weir. With RabbitMQ, each test must pass unless it is skipped.
-[ "$AGAINST" = weir ] || { sed '/^fail /d' "$here/exceptions.txt" >"$work/exceptions.txt" && here=$work; }
 
 run_one() {
   local output status=0
@@ -25,4 +23,4 @@ run_one() {
   return $((status != 0))
 }
 # One at a time, because tests share the names of queues.
-grep -l '^//go:build integration' "$source"/*_test.go | xargs sed -n 's/^func Test\(\w*\)(t .*/\1/p' | grep -E "${1:-.}" | run_all 1
+grep -l '^//go:build integration' "$source"/*_test.go | xargs sed -n 's/^func Test\(\w*\)(t .*/\1/p' | grep -E "${1:-.}" | run_all "$here" 1

@@ -4,8 +4,8 @@
 set -euo pipefail
 module=github.com/twmb/franz-go/pkg/kfake@v0.0.0-20260918054303-01f206a7e32c
 here=$(cd "$(dirname "$0")" && pwd)
-# shellcheck source=tests/compat/suite.sh
-. "$here/../suite.sh"
+# shellcheck source=tests/harness/harness.sh
+. "$here/../../harness/harness.sh"
 
 cd "$work"
 cp -r --no-preserve=mode "$(go mod download -json $module | jq -r .Dir)" kfake
@@ -16,7 +16,8 @@ sed -i -E '
   s/^func (\(c \*Cluster\) )?(NewCluster|ListenAddrs|GroupInfo|TopicInfo|CreateTopic|DeleteTopic)\(/func \1fake\2(/
   /^func \(c \*Cluster\) (Close|Wait)/! s/^func \(c \*Cluster\) ([A-Z]\w+)\(.*\{$/& needs("\1")/' ./*.go
 cp "$here/weir.go" .
-# Its go.mod names releases that are older than its code.
+# Its go.mod names releases that are older than its code. These exact versions also determine those of
+# the other modules that Go reports as upgraded.
 go get github.com/twmb/franz-go@v1.22.3 github.com/twmb/franz-go/pkg/kadm@v1.20.0 >&2
 go test -vet=off -ldflags=-s -c -o "$work/" . ./kafka_tests
 
@@ -30,4 +31,4 @@ run_one() {
 }
 for program in "$work"/*.test; do
   "$program" -test.list "${1:-.}" | sed -n "s|^Test\(.*\)|\1 $program|p"
-done | run_all 4
+done | run_all "$here" 4

@@ -52,7 +52,7 @@ func NewCluster(options ...Opt) (*Cluster, error) {
 	if c.cfg.maxVersions != nil {
 		needs("MaxVersions")
 	}
-	serve := exec.Command(os.Getenv("WEIR"), "serve", "-o=json", "--kafka=0", "--listen=127.0.0.1:0",
+	serve := exec.Command(os.Getenv("WEIR_BIN_DIR")+"/weir", "serve", "-o=json", "--kafka=0", "--listen=127.0.0.1:0",
 		fmt.Sprint("--brokers=", c.cfg.nbrokers), "--data="+orPanic(os.MkdirTemp("", "")))
 	serve.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	output := orPanic(serve.StdoutPipe())

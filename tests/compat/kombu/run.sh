@@ -5,8 +5,8 @@
 set -euo pipefail
 version=5.7.0
 here=$(cd "$(dirname "$0")" && pwd)
-# shellcheck source=tests/compat/suite.sh
-. "$here/../suite.sh"
+# shellcheck source=tests/harness/harness.sh
+. "$here/../../harness/harness.sh"
 # shellcheck source=tests/clients/amqp/server.sh
 . "$here/../../clients/amqp/server.sh"
 
@@ -20,8 +20,6 @@ tar -xf "$archive" --strip-components 1 kombu-$version/t kombu-$version/setup.cf
 cp "$here/closed_port.py" .
 start_server
 export venv RABBITMQ_HOST=127.0.0.1 RABBITMQ_5672_TCP=$AMQP_PORT file=t/integration/test_py_amqp.py
-# exceptions.txt lists the failures with Weir. With RabbitMQ, each test must pass unless it is skipped.
-[ "$AGAINST" = weir ] || { sed '/^fail /d' "$here/exceptions.txt" >"$work/exceptions.txt" && here=$work; }
 
 # The plugin that would repeat the tests marked as flaky is not installed.
 run_one() {
@@ -34,4 +32,4 @@ run_one() {
 }
 # One at a time, because tests share the names of queues.
 "$venv/bin/python" -m pytest --quiet --collect-only "$file" | sed -n "s|^$file::test_PyAMQP\(.*\)::test_|\1/|p" |
-  grep -E "${1:-.}" | run_all 1
+  grep -E "${1:-.}" | run_all "$here" 1

@@ -5,8 +5,8 @@ set -euo pipefail
 # This crate contains librdkafka 2.16.0 with its tests.
 crate=4.11.1
 here=$(cd "$(dirname "$0")" && pwd)
-# shellcheck source=tests/compat/suite.sh
-. "$here/../suite.sh"
+# shellcheck source=tests/harness/harness.sh
+. "$here/../../harness/harness.sh"
 export cache=$WEIR_CACHE/compat/librdkafka-$crate
 
 build() {
@@ -39,12 +39,8 @@ chmod +x "$work/java/run-class.sh"
 # The tests expect that a topic is created with four partitions when they ask for it.
 if [ -z "${KAFKA_SERVERS:-}" ]; then
   echo 'topicDefaults: {partitions: 4}' >"$work/settings.yaml"
-  exec 3< <(exec "$WEIR" serve -o json --brokers 3 --kafka=0 --listen 127.0.0.1:0 --data "$work/data" \
-    --settings "$work/settings.yaml" 2>"$cache/brokers.log")
-  brokers=$!
-  trap 'kill $brokers; tail --pid $brokers -f /dev/null; rm -rf "$work"' EXIT
-  read -r -u 3 printed
-  KAFKA_SERVERS=$(jq -r '[.brokers[].kafka] | join(",")' <<<"$printed")
+  ln -s "$cache/brokers.log" "$work/weir.log" # keeps the log after the run
+  serve weir-kafka --brokers=3 --settings="$work/settings.yaml"
 fi
 export BROKERS=$KAFKA_SERVERS KAFKA_PATH=$work TEST_KAFKA_VERSION=4.3.1
 echo "bootstrap.servers=$BROKERS" >"$work/default.conf"
@@ -91,4 +87,4 @@ run_one() {
   fi
 }
 rm -rf "$cache/logs" && mkdir "$cache/logs"
-list | grep -E "${1:-.}" | sort -s -t@ -k2,2.8 | run_all "${PARALLEL:-8}"
+list | grep -E "${1:-.}" | sort -s -t@ -k2,2.8 | run_all "$here" "${PARALLEL:-8}"

@@ -1,14 +1,20 @@
-"""usage: python NAME 'PACKAGE…' | classpath PROJECT | serve weir|rabbitmq|rabbitmq-stomp|activemq FOLDER"""
+"""usage:
+python NAME 'PACKAGE…'
+classpath PROJECT
+serve weir|weir-kafka|rabbitmq|rabbitmq-stomp|activemq FOLDER [FLAG OF WEIR…]
+compat EXCEPTIONS PARALLEL
+"""
 
 import os
 import re
 import signal
 import sys
 import threading
+from collections.abc import Mapping
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from . import classpath, port_of, python_with, weir
+from . import IS_WEIR, classpath, compat, port_of, python_with, weir
 from .reference import activemq, rabbitmq
 
 
@@ -16,12 +22,16 @@ def print_errors(log: Path) -> None:
     sys.stderr.writelines(re.findall(r"(?m)^.* ERROR .*\n", log.read_text()))
 
 
-def start(server: str, folder: Path, stack: ExitStack) -> dict[str, int]:
+def start(server: str, folder: Path, flags: list[str], stack: ExitStack) -> Mapping[str, object]:
     match server:
         case "weir":
             stack.callback(print_errors, folder / "weir.log")
-            [broker] = stack.enter_context(weir(folder, "--amqp=0", WEIR_LOG=os.environ.get("WEIR_LOG", "warn")))
+            level = os.environ.get("WEIR_LOG", "warn")
+            [broker] = stack.enter_context(weir(folder, "--amqp=0", *flags, WEIR_LOG=level))
             return {"AMQP_PORT": port_of(broker["amqp"])}
+        case "weir-kafka":
+            brokers = stack.enter_context(weir(folder, "--kafka=0", *flags))
+            return {"KAFKA_SERVERS": ",".join(broker["kafka"] for broker in brokers)}
         case "rabbitmq":
             return stack.enter_context(rabbitmq(folder, nodes=int(os.environ.get("RABBITMQ_NODES", "1"))))
         case "rabbitmq-stomp":
@@ -36,10 +46,14 @@ match sys.argv[1:]:
         print(python_with(name, packages))
     case ["classpath", project]:
         print(classpath(Path(project)))
-    case ["serve", server, folder]:
+    case ["serve", server, folder, *flags]:
         signal.signal(signal.SIGTERM, signal.default_int_handler)
         with ExitStack() as stack, suppress(KeyboardInterrupt):
-            print(*(f"{name}={port}" for name, port in start(server, Path(folder), stack).items()), flush=True)
+            variables = start(server, Path(folder), flags, stack)
+            print(*(f"{name}={value}" for name, value in variables.items()), flush=True)
             threading.Event().wait()
+    case ["compat", exceptions, parallel]:
+        expectations = compat.parse_exceptions(Path(exceptions).read_text(), IS_WEIR)
+        sys.exit(0 if compat.run_all(expectations, sys.stdin, int(parallel)) else 1)
     case _:
         sys.exit(__doc__)

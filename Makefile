@@ -45,12 +45,13 @@ test: ## the checks of CI in stages: fast, build, unit, system; the first failur
 # Needs no RocksDB, so failures are reported before its C++ code is compiled.
 fast: lint cargo-deny ## check format, lint, licences, the patterns of the mutations, the table of suites and the manual's examples
 	cargo fmt --all --check
-	./tests/mutants.sh --check
+	./tests/mutants/run.py --check
 	./tests/suites.py check
 	./tests/includes.py
 	python3 -B tests/test_suites.py
 	python3 -B tests/test_includes.py
 	python3 -B tests/harness/test_compat.py
+	python3 -B tests/mutants/test_mutants.py
 	cargo deny --locked --log-level error check licenses bans sources
 
 build: deps rocksdb ## build the optimized programs into target/release

@@ -179,10 +179,17 @@ fn identifiers(code: &str) -> impl Iterator<Item = &str> {
     code.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty())
 }
 
-fn reachable<'a>(graph: &'a Graph, from: &'a str) -> BTreeSet<&'a str> {
-    let (mut seen, mut next) = (BTreeSet::new(), vec![from]);
+/// The files that `from` imports, directly or not, without entering an excluded file.
+fn reachable<'a>(
+    graph: &'a Graph,
+    from: &'a str,
+    is_excluded: impl Fn(&str) -> bool,
+) -> BTreeSet<&'a str> {
+    let mut seen = BTreeSet::new();
+    let mut next = vec![from];
     while let Some(module) = next.pop() {
-        next.extend(graph[module].iter().map(String::as_str).filter(|other| seen.insert(*other)));
+        let imported = graph[module].iter().map(String::as_str);
+        next.extend(imported.filter(|other| !is_excluded(other) && seen.insert(*other)));
     }
     seen
 }
@@ -192,11 +199,42 @@ fn imports(root_file: &str) -> Graph {
     of_crate(root_file, &|file| std::fs::read_to_string(root().join(file)).ok())
 }
 
+/// Returns true if `file` is the file `module`, or lies in that module's folder.
+fn is_within(file: &str, module: &str) -> bool {
+    let folder = module.trim_end_matches("/mod.rs").trim_end_matches(".rs");
+    file == module || file.strip_prefix(folder).is_some_and(|rest| rest.starts_with('/'))
+}
+
+/// A module may share items with its children, so a path back through a module that contains both
+/// files is no cycle. The root of a crate has no such exemption.
+fn is_cyclic(graph: &Graph, from: &str, to: &str) -> bool {
+    let contains_both = |module: &str| is_within(from, module) && is_within(to, module);
+    !contains_both(to) && reachable(graph, to, contains_both).contains(from)
+}
+
 /// The imports that are part of a cycle.
 fn cycles(graph: &Graph) -> Vec<String> {
     let imports = graph.iter().flat_map(|(from, all)| all.iter().map(move |to| (from, to)));
-    let cyclic = imports.filter(|(from, to)| reachable(graph, to).contains(from.as_str()));
+    let cyclic = imports.filter(|(from, to)| is_cyclic(graph, from, to));
     cyclic.map(|(from, to)| format!("{from} imports {to}")).collect()
+}
+
+#[test]
+fn only_a_module_and_its_children_may_import_each_other() {
+    // Each file imports the next, and the last imports the first.
+    let is_accepted = |ring: &str| {
+        let names = ring.split(' ').map(|name| format!("src/{name}.rs"));
+        let imported = names.clone().cycle().skip(1).map(|name| BTreeSet::from([name]));
+        let graph: Graph = names.zip(imported).collect();
+        cycles(&graph).is_empty()
+    };
+
+    for ring in ["a a/b", "a/mod a/b", "a a/b a/c", "a a/b/mod a/b/c"] {
+        assert!(is_accepted(ring), "{ring}");
+    }
+    for ring in ["a ab", "a/b a/c", "a a/b d", "a/b a d", "lib a"] {
+        assert!(!is_accepted(ring), "{ring}");
+    }
 }
 
 #[test]
@@ -268,7 +306,8 @@ fn within_the_engine_only_the_facade_depends_on_the_broker() {
     let broker = "broker/engine/src/facade/broker.rs";
     assert!(graph.contains_key(broker));
     let outside = graph.keys().filter(|file| !file.starts_with("broker/engine/src/facade/"));
-    let above: Vec<_> = outside.filter(|file| reachable(&graph, file).contains(broker)).collect();
+    let above: Vec<_> =
+        outside.filter(|file| reachable(&graph, file, |_| false).contains(broker)).collect();
     assert!(above.is_empty(), "{above:?}");
 }
 

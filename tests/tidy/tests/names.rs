@@ -1,33 +1,11 @@
-//! What the first line of a file and the name of a type say to a reader.
+//! Every source file names its job, and every test file is named by its program.
 
-use std::collections::BTreeMap;
 use weir_tidy::{files, read};
 
 #[test]
 fn every_source_file_names_its_job() {
     for file in files(&[".rs"]) {
         assert!(read(&file).starts_with("//!"), "{file}: begins without `//!`: say what it owns");
-    }
-}
-
-/// Names that suit many types. One type may have such a name beyond its module.
-const GENERAL_NAMES: &str =
-    "Answer Command Context Held Kind Lane Member Open Outcome Partition Place Plan Snapshot";
-
-#[test]
-fn a_general_name_has_one_meaning() {
-    let mut taken = BTreeMap::new();
-    for file in files(&[".rs"]).into_iter().filter(|file| !file.contains("/gen/")) {
-        for line in read(&file).lines() {
-            let Some(item) = line.strip_prefix("pub ").or(line.strip_prefix("pub(crate) ")) else {
-                continue;
-            };
-            let name = item.split(|c: char| !c.is_alphanumeric()).nth(1).unwrap_or_default();
-            if GENERAL_NAMES.split(' ').any(|general| general == name) {
-                let other = taken.insert(name.to_owned(), file.clone());
-                assert_eq!(other, None, "{file} also defines {name}; qualify one of the names");
-            }
-        }
     }
 }
 

@@ -18,7 +18,9 @@ TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
 export WEIR_BIN_DIR ?= $(TARGET_DIR)/release
 # Without root, the tests that need it are reported as skipped.
 export NEXTEST_PROFILE ?= $(if $(filter 0,$(shell id -u)),default,unprivileged)
-TOOLS := $(HOME)/.cache/weir/tools
+override WEIR_CACHE := $(shell WEIR_CACHE='$(WEIR_CACHE)' ./.ci/cache-dir)
+export WEIR_CACHE
+TOOLS := $(WEIR_CACHE)/tools
 export PATH := $(TOOLS)/bin:$(PATH)
 SUITES := $(shell sed -n 's/^\[\([a-z0-9-]*\)\]$$/\1/p' tests/suites.toml)
 
@@ -190,7 +192,7 @@ instructions: build ## record the instruction counts of the hot paths in bench/i
 	WEIR_BLESS=1 $(TEST) --test instructions -- --ignored
 
 chart: rocksdb ## record the rendered chart; needs Helm, installed or built by `make e2e`
-	WEIR_BLESS=1 HELM=$$(command -v helm || echo $(HOME)/.cache/weir/e2e/helm) $(TEST) --test e2e -- --ignored chart::
+	WEIR_BLESS=1 HELM=$$(command -v helm || echo $(WEIR_CACHE)/e2e/helm) $(TEST) --test e2e -- --ignored chart::
 
 ##@ Tools
 buf: ## install buf, with which the tests compare the gRPC API with its releases

@@ -2,7 +2,7 @@
 # Installs Python packages into an environment in the user's cache, unless they are there, and prints its path.
 #   clients/venv.sh NAME REQUIREMENT…
 set -euo pipefail
-venv=${WEIR_CACHE:-$HOME/.cache/weir}/clients/venv-${1:?NAME}
+venv=$("$(dirname "$0")/../.ci/cache-dir")/clients/venv-${1:?NAME}
 shift
 mkdir -p "$(dirname "$venv")"
 exec 9> "$venv.lock"

@@ -97,7 +97,8 @@ on_given_cluster() {
 
 on_local_clusters() {
   [ "$(id -u)" = 0 ] || { echo "bringing up a Kubernetes needs root; or set KUBECONFIG and WEIR_IMAGE"; exit 1; }
-  local cache=${WEIR_CACHE:-$HOME/.cache/weir}/e2e started=() failed=0 names selected
+  local cache started=() failed=0 names selected
+  cache=$("$root/.ci/cache-dir")/e2e
   export WEIR_E2E_BIN=$cache${KUBERNETES:+/with-$KUBERNETES} WEIR_IMAGE=weir:e2e
   export HELM=$WEIR_E2E_BIN/helm HELM4=$WEIR_E2E_BIN/helm4
   "$root/e2e/cluster/install.sh" "$cache" "$WEIR_E2E_BIN"

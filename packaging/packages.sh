@@ -4,7 +4,7 @@
 #   packaging/packages.sh ARCH
 set -euo pipefail
 arch=${1:?amd64 or arm64}
-cache=${WEIR_CACHE:-$HOME/.cache/weir}/image-packages/$arch
+cache=$("$(dirname "$0")/../.ci/cache-dir")/image-packages/$arch
 mkdir -p "$cache"/{lists/partial,empty}
 exec 9> "$cache/lock" && flock 9
 apt=(-o "APT::Sandbox::User=$(id -un)")

@@ -10,7 +10,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 wanted=${1:?optimized, any or existing} arch=${ARCH:-$(uname -m)}
 version=$(sed -n '/^name = "librocksdb-sys"$/{n;s/version = "\(.*\)"/\1/p}' Cargo.lock)
-out=${WEIR_CACHE:-$HOME/.cache/weir}/rocksdb-$version-crc
+out=$(./.ci/cache-dir)/rocksdb-$version-crc
 compiler=g++ optimization=-O3 together=16 omitted=util/build_version
 [ "$arch" = "$(uname -m)" ] || { out+=-$arch; compiler=$arch-linux-gnu-g++; unset CXX; }
 if [ "$wanted" != optimized ] && [ ! -e "$out/librocksdb.a" ]; then

@@ -18,7 +18,7 @@ pub fn example() -> PathBuf {
 
 /// Folder into which scripts install tools.
 pub fn cache() -> PathBuf {
-    let default = || std::env::home_dir().expect("a home").join(".cache/weir/e2e");
+    let default = || weir_harness::cache_dir().join("e2e");
     std::env::var_os("WEIR_E2E_BIN").map_or_else(default, PathBuf::from)
 }
 

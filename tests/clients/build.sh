@@ -5,7 +5,7 @@
 set -euo pipefail
 IFS=@ read -r name variant <<<"$(basename "${1:?usage: build.sh FOLDER[@VARIANT]}")"
 here=$(cd "$(dirname "$0")" && pwd)
-cache=${WEIR_CACHE:-$HOME/.cache/weir}/clients
+cache=$("$here/../../.ci/cache-dir")/clients
 out=$cache/adapters/$name${variant:+@$variant}
 
 need() {

@@ -2,7 +2,7 @@
 # shellcheck shell=bash
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 WEIR_BIN_DIR=$(realpath -m "${WEIR_BIN_DIR:-$root/target/release}")
-WEIR_CACHE=$(realpath -m "${WEIR_CACHE:-$HOME/.cache/weir}")
+WEIR_CACHE=$("$root/.ci/cache-dir")
 export WEIR_BIN_DIR WEIR_CACHE PYTHONPATH=$root/tests/harness PYTHONDONTWRITEBYTECODE=1
 work=$(mktemp -d)
 servers=()

@@ -4,7 +4,7 @@
 set -euo pipefail
 commit=${1:?usage: build.sh COMMIT}
 root=$(cd "$(dirname "$0")/../.." && pwd)
-out=${WEIR_CACHE:-$HOME/.cache/weir}/released-$commit
+out=$("$root/.ci/cache-dir")/released-$commit
 if [ ! -x "$out/weir-operator" ]; then # the folder appears with all its programs at once
   git -C "$root" cat-file -e "$commit^{commit}" ||
     { echo "this clone lacks the commit $commit; run: git fetch --unshallow" >&2; exit 1; }

@@ -39,6 +39,13 @@ pub fn setting<T: FromStr>(variable: &str, default: T) -> T {
     std::env::var(variable).map_or(default, parse)
 }
 
+/// Folder that keeps tools, downloads and builds for all clones: `WEIR_CACHE`, or `~/.cache/weir`.
+pub fn cache_dir() -> PathBuf {
+    let default = || std::env::home_dir().expect("a home folder").join(".cache/weir");
+    let chosen = std::env::var_os("WEIR_CACHE").filter(|path| !path.is_empty());
+    chosen.map_or_else(default, PathBuf::from)
+}
+
 /// Folder of Weir's programs: `WEIR_BIN_DIR`, or the one into which cargo has built this test.
 pub fn programs() -> PathBuf {
     let beside = || std::env::current_exe().unwrap().ancestors().nth(2).unwrap().to_owned();

@@ -18,7 +18,7 @@ mod wait;
 
 pub use broker::{Addresses, Broker, MEMORY_LIMIT, broker_config, is_ready};
 pub use cluster::{Builder, Cluster, Folder, disk_bytes};
-pub use environment::{Need, program, programs, requires, setting, unmet};
+pub use environment::{Need, cache_dir, program, programs, requires, setting, unmet};
 pub use ports::{
     connections, console_page, free_address, free_ports, http_get, http_get_blocking, metric,
 };

@@ -11,7 +11,7 @@ const RULES: &str = r#"{"version": "v2", "breaking": {"use": ["FILE"]}}"#;
 const FINDINGS: i32 = 100;
 
 fn buf() -> Command {
-    let path = std::env::home_dir().expect("a home folder").join(".cache/weir/tools/bin/buf");
+    let path = weir_harness::cache_dir().join("tools/bin/buf");
     assert!(path.exists(), "buf is not installed: run `make buf`");
     Command::new(path)
 }

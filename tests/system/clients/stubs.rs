@@ -12,7 +12,7 @@ use weir_harness::{Cluster, PATIENCE, eventually_is, programs};
 /// Builds a package, and runs a script with it as `$0`, in the folder that is returned.
 fn install(language: &str, commands: &str) -> PathBuf {
     let package = script("clients/stubs/build.sh", language);
-    let folder = std::env::home_dir().unwrap().join(".cache/weir/clients/stubs").join(language);
+    let folder = weir_harness::cache_dir().join("clients/stubs").join(language);
     std::fs::create_dir_all(&folder).unwrap();
     let status = Command::new("sh").args(["-ec", commands, &package]).current_dir(&folder).status();
     assert!(status.unwrap().success(), "the package cannot be installed");

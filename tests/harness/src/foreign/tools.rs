@@ -1,5 +1,6 @@
 //! Downloads and runs the programs of other systems.
 
+use crate::environment::cache_dir;
 use crate::process::Spawned;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -20,7 +21,7 @@ pub fn run(command: &mut Command) -> String {
 
 /// Returns a folder for downloads and builds, which outlives the run.
 pub fn cache(name: &str) -> PathBuf {
-    std::env::home_dir().unwrap().join(".cache/weir/peers").join(name)
+    cache_dir().join("peers").join(name)
 }
 
 /// Returns a command that runs Java with the classes and jars of a folder.

@@ -82,6 +82,9 @@ spec:
                 maxLength: 64
                 pattern: ^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$
                 type: string
+                x-kubernetes-validations:
+                - message: use a duration such as 30s, 1h30m or 7d
+                  rule: type(self) != string || self.matches(r'^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$')
               password:
                 description: |-
                   Source of the password. Default: the operator generates 256 random bits, and writes

@@ -13,6 +13,7 @@ pub mod cluster;
 mod common;
 pub mod duration;
 mod exchange;
+mod explanation;
 pub mod fields;
 mod grants;
 mod ineffective;

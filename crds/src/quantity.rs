@@ -26,14 +26,6 @@ pub(crate) fn rule(limit: Limit, field: &str, remedy: &str) -> Rule {
     Rule::new(rule).message(&*format!("{field} must be {min} to {max}{remedy}"))
 }
 
-/// Returns a rule that explains a pattern of sizes, which the API server would only quote.
-pub(crate) fn explanation(pattern: &str) -> serde_json::Value {
-    let message = "use a size such as 512Mi or 10Gi; the units are Ki, Mi, Gi and Ti for powers of \
-        1024, and k, M, G and T for powers of 1000";
-    let rule = format!("type(self) != string || self.matches(r'{pattern}')");
-    serde_json::json!({"rule": rule, "message": message})
-}
-
 /// Reads an optional size, which is a text or a number of bytes, as text. It accepts every number,
 /// because one resource that cannot be read would stop the operator's watch of all.
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {

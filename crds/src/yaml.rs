@@ -1,7 +1,7 @@
 //! Writes the resource definitions as files, for `kubectl apply` and for the Helm chart.
 
 use crate::access::{AccessPolicy, StreamUser};
-use crate::quantity::{KUBERNETES_PATTERN, explanation};
+use crate::explanation::add_explanations;
 use crate::{Exchange, SIZE_PATTERN, StreamCluster, Subscription, Topic};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt as _;
@@ -27,6 +27,7 @@ pub fn crd_files() -> Vec<(String, String)> {
         // Helm and Flux take a resource without a status for ready
         let schema = &mut value["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
         schema["properties"]["status"]["default"] = json!({"observedGeneration": -1});
+        add_explanations(schema);
         let yaml = serde_yaml_ng::to_string(&value).expect("a definition is YAML");
         // kubectl and Helm read YAML 1.1, in which this word is a boolean
         let yaml = yaml.replace("- Off\n", "- 'Off'\n");
@@ -40,7 +41,7 @@ pub fn crd_files() -> Vec<(String, String)> {
 }
 
 /// Removes formats of unsigned numbers, which cause warnings because Kubernetes does not know them,
-/// and empty statuses. Lets every size also be a number of bytes, and explains its pattern.
+/// and empty statuses. Lets every size also be a number of bytes.
 fn tidy(value: &mut Value) {
     match value {
         Value::Object(map) => {
@@ -53,14 +54,6 @@ fn tidy(value: &mut Value) {
             if map.get("pattern").is_some_and(|pattern| pattern == SIZE_PATTERN) {
                 map.remove("type");
                 map.insert("x-kubernetes-int-or-string".to_owned(), true.into());
-            }
-            // a size without rules is in a list, for which a rule would cost too much
-            let pattern = map.get("pattern").and_then(Value::as_str);
-            if let Some(size) =
-                [SIZE_PATTERN, KUBERNETES_PATTERN].into_iter().find(|p| Some(*p) == pattern)
-                && let Some(Value::Array(rules)) = map.get_mut("x-kubernetes-validations")
-            {
-                rules.push(explanation(size));
             }
             map.values_mut().for_each(tidy);
         }

@@ -281,3 +281,34 @@ fn a_time_is_read_with_any_zone_but_not_without_one() {
         assert!(time::millis(text).is_err() && !accepted.is_match(text), "{text}");
     }
 }
+
+#[test]
+fn sizes_durations_and_times_have_a_rule_that_explains_their_pattern() {
+    for (plural, path, advice) in [
+        ("topics", "retention.bytes", "use a size such as"),
+        ("streamclusters", "storage.size", "use a size such as"),
+        ("streamclusters", "finalizeAfter", "use a duration such as"),
+        ("topics", "retention.time", "use a duration above zero"),
+        ("subscriptions", "startTime", "use a time"),
+    ] {
+        let field = schema(plural, path);
+        let rule = field["x-kubernetes-validations"].as_array().unwrap().last().unwrap();
+        let expected = format!("type(self) != string || self.matches(r'{}')", pattern(&field));
+        assert_eq!(rule["rule"], expected, "{path}");
+        assert!(rule["message"].as_str().unwrap().starts_with(advice), "{path}");
+    }
+}
+
+#[test]
+fn the_sizes_of_quotas_are_explained_without_a_rule() {
+    let quotas = schema("streamclusters", "quotas");
+    for path in ["default", "namespaces/additionalProperties", "overrides/items"] {
+        for name in ["publishBytesPerSecond", "readBytesPerSecond", "requestsPerSecond"] {
+            let field = quotas.pointer(&format!("/properties/{path}/properties/{name}")).unwrap();
+            let advice = field["anyOf"][0]["enum"][0].as_str().unwrap();
+            assert!(advice.starts_with("a size such as") && !pattern(field).is_match(advice));
+            assert_eq!(field["anyOf"][1]["pattern"], field["pattern"]);
+            assert!(field["x-kubernetes-validations"].is_null(), "{path}: {name}");
+        }
+    }
+}

@@ -201,6 +201,9 @@ spec:
                 maxLength: 64
                 pattern: ^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$
                 type: string
+                x-kubernetes-validations:
+                - message: use a duration such as 30s, 1h30m or 7d
+                  rule: type(self) != string || self.matches(r'^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$')
               finalizeUpgrade:
                 default: auto
                 description: |-
@@ -250,18 +253,27 @@ spec:
                     nullable: true
                     pattern: ^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$
                     type: string
+                    x-kubernetes-validations:
+                    - message: use a duration such as 30s, 1h30m or 7d
+                      rule: type(self) != string || self.matches(r'^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$')
                   maxTransactionTimeout:
                     description: 'Longest `transaction.timeout.ms` that a producer may ask for; `1s` to `24d`. Default: `1h`.'
                     maxLength: 64
                     nullable: true
                     pattern: ^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$
                     type: string
+                    x-kubernetes-validations:
+                    - message: use a duration such as 30s, 1h30m or 7d
+                      rule: type(self) != string || self.matches(r'^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$')
                   offsetRetention:
                     description: 'How long a group without members keeps its offsets; `1m` to `36500d`. Default: `7d`.'
                     maxLength: 64
                     nullable: true
                     pattern: ^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$
                     type: string
+                    x-kubernetes-validations:
+                    - message: use a duration such as 30s, 1h30m or 7d
+                      rule: type(self) != string || self.matches(r'^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$')
                 type: object
               listeners:
                 description: |-
@@ -832,16 +844,28 @@ spec:
                         nullable: true
                         type: integer
                       publishBytesPerSecond:
+                        anyOf:
+                        - enum:
+                          - a size such as 512Mi or 10Gi; the units are Ki, Mi, Gi and Ti for powers of 1024, and k, M, G and T for powers of 1000
+                        - pattern: ^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$
                         description: Bytes published each second, such as `50Mi`.
                         nullable: true
                         pattern: ^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$
                         x-kubernetes-int-or-string: true
                       readBytesPerSecond:
+                        anyOf:
+                        - enum:
+                          - a size such as 512Mi or 10Gi; the units are Ki, Mi, Gi and Ti for powers of 1024, and k, M, G and T for powers of 1000
+                        - pattern: ^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$
                         description: Bytes read or delivered each second, such as `200Mi`.
                         nullable: true
                         pattern: ^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$
                         x-kubernetes-int-or-string: true
                       requestsPerSecond:
+                        anyOf:
+                        - enum:
+                          - a size such as 512Mi or 10Gi; the units are Ki, Mi, Gi and Ti for powers of 1024, and k, M, G and T for powers of 1000
+                        - pattern: ^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$
                         description: Calls that publish or read, each second, such as `5k`.
                         nullable: true
                         pattern: ^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$
@@ -864,16 +888,28 @@ spec:
                           nullable: true
                           type: integer
                         publishBytesPerSecond:
+                          anyOf:
+                          - enum:
+                            - a size such as 512Mi or 10Gi; the units are Ki, Mi, Gi and Ti for powers of 1024, and k, M, G and T for powers of 1000
+                          - pattern: ^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$
                           description: Bytes published each second, such as `50Mi`.
                           nullable: true
                           pattern: ^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$
                           x-kubernetes-int-or-string: true
                         readBytesPerSecond:
+                          anyOf:
+                          - enum:
+                            - a size such as 512Mi or 10Gi; the units are Ki, Mi, Gi and Ti for powers of 1024, and k, M, G and T for powers of 1000
+                          - pattern: ^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$
                           description: Bytes read or delivered each second, such as `200Mi`.
                           nullable: true
                           pattern: ^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$
                           x-kubernetes-int-or-string: true
                         requestsPerSecond:
+                          anyOf:
+                          - enum:
+                            - a size such as 512Mi or 10Gi; the units are Ki, Mi, Gi and Ti for powers of 1024, and k, M, G and T for powers of 1000
+                          - pattern: ^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$
                           description: Calls that publish or read, each second, such as `5k`.
                           nullable: true
                           pattern: ^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$
@@ -944,16 +980,28 @@ spec:
                               type: string
                           type: object
                         publishBytesPerSecond:
+                          anyOf:
+                          - enum:
+                            - a size such as 512Mi or 10Gi; the units are Ki, Mi, Gi and Ti for powers of 1024, and k, M, G and T for powers of 1000
+                          - pattern: ^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$
                           description: Bytes published each second, such as `50Mi`.
                           nullable: true
                           pattern: ^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$
                           x-kubernetes-int-or-string: true
                         readBytesPerSecond:
+                          anyOf:
+                          - enum:
+                            - a size such as 512Mi or 10Gi; the units are Ki, Mi, Gi and Ti for powers of 1024, and k, M, G and T for powers of 1000
+                          - pattern: ^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$
                           description: Bytes read or delivered each second, such as `200Mi`.
                           nullable: true
                           pattern: ^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$
                           x-kubernetes-int-or-string: true
                         requestsPerSecond:
+                          anyOf:
+                          - enum:
+                            - a size such as 512Mi or 10Gi; the units are Ki, Mi, Gi and Ti for powers of 1024, and k, M, G and T for powers of 1000
+                          - pattern: ^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$
                           description: Calls that publish or read, each second, such as `5k`.
                           nullable: true
                           pattern: ^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$
@@ -1021,6 +1069,9 @@ spec:
                     maxLength: 64
                     pattern: ^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$
                     type: string
+                    x-kubernetes-validations:
+                    - message: use a duration such as 30s, 1h30m or 7d
+                      rule: type(self) != string || self.matches(r'^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$')
                 type: object
               storage:
                 default:
@@ -1044,6 +1095,9 @@ spec:
                         maxLength: 64
                         pattern: ^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$
                         type: string
+                        x-kubernetes-validations:
+                        - message: use a duration such as 30s, 1h30m or 7d
+                          rule: type(self) != string || self.matches(r'^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$')
                     required:
                     - after
                     type: object
@@ -1110,12 +1164,17 @@ spec:
                     x-kubernetes-validations:
                     - message: expireAfter must be at least 1h
                       rule: '!self.matches(''^([0-9]+(ms|s|m|h|d|w))+$'') || self.matches(''[1-9][0-9]*[hdw]'') || (!self.matches(''[dw]'') && duration(self) >= duration(''1h''))'
+                    - message: use a duration above zero, such as 30s, 1h30m or 7d
+                      rule: type(self) != string || self.matches(r'^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)*(0*[1-9][0-9]*(\.[0-9]+)?|0+\.0*[1-9][0-9]*) ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)*$')
                   messageTtl:
                     description: Age at which a message expires, such as `7d`.
                     maxLength: 64
                     nullable: true
                     pattern: ^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)*(0*[1-9][0-9]*(\.[0-9]+)?|0+\.0*[1-9][0-9]*) ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)*$
                     type: string
+                    x-kubernetes-validations:
+                    - message: use a duration above zero, such as 30s, 1h30m or 7d
+                      rule: type(self) != string || self.matches(r'^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)*(0*[1-9][0-9]*(\.[0-9]+)?|0+\.0*[1-9][0-9]*) ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)*$')
                 type: object
               template:
                 description: |-
@@ -1204,12 +1263,18 @@ spec:
                         maxLength: 64
                         pattern: ^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)*(0*[1-9][0-9]*(\.[0-9]+)?|0+\.0*[1-9][0-9]*) ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)*$
                         type: string
+                        x-kubernetes-validations:
+                        - message: use a duration above zero, such as 30s, 1h30m or 7d
+                          rule: type(self) != string || self.matches(r'^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)*(0*[1-9][0-9]*(\.[0-9]+)?|0+\.0*[1-9][0-9]*) ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)*$')
                       overlap:
                         default: 7d
                         description: Time that clients have to load a new CA before brokers use it, `0s` to `365d`.
                         maxLength: 64
                         pattern: ^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$
                         type: string
+                        x-kubernetes-validations:
+                        - message: use a duration such as 30s, 1h30m or 7d
+                          rule: type(self) != string || self.matches(r'^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$')
                     type: object
                 type: object
               tokenIssuers:
@@ -1333,6 +1398,9 @@ spec:
                         nullable: true
                         pattern: ^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)*(0*[1-9][0-9]*(\.[0-9]+)?|0+\.0*[1-9][0-9]*) ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)*$
                         type: string
+                        x-kubernetes-validations:
+                        - message: use a duration above zero, such as 30s, 1h30m or 7d
+                          rule: type(self) != string || self.matches(r'^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)*(0*[1-9][0-9]*(\.[0-9]+)?|0+\.0*[1-9][0-9]*) ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)*$')
                     type: object
                 type: object
             type: object

@@ -62,8 +62,12 @@ fn add_schema(facts: &mut Facts, path: &str, schema: &Value) {
                     facts.add(path, format!("requires field {}", text(&name)));
                 }
             }
+            // An alternative or a rule that repeats the field's pattern is no further condition.
+            "anyOf" if list(value).contains(&json!({"pattern": schema["pattern"]})) => {}
             "x-kubernetes-validations" => {
-                for rule in list(value) {
+                let pattern = schema["pattern"].as_str().unwrap_or_default();
+                let repetition = format!("type(self) != string || self.matches(r'{pattern}')");
+                for rule in list(value).iter().filter(|rule| rule["rule"] != repetition) {
                     let rule = text(&rule["rule"]).replace('\n', " ");
                     facts.add(path, format!("requires rule {rule}"));
                 }

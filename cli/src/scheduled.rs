@@ -4,7 +4,7 @@ use crate::{Output, args, counted};
 use clap::Subcommand;
 use serde_json::json;
 use std::collections::BTreeMap;
-use weir_admin::messages::{Event, Message};
+use weir_admin::messages::{Event, Message, detached};
 use weir_admin::pending::Pending;
 use weir_admin::reports::scheduled::ScheduledList;
 use weir_client::{Client, schedule};
@@ -18,7 +18,7 @@ const OWNER: &str = "weir-scheduled-by";
 
 #[derive(Subcommand)]
 pub(crate) enum Scheduled {
-    /// Lists the messages that wait for their time, the earliest first. It reads all of them.
+    /// Lists the messages that wait for their time, the earliest first.
     #[command(after_help = "Example: weir scheduled list reminders --max 10")]
     List {
         /// Topic to which they will be published. Default: all topics.
@@ -27,6 +27,10 @@ pub(crate) enum Scheduled {
         /// Largest number of messages to print.
         #[arg(long, default_value_t = 100, value_parser = args::count)]
         max: u64,
+        /// Stop reading after `--max` messages, which need not be the earliest. Without this flag,
+        /// all waiting messages are read in order to sort them.
+        #[arg(long)]
+        unsorted: bool,
     },
     /// Cancels a message that `weir publish --delay` scheduled.
     #[command(after_help = "Example: weir scheduled cancel reminders 0 17 --topic-id 42")]
@@ -56,7 +60,9 @@ pub(crate) async fn scheduled(
     output: Output,
 ) -> anyhow::Result<()> {
     match command {
-        Scheduled::List { topic, max } => list(client, topic, max, output).await,
+        Scheduled::List { topic, max, unsorted } => {
+            list(client, topic, max, unsorted, output).await
+        }
         Scheduled::Cancel(message) => cancel(client, message, output).await,
     }
 }
@@ -80,6 +86,7 @@ async fn list(
     client: &Client,
     topic: Option<String>,
     max: u64,
+    is_unsorted: bool,
     output: Output,
 ) -> anyhow::Result<()> {
     let cluster = client.cluster();
@@ -87,10 +94,11 @@ async fn list(
         Some(name) => Some(client.topic(&name, v1::Action::Read).await?.name),
         None => None,
     };
+
     let progress = indicatif::ProgressBar::new_spinner();
-    let mut earliest = BTreeMap::new();
+    let mut listed: BTreeMap<(u64, u64), (u64, Message)> = BTreeMap::new();
     let mut count = 0;
-    for log in cluster.metadata.topics.iter().filter(|log| !log.scheduled_for.is_empty()) {
+    'logs: for log in cluster.metadata.topics.iter().filter(|log| !log.scheduled_for.is_empty()) {
         let is_wanted = only.as_ref().is_none_or(|name| *name == log.scheduled_for);
         let topic = cluster.topic(&log.scheduled_for).filter(|_| is_wanted);
         let Some((topic, position)) = topic.zip(cluster.subscription(&log.name)) else { continue };
@@ -101,17 +109,26 @@ async fn list(
             let (due_ms, message) = unwrapped(message, topic);
             count += 1;
             progress.tick();
-            earliest.insert((due_ms, count), message);
-            if earliest.len() as u64 > max {
-                earliest.pop_last();
+            if is_unsorted && count > max {
+                break 'logs;
+            }
+
+            let rank = (if is_unsorted { 0 } else { due_ms }, count);
+            if count <= max || listed.last_key_value().is_some_and(|(last, _)| rank < *last) {
+                listed.insert(rank, (due_ms, detached(message)));
+            }
+            if listed.len() as u64 > max {
+                listed.pop_last();
             }
         }
     }
     progress.finish_and_clear();
 
-    let messages = earliest.iter().map(|((due_ms, _), message)| (*due_ms, message));
+    let messages = listed.values().map(|(due_ms, message)| (*due_ms, message));
     output.print(&ScheduledList::new(messages))?;
-    if count > max {
+    if is_unsorted && count > max {
+        output.note("more messages are scheduled, and may be due earlier; raise --max for more");
+    } else if count > max {
         let all = counted(count, "scheduled message");
         output.note(format_args!("these are the first {max} of {all}; raise --max for more"));
     }

@@ -208,6 +208,9 @@ fn scheduled_messages_are_listed_by_their_time_until_they_are_cancelled() {
     let expected = json!([["default/t", 1, "soon"], ["default/t", 0, "late"]]);
     assert_eq!(Value::from_iter(rows), expected);
     assert_eq!(json_of(c, "scheduled list t --max 1"), json!([listed[0]]));
+
+    assert_eq!(json_of(c, "scheduled list t --unsorted"), json!([listed[1], listed[0]]));
+    assert_eq!(json_of(c, "scheduled list t --unsorted --max 1"), json!([listed[1]]));
 }
 
 #[test]

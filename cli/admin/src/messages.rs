@@ -18,7 +18,7 @@ pub use filter::Filter;
 pub use gap::{Cause, Event, Gap};
 pub use json::{record_to_json, to_json};
 pub use merge::Direction;
-pub use paging::{Limits, Page, page};
+pub use paging::{Limits, Page, detached, page};
 pub use query::{Position, Query, check_partition};
 pub use reader::{Options, Reader};
 pub use weir_client::consumer::Message;

@@ -89,7 +89,7 @@ pub async fn page(
 }
 
 /// Copies the bytes of a message, which would otherwise keep its whole batch in memory.
-fn detached(mut message: Message) -> Message {
+pub fn detached(mut message: Message) -> Message {
     let record = &mut message.record;
     let values = record.headers.iter_mut().map(|(_, value)| value);
     for bytes in values.chain([&mut record.key, &mut record.value]).flatten() {

@@ -2,6 +2,7 @@
 
 use comfy_table::{CellAlignment, presets};
 use std::fmt::Display;
+use weir_stderr::output;
 
 /// How the columns of a table get their widths.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +76,9 @@ impl Table {
         let mut table = comfy_table::Table::new();
         table.load_style(presets::NOTHING);
         table.set_header(self.columns.iter().map(|column| column.title));
-        table.add_rows(self.rows);
+        for row in self.rows {
+            table.add_row(Vec::from_iter(row.into_iter().map(escaped_cell)));
+        }
 
         for (fitted, column) in table.column_iter_mut().zip(&self.columns) {
             fitted.set_padding((0, 2)).set_cell_alignment(column.alignment);
@@ -93,6 +96,11 @@ impl Table {
         }
         lines
     }
+}
+
+/// Escapes control characters before a cell is measured, so that they cannot break or shift its row.
+fn escaped_cell(cell: String) -> String {
+    output::escaped(cell).replace('\n', r"\n").replace('\t', r"\t")
 }
 
 #[cfg(test)]
@@ -117,5 +125,17 @@ mod tests {
     fn a_row_in_a_pipe_does_not_depend_on_the_other_rows() {
         let expected = ["NAME   LAG", "注文       7 ", "invoices   12 x"];
         assert_eq!(table().lines(Layout::Fixed), expected);
+    }
+
+    #[test]
+    fn control_characters_break_no_row_on_a_terminal() {
+        let lines = |layout| {
+            let mut table = Table::new(["KEY", "TO"].map(Column::unpadded));
+            table.add_row(&[&"a\nb\t\x1b", &"x"]);
+            table.lines(layout)
+        };
+
+        assert_eq!(lines(Layout::Fitted), ["KEY           TO", r"a\nb\t\u001b  x"]);
+        assert_eq!(lines(Layout::Fixed), ["KEY TO", "a\nb\t\x1b x"]);
     }
 }

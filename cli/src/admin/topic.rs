@@ -199,7 +199,8 @@ pub(crate) async fn topic(
         Topic::Describe(TopicName { name }) => {
             let topic = &client.topic(&name, v1::Action::Describe).await?;
             let statuses = client.describe(std::slice::from_ref(&topic.name)).await?;
-            output.print(&TopicDescription::new(topic, &statuses, flag_values(topic)))?;
+            let brokers = &cluster.metadata.brokers;
+            output.print(&TopicDescription::new(topic, &statuses, brokers, flag_values(topic)))?;
         }
         Topic::Get(get) => print_latest(client, get, output).await?,
         Topic::Unschedule(message) => {

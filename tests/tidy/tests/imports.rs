@@ -56,7 +56,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("client", "proto records security tls"),
     ("stories", "client"),
     ("backup", "admin client pattern proto records"),
-    ("admin", "client filter pattern proto records security"),
+    ("admin", "client filter pattern proto records security stderr"),
     ("console", "admin client crds proto"),
     (
         "cli",

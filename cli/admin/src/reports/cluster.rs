@@ -4,6 +4,7 @@ use crate::reports::Report;
 use crate::survey::{BrokerSummary, Survey};
 use crate::table::{Column, Layout, Table};
 use serde::Serialize;
+use weir_proto::v1;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -19,6 +20,8 @@ pub struct ClusterStatus<'a> {
     rolled_back: Vec<String>,
     feature_level: u32,
     feature_level_supported: u32,
+    #[serde(skip)]
+    metadata: &'a v1::GetMetadataResponse,
 }
 
 #[derive(Serialize)]
@@ -65,7 +68,24 @@ impl<'a> ClusterStatus<'a> {
             rolled_back: weir_proto::rolled_back(metadata),
             feature_level: metadata.feature_level,
             feature_level_supported: weir_proto::common_feature_level(metadata),
+            metadata,
         }
+    }
+
+    /// Explains the partition counts, which can exceed what `weir topic list` shows.
+    fn partition_totals(&self) -> String {
+        let count = |is_internal: bool| -> usize {
+            let topics = self.metadata.topics.iter().filter(|topic| topic.internal == is_internal);
+            topics.map(|topic| topic.partitions.len()).sum()
+        };
+
+        let user = count(false);
+        let internal = count(true);
+        let metadata = usize::from(self.metadata.metadata_group.is_some());
+        format!(
+            "  out of {}: {user} in user topics, {internal} in internal topics, {metadata} for metadata",
+            user + internal + metadata
+        )
     }
 }
 
@@ -82,6 +102,9 @@ impl Report for ClusterStatus<'_> {
             ),
         ];
 
+        if layout == Layout::Fitted {
+            lines.push(self.partition_totals());
+        }
         if !self.rolled_back.is_empty() {
             let brokers = self.rolled_back.join(", ");
             lines.push(format!("volumes rolled back to older copies: {brokers}"));
@@ -93,6 +116,8 @@ impl Report for ClusterStatus<'_> {
             ));
         }
 
+        // Scripts may look for the title `CLIENTS`.
+        let address_title = if layout == Layout::Fitted { "ADDRESS" } else { "CLIENTS" };
         let mut table = Table::new([
             Column::right("ID", 4),
             Column::left("NAME", 20),
@@ -101,7 +126,7 @@ impl Report for ClusterStatus<'_> {
             Column::left("VERSION", 9),
             Column::right("LEADS", 6),
             Column::right("REPLICAS", 8),
-            Column::unpadded("CLIENTS"),
+            Column::unpadded(address_title),
         ]);
         for broker in &self.brokers {
             let BrokerRow { id, name, phase, version, leads, replicas, client, .. } = broker;
@@ -110,5 +135,36 @@ impl Report for ClusterStatus<'_> {
         }
         lines.extend(table.lines(layout));
         lines
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_terminal_shows_which_partitions_are_counted() {
+        let topic = |internal, count| v1::Topic {
+            internal,
+            partitions: vec![v1::Partition::default(); count],
+            ..Default::default()
+        };
+        let metadata = v1::GetMetadataResponse {
+            topics: vec![topic(false, 8), topic(true, 16)],
+            metadata_group: Some(v1::Partition::default()),
+            ..Default::default()
+        };
+        let survey = Survey { metadata, ..Default::default() };
+        let status = ClusterStatus::new(&survey);
+
+        let fitted = status.lines(Layout::Fitted);
+        assert_eq!(
+            fitted[2],
+            "  out of 25: 8 in user topics, 16 in internal topics, 1 for metadata"
+        );
+        assert!(fitted.last().unwrap().ends_with("ADDRESS"), "{fitted:?}");
+
+        let piped = status.lines(Layout::Fixed).join("\n");
+        assert!(!piped.contains("out of") && piped.ends_with("CLIENTS"), "{piped}");
     }
 }

@@ -1,9 +1,9 @@
-//! The results of `weir group`. Their text has tab-separated fields and no header.
+//! The results of `weir group`. In a pipe, their text has tab-separated fields and no header.
 
 use crate::groups::{Row, assigned_partitions};
 use crate::reports::Report;
-use crate::table::Layout;
-use crate::words::counted;
+use crate::table::{Column, Layout, Table};
+use crate::words::{self, counted, or_dash};
 use serde::Serialize;
 use std::collections::HashMap;
 use weir_proto::v1;
@@ -13,6 +13,10 @@ fn lag_text(records: Option<u64>, seconds: Option<u64>) -> String {
         Some((records, seconds)) => format!("lag {records} ({seconds} s)"),
         None => "lag unknown".to_owned(),
     }
+}
+
+fn age_cell(seconds: Option<u64>) -> String {
+    or_dash(seconds.map(|seconds| words::age(seconds.saturating_mul(1_000))))
 }
 
 /// A group with its total lag, which is unknown if the lag of any partition is.
@@ -46,12 +50,37 @@ impl<'a> GroupSummary<'a> {
     }
 }
 
+fn summary_table(groups: &[GroupSummary<'_>]) -> Table {
+    let mut table = Table::new([
+        Column::unpadded("NAME"),
+        Column::unpadded("STATE"),
+        Column::right("MEMBERS", 0),
+        Column::right("LAG", 0),
+        Column::right("OLDEST", 0),
+        Column::unpadded("TYPE"),
+    ]);
+    for GroupSummary { name, state, r#type, member_count, lag, lag_seconds } in groups {
+        table.add_row(&[
+            name,
+            state,
+            member_count,
+            &or_dash(*lag),
+            &age_cell(*lag_seconds),
+            r#type,
+        ]);
+    }
+    table
+}
+
 #[derive(Serialize)]
 pub struct GroupList<'a>(pub Vec<GroupSummary<'a>>);
 
 impl Report for GroupList<'_> {
-    fn lines(&self, _: Layout) -> Vec<String> {
-        self.0.iter().map(GroupSummary::line).collect()
+    fn lines(&self, layout: Layout) -> Vec<String> {
+        match layout {
+            Layout::Fitted => summary_table(&self.0).lines(layout),
+            Layout::Fixed => self.0.iter().map(GroupSummary::line).collect(),
+        }
     }
 }
 
@@ -117,10 +146,28 @@ impl<'a> GroupDescription<'a> {
             partitions: partitions.collect(),
         }
     }
-}
 
-impl Report for GroupDescription<'_> {
-    fn lines(&self, _: Layout) -> Vec<String> {
+    fn table_lines(&self) -> Vec<String> {
+        let mut members = Table::new(["MEMBER", "HOST", "ASSIGNED"].map(Column::unpadded));
+        for MemberRow { id, host, assigned, .. } in &self.members {
+            members.add_row(&[id, host, &assigned.join(" ")]);
+        }
+
+        let figures = ["PARTITION", "OFFSET", "LAG", "OLDEST"].map(|title| Column::right(title, 0));
+        let mut offsets = Table::new([Column::unpadded("TOPIC")].into_iter().chain(figures));
+        for OffsetRow { topic, partition, offset, lag, lag_seconds, .. } in &self.partitions {
+            offsets.add_row(&[topic, partition, offset, &or_dash(*lag), &age_cell(*lag_seconds)]);
+        }
+
+        let mut lines = summary_table(std::slice::from_ref(&self.summary)).lines(Layout::Fitted);
+        for table in [members, offsets].into_iter().filter(|table| !table.is_empty()) {
+            lines.push(String::new());
+            lines.extend(table.lines(Layout::Fitted));
+        }
+        lines
+    }
+
+    fn tab_separated_lines(&self) -> Vec<String> {
         let mut lines = vec![self.summary.line()];
         for MemberRow { id, host, assigned, .. } in &self.members {
             // Clients choose these texts.
@@ -133,6 +180,15 @@ impl Report for GroupDescription<'_> {
             lines.push(format!("  {topic}/{partition}\toffset {offset}\t{lag}"));
         }
         lines
+    }
+}
+
+impl Report for GroupDescription<'_> {
+    fn lines(&self, layout: Layout) -> Vec<String> {
+        match layout {
+            Layout::Fitted => self.table_lines(),
+            Layout::Fixed => self.tab_separated_lines(),
+        }
     }
 }
 
@@ -218,5 +274,35 @@ mod tests {
 
         assert!(line(&[known(2, 7), known(3, 4)]).contains("lag 5 (7 s)"));
         assert!(line(&[known(2, 7), row(None)]).contains("lag unknown"));
+    }
+
+    #[test]
+    fn groups_have_headers_only_on_a_terminal() {
+        let group = v1::Group {
+            name: "audit".to_owned(),
+            state: "Empty".to_owned(),
+            group_type: "classic".to_owned(),
+            ..Default::default()
+        };
+        let lag = Some(Lag { end: 2, records: 2, seconds: 7 });
+        let offsets = [Row { topic: "orders".to_owned(), at: v1::GroupOffset::default(), lag }];
+        let details = v1::DescribeGroupResponse::default();
+        let description = GroupDescription::new(&group, &details, &offsets);
+        let list = GroupList(vec![GroupSummary::new(&group, &offsets)]);
+
+        let tables = [
+            "NAME   STATE  MEMBERS  LAG  OLDEST  TYPE",
+            "audit  Empty        0    2      7s  classic",
+            "",
+            "TOPIC   PARTITION  OFFSET  LAG  OLDEST",
+            "orders          0       0    2      7s",
+        ];
+        assert_eq!(description.lines(Layout::Fitted), tables);
+        assert_eq!(list.lines(Layout::Fitted), tables[..2]);
+
+        let piped =
+            ["audit\tEmpty\t0 members\tlag 2 (7 s)\tclassic", "  orders/0\toffset 0\tlag 2 (7 s)"];
+        assert_eq!(description.lines(Layout::Fixed), piped);
+        assert_eq!(list.lines(Layout::Fixed), piped[..1]);
     }
 }

@@ -129,6 +129,8 @@ pub struct TopicDescription<'a> {
     #[serde(flatten)]
     topic: TopicRow<'a>,
     #[serde(skip)]
+    brokers: &'a [v1::Broker],
+    #[serde(skip)]
     flags: Vec<(String, String)>,
 }
 
@@ -137,9 +139,22 @@ impl<'a> TopicDescription<'a> {
     pub fn new(
         topic: &'a v1::Topic,
         logs: &[v1::PartitionStatus],
+        brokers: &'a [v1::Broker],
         flags: Vec<(String, String)>,
     ) -> Self {
-        Self { topic: TopicRow::new(topic, logs), flags }
+        Self { topic: TopicRow::new(topic, logs), brokers, flags }
+    }
+
+    /// Returns a leader's id. A terminal also gets the broker's name, which logs and pods use.
+    fn leader_cell(&self, id: u64, layout: Layout) -> String {
+        if id == 0 {
+            return "none".to_owned();
+        }
+
+        match self.brokers.iter().find(|broker| broker.id == id) {
+            Some(broker) if layout == Layout::Fitted => format!("{id} ({})", broker.name),
+            _ => id.to_string(),
+        }
     }
 }
 
@@ -157,11 +172,10 @@ impl Report for TopicDescription<'_> {
             Column::unpadded("MOVING"),
         ]);
         for row in &self.topic.assignment {
-            let leader = if row.leader == 0 { "none".to_owned() } else { row.leader.to_string() };
             let log = row.log.as_ref();
             table.add_row(&[
                 &row.partition,
-                &leader,
+                &self.leader_cell(row.leader, layout),
                 &brokers(row.replicas),
                 &or_dash(log.map(|log| brokers(&log.in_sync))),
                 &or_dash(log.map(|log| log.start_offset)),
@@ -237,12 +251,23 @@ mod tests {
     fn a_partition_without_a_leader_has_dashes_and_no_fields_of_its_log() {
         let partition = v1::Partition { replicas: vec![1, 2], ..Default::default() };
         let topic = v1::Topic { partitions: vec![partition], ..Default::default() };
-        let report = TopicDescription::new(&topic, &[], Vec::new());
+        let report = TopicDescription::new(&topic, &[], &[], Vec::new());
 
         let lines = report.lines(Layout::Fixed);
         assert_eq!(Vec::from_iter(lines[2].split_whitespace()).join(" "), "0 none 1,2 - - - - yes");
 
         let sorted = r#"[{"leader":0,"partition":0,"replicas":[1,2],"settled":false}]"#;
         assert_eq!(report.json()["assignment"].to_string(), sorted);
+    }
+
+    #[test]
+    fn only_a_terminal_shows_the_name_of_a_leader() {
+        let topic = v1::Topic::default();
+        let brokers = [v1::Broker { id: 1, name: "weir-0".to_owned(), ..Default::default() }];
+        let report = TopicDescription::new(&topic, &[], &brokers, Vec::new());
+
+        assert_eq!(report.leader_cell(1, Layout::Fitted), "1 (weir-0)");
+        assert_eq!(report.leader_cell(2, Layout::Fitted), "2");
+        assert_eq!(report.leader_cell(1, Layout::Fixed), "1");
     }
 }

@@ -41,8 +41,8 @@ pub(crate) const BROKER: &str = "__broker";
 /// Argument of a broker process whose standard input is a pipe of its parent. The process ends when
 /// the pipe is closed.
 const WITH_PARENT: &str = "--with-parent";
-/// Number of starts of each broker if none of them has ever answered. Further starts would fail for
-/// the same reason.
+/// Number of starts after which a broker is expected to keep failing, if the cluster has never
+/// answered.
 const STARTS_MAX: u32 = 3;
 /// Time within which the folder and the ports of an earlier process must become free. The brokers
 /// of that process end shortly after it.
@@ -276,7 +276,8 @@ impl Brokers<'_> {
     }
 
     /// Reports brokers that have ended, and restarts them after a second unless
-    /// `--no-restart` is set. Fails after [`STARTS_MAX`] starts if the cluster has never answered.
+    /// `--no-restart` is set. Until the cluster has answered, fails when [`STARTS_MAX`] starts have
+    /// failed for every broker, or for any broker of a new cluster.
     async fn restart(&mut self, answers: bool) -> anyhow::Result<()> {
         for at in 0..self.running.len() {
             let child = &mut self.running[at].child;
@@ -291,6 +292,13 @@ impl Brokers<'_> {
                 warning(format_args!("weir: broker {name} ended ({status}); it is not restarted"));
                 continue;
             }
+
+            anyhow::ensure!(
+                answers || starts <= STARTS_MAX || folder::has_cluster(&self.serve.data),
+                "broker {name} failed to start {STARTS_MAX} times ({status}), and a new cluster \
+                 needs all of its brokers; correct the error above, and run the command again"
+            );
+
             let is_futile = self
                 .running
                 .iter()
@@ -300,6 +308,7 @@ impl Brokers<'_> {
                 answers || !is_futile,
                 "no broker could be started ({name}: {status}); the reasons are printed above"
             );
+
             warning(format_args!("weir: broker {name} ended ({status}); restarting it"));
             tokio::time::sleep(Duration::from_secs(1)).await;
             self.running[at] = Running { starts, ..self.spawn(at)? };

@@ -210,6 +210,19 @@ fn a_folder_or_port_in_use_is_one_error_that_names_it_and_the_argument_that_chan
     status(&serving);
 }
 
+#[test]
+fn a_new_cluster_ends_with_an_error_if_one_broker_cannot_start() {
+    let serve = anywhere(3);
+    let folder = serve.data.path().join("weir-0");
+    std::fs::create_dir(&folder).unwrap();
+    std::fs::write(folder.join("format"), "99\n").unwrap();
+
+    let (code, said) = serve.refused();
+    assert_eq!(code, 1, "{said}");
+    assert!(said.contains("has format 99"), "{said}");
+    assert!(said.contains("broker weir-0 failed to start 3 times"), "{said}");
+}
+
 /// The brokers of a killed `weir serve` hold its folder and ports for a few more moments. A restart
 /// waits for them and does not fail.
 #[test]

@@ -53,6 +53,11 @@ fn members(data: &Path, is_wanted: impl Fn(&str) -> bool) -> Vec<u16> {
     (0..BROKERS_MAX).filter(is_member).collect()
 }
 
+/// Returns true if the brokers with a folder in `data` have formed a cluster.
+pub(super) fn has_cluster(data: &Path) -> bool {
+    !members(data, |_| true).is_empty()
+}
+
 /// Refuses a folder with the data of another number of brokers. A cluster without a majority of its
 /// brokers would never be ready, and a single broker would not find the data of several.
 fn check_brokers(data: &Path, brokers: u16) -> Result<(), String> {
@@ -145,5 +150,16 @@ mod tests {
         let (first, second) = (folder("weir-0", "c"), folder("weir-1", "d"));
         assert_eq!((check_brokers(&first, 1), check_brokers(&second, 1)), (Ok(()), Ok(())));
         assert_eq!(check_brokers(&root.path().join("new"), 1), Ok(()));
+    }
+
+    #[test]
+    fn a_cluster_exists_once_any_broker_has_stored_its_id() {
+        let data = tempfile::tempdir().unwrap();
+        let broker = folder_of(data.path(), 1);
+        std::fs::create_dir(&broker).unwrap();
+        assert!(!has_cluster(data.path()));
+
+        std::fs::write(broker.join("cluster"), "a\n").unwrap();
+        assert!(has_cluster(data.path()));
     }
 }

@@ -1,5 +1,6 @@
 # A shop's orders, and two services that read them independently of each other.
-# In another namespace than that of the brokers, add `clusterRef: {name: default, namespace: weir}` to each spec.
+# If these resources are not in the brokers' namespace, add
+# `clusterRef: {name: default, namespace: weir}` to each spec.
 apiVersion: weir.dev/v1alpha1
 kind: Topic
 metadata:

@@ -55,8 +55,10 @@ part_python() {
   venv/bin/pip install --quiet --disable-pip-version-check "git+$REPOSITORY#subdirectory=clients/python"
   printed 'Connect a service' python > shop.py
   serve "$WEIR_BIN_DIR/weir"
-  start shop.log 'two coffees' 120 venv/bin/python -u shop.py
-  grep -qx "b'two coffees'" shop.log || fail "$(cat shop.log)"
+  sed -n '/^## Connect a service$/,/^## /p' "$checkout/README.md" | sed -n '/^apiVersion:/,/^spec:/p; /^---$/p' |
+    "$WEIR_BIN_DIR/weir" apply -f -
+  start shop.log alice 120 venv/bin/python -u shop.py
+  grep -qx "b'alice'" shop.log || fail "$(cat shop.log)"
 }
 part_guides() {
   "$checkout/tests/clients/packages/run.sh" -m outside

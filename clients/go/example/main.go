@@ -21,7 +21,7 @@ func main() {
 		log.Fatal(err)
 	}
 	order := &weir.Message{Key: []byte("customer-7"), Value: []byte("two coffees")}
-	if _, err := client.PublishWithID(ctx, "orders", "order-1", order); err != nil {
+	if _, err := client.PublishWithID(ctx, "orders", "order-4", order); err != nil {
 		log.Fatal(err)
 	}
 	log.Fatal(client.Subscribe(ctx, "mailer", sendMail))

@@ -230,11 +230,15 @@ impl Formation {
                 }
             } else if !is_logged {
                 is_logged = true;
-                tracing::info!(
-                    found = hellos.len(),
-                    of = others.len(),
-                    "waiting for the other brokers to form a cluster"
-                );
+                if hellos.len() == others.len() {
+                    tracing::info!("found all brokers; the first by name will form the cluster");
+                } else {
+                    tracing::info!(
+                        found = hellos.len(),
+                        of = others.len(),
+                        "waiting for the other brokers to form a cluster"
+                    );
+                }
             }
             let _ = tokio::time::timeout(Duration::from_millis(200), self.changed.notified()).await;
         }

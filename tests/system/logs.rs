@@ -68,6 +68,7 @@ async fn the_log_follows_a_frozen_leader_until_it_leads_again() {
 
     cluster.signal(&old, Signal::CONT);
 
+    log.wait_for(&["WARN", &format!("{old} stalled for ")]);
     log.wait_for(&[&format!("{old} is available again")]);
     log.wait_for(&[&format!("{old} lost leadership"), "default/t/0"]);
     log.wait_for(&[&format!("handed leadership to {old}: the preferred leader has caught up")]);
@@ -78,6 +79,8 @@ async fn the_log_tells_a_planned_stop_from_a_failure() {
     let (log, _cluster, old) = replace_leader(Signal::TERM, "which handed it over").await;
 
     log.wait_for(&["INFO", &format!("{old} handed leadership to weir-"), "is stopping"]);
+    log.wait_for(&[&format!("serving name={old} version=")]);
+    log.wait_for(&["stopped broker="]);
 }
 
 /// Starts a broker. Also returns its protocols with their ports, STOMP last.
@@ -123,7 +126,7 @@ fn every_protocol_logs_the_client_that_it_disconnects_but_not_its_bytes() {
         log.wait_for(&["WARN", &span, "address=127.0.0.1", "connection closed: "]);
     }
 
-    log.wait_for(&["protocol=kafka", "invalid length of a frame"]);
+    log.wait_for(&["protocol=kafka", "invalid length of a frame: 678651235 bytes"]);
     assert_eq!(log.lines_with(&["secretsecret"]), [""; 0]);
 }
 
@@ -142,4 +145,36 @@ fn lost_clients_are_logged_but_probes_and_orderly_closes_are_not() {
 
     close(send(stomp, STOMP_CONNECT));
     log.wait_for(&["INFO", "protocol=stomp", "the client left without a close frame"]);
+}
+
+#[test]
+fn every_protocol_logs_tls_at_a_plaintext_port() {
+    let (log, _cluster, ports) = serve_all_protocols();
+
+    for (protocol, port) in ports {
+        close(send(port, "\x16\x03\x01\x02\0\x01\0\x01"));
+        log.wait_for(&[&format!("protocol={protocol} "), "sent TLS to a plaintext port"]);
+    }
+}
+
+#[test]
+fn clients_at_one_address_are_told_apart_and_a_stop_counts_those_left_out() {
+    let (log, builder) = Log::new();
+    let stomp = builder.port + 7;
+    let cluster = builder.arg(format!("--stomp={stomp}")).arg("--no-restart").start();
+
+    for number in 0..8 {
+        let connect = format!("CONNECT\nclient-id:app\"{number}\n\n\0");
+        let stream = send(stomp, &format!("{connect}SEND\n\n\0"));
+        if number < 5 {
+            let port = format!("port={} ", stream.local_addr().unwrap().port());
+            log.wait_for(&["WARN", &port, &format!(r#"client="app\"{number}""#)]);
+        }
+        close(stream);
+    }
+    cluster.signal("weir-0", Signal::TERM);
+
+    let count = log.wait_for(&["left out similar lines", "stomp 127.0.0.1", "left_out=3"]);
+    assert_eq!(log.lines_with(&["stomp", "left_out"]), [count]);
+    assert_eq!(log.lines_with(&["protocol=stomp", "connection closed: "]).len(), 5);
 }

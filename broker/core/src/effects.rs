@@ -4,6 +4,7 @@
 use crate::features::Unsupported;
 use crate::ids::{BrokerId, Incarnation, RaftGroupId, ReplicaId, Ticket};
 use crate::machine::channel::ChannelMessage;
+use crate::machine::coordinator::eviction::Eviction;
 use crate::machine::coordinator::requests::GroupOutcome;
 use crate::machine::coordinator::transactions::requests::{TransactionEvent, TransactionOutcome};
 use crate::machine::metadata::command::{Answer, MetadataError};
@@ -312,6 +313,8 @@ pub enum ReplicaEvent {
     Truncated { offset: u64 },
     /// The leader's checkpoint replaced the replica's log, which continues at this offset.
     CheckpointInstalled { offset: u64 },
+    /// The replica leads a coordinator, and has removed a member of a consumer group.
+    MemberEvicted(Box<Eviction>),
 }
 
 /// Why a replica started the election that it won.

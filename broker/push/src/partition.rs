@@ -164,10 +164,9 @@ impl PushedPartition {
 
     fn note(&self, message: &Message, why: &str) {
         self.report(Some(why));
-        let Some(left_out) = self.broker.metrics().log_limiter.admit("push", &self.subscription)
-        else {
+        if !self.broker.metrics().log_limiter.admit("push", &self.subscription) {
             return;
-        };
+        }
         tracing::info!(
             subscription = self.subscription,
             topic = self.topic,
@@ -175,7 +174,6 @@ impl PushedPartition {
             offset = message.offset,
             delivery_attempt = message.delivery_attempt,
             why,
-            left_out,
             "push failed"
         );
     }

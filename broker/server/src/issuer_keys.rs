@@ -85,11 +85,11 @@ async fn claim_and_fetch(engine: &Engine, issuer: Arc<Issuer>, previous_ms: Opti
         let label = if result.is_ok() { "ok" } else { "failed" };
         engine.metrics.credentials.key_fetches.with_label_values(&[label]).inc();
         if let Err(error) = result
-            && let Some(left_out) = engine.metrics.log_limiter.admit("key fetch", &issuer.name)
+            && engine.metrics.log_limiter.admit("key fetch", &issuer.name)
         {
             let issuer = &issuer.name;
             let error = format!("{error:#}");
-            tracing::warn!(issuer, error, left_out, "cannot fetch keys; the former stay in use");
+            tracing::warn!(issuer, error, "cannot fetch keys; the former stay in use");
         }
     }
     issuer.name.clone()

@@ -192,7 +192,12 @@ async fn open_and_serve(config: Config, budget: Budget) -> anyhow::Result<Runnin
     let me = Broker { id: broker.0, ..me };
     exit::spawn("the address updater", keep_addresses(engine, me, ports.in_use.clone()));
     let [client, peer, admin, metrics_at] = ports.addresses;
-    tracing::info!(%broker, %client, %admin, %peer, metrics = %metrics_at, "serving");
+    let name = &config.name;
+    let version = env!("CARGO_PKG_VERSION");
+    tracing::info!(
+        %name, %version, %broker, %client, %admin, %peer, metrics = %metrics_at,
+        "serving"
+    );
     Ok(Running {
         client,
         admin,
@@ -341,6 +346,8 @@ fn spawn_monitors(
     exit::spawn("the store monitor", data_dir::watch(store(), driver(), metrics(), can_replace));
     let audited = metrics();
     exit::spawn("the audit log", async move { audited.audit.write_counts().await });
+    let limited = metrics();
+    exit::spawn("the log limiter", async move { limited.log_limiter.write_counts().await });
     let earlier = data_dir::watch_renamed(data.to_owned(), metrics());
     exit::spawn("the monitor of earlier stores", earlier);
 }
@@ -463,6 +470,11 @@ impl Running {
         if let Some(store) = self.store.upgrade() {
             store.stop_background_work();
         }
+
+        let metrics = self.context.metrics();
+        metrics.audit.flush();
+        metrics.log_limiter.flush();
+        tracing::info!(broker = %self.broker, "stopped");
     }
 }
 

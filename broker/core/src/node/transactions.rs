@@ -1,7 +1,7 @@
 //! Requests about transactions, and the [channels](crate::machine::channel) between the leaders of their
 //! coordinators and participants.
 
-use crate::effects::{PeerMessage, Refusal};
+use crate::effects::{PeerMessage, Refusal, ReplicaEvent};
 use crate::entry::ENTRY_BYTES_MORE;
 use crate::features::{LEVEL_SAFEGUARDS, LEVEL_TRANSACTIONS};
 use crate::ids::{RaftGroupId, Ticket};
@@ -83,7 +83,7 @@ impl Node {
         let offsets = above.take(SETTLED_RANGES_MAX).chain([(0, cursor.position())]).collect();
         let content = Some(Content::Settled(Settled { source, offsets }));
         let messages = vec![ChannelMessage { source: 0, target: target.0, content }];
-        self.send_outbox(from, Outbox { messages, events: Vec::new() });
+        self.send_outbox(from, Outbox { messages, ..Default::default() });
     }
 
     /// Lets the partitions led here ask about reservations that remain.
@@ -97,8 +97,13 @@ impl Node {
 
     /// Sends the messages of replica `from` to the leaders of their groups. Without a leader they
     /// are dropped, as the network might drop them.
-    pub(super) fn send_outbox(&mut self, from: RaftGroupId, Outbox { messages, events }: Outbox) {
+    pub(super) fn send_outbox(&mut self, from: RaftGroupId, outbox: Outbox) {
+        let Outbox { messages, events, evictions } = outbox;
         self.out.transactions.extend(events);
+        for eviction in evictions {
+            self.out.events.push((from, ReplicaEvent::MemberEvicted(Box::new(eviction))));
+        }
+
         for mut message in messages {
             if matches!(message.content, Some(Content::Steps(_))) {
                 let Some(source) = self.meta.coordinators().position(|id| id == from) else {

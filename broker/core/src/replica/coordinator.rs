@@ -219,6 +219,7 @@ impl Replica {
         };
         let records = of_groups.records.into_iter().chain(updates.into_iter().map(record));
         let mut records = records.map(|record| record.encode_to_vec().into());
+        let evictions = of_groups.evictions;
         let mut of_groups = of_groups.answers;
         let mut answers = answers;
         if records.any(|data| self.propose_in_order(EntryKind::Coordinator, data, now).is_err()) {
@@ -233,6 +234,7 @@ impl Replica {
             answers = tickets.map(|ticket| (ticket, Err(TransactionError::Starting))).collect();
         } else {
             self.outbox.events.extend(events);
+            self.outbox.evictions.extend(evictions);
         }
         self.answer_after(self.last_index(), group_replies(of_groups));
         self.answer_after(self.last_index(), transaction_replies(answers));

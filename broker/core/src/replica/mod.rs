@@ -46,6 +46,7 @@ use crate::features::{UnknownRecord, Unsupported};
 use crate::ids::{BrokerId, RaftGroupId, ReplicaId};
 use crate::limits::Limits;
 use crate::machine::channel::ChannelMessage;
+use crate::machine::coordinator::eviction::Eviction;
 use crate::machine::coordinator::transactions::requests::TransactionEvent;
 use crate::machine::partition::transactions::is_of_transaction;
 use crate::machine::{Machine, MachineProfile};
@@ -77,17 +78,18 @@ pub(crate) struct PendingPersist {
     pub(crate) messages: Vec<Message>,
 }
 
-/// What a leader has to say about transactions, until the node takes it.
+/// What a leader has to say about transactions and consumer groups, until the node takes it.
 #[derive(Default)]
 pub(crate) struct Outbox {
     /// The node sets the source of steps.
     pub(crate) messages: Vec<ChannelMessage>,
     pub(crate) events: Vec<TransactionEvent>,
+    pub(crate) evictions: Vec<Eviction>,
 }
 
 impl Outbox {
     pub(crate) fn is_empty(&self) -> bool {
-        self.messages.is_empty() && self.events.is_empty()
+        self.messages.is_empty() && self.events.is_empty() && self.evictions.is_empty()
     }
 }
 

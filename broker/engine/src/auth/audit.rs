@@ -15,6 +15,8 @@ use weir_security::{Origin, Session};
 const COMBINED_SECONDS: u64 = 60;
 /// Limit of lines about refusals and sessions in one second, with the line about omitted ones.
 const LINES_PER_SECOND: u32 = 100;
+/// Limit of the further addresses that get a line of their own for a repeated event.
+const OTHER_ADDRESSES_MAX: usize = 7;
 /// Longest text in a field, in bytes. Callers choose some of the texts.
 const FIELD_BYTES_MAX: usize = 600;
 
@@ -154,6 +156,15 @@ impl Audit {
             self.0.lock().advance(now());
         }
     }
+
+    /// Writes all counts now, because the broker stops.
+    pub fn flush(&self) {
+        let now = now();
+        let mut log = self.0.lock();
+        log.advance(now);
+        log.write_repeated(0, now);
+        log.write_omitted(now);
+    }
 }
 
 /// An administrative act in progress. It is recorded when it is dropped, because a proposed change
@@ -203,6 +214,7 @@ struct Log {
 struct Repeated {
     first_second: u64,
     remote: Option<IpAddr>,
+    others: Vec<Option<IpAddr>>,
     count: u64,
 }
 
@@ -236,9 +248,17 @@ impl Log {
         }
         let remote = event.remote.take();
         if let Some(repeated) = self.recent.get_mut(&event) {
-            repeated.count += 1;
+            let is_new = remote != repeated.remote && !repeated.others.contains(&remote);
+            if is_new && repeated.others.len() < OTHER_ADDRESSES_MAX {
+                repeated.others.push(remote);
+                self.write_within_limit(&Event { remote, ..event }, 1, now);
+            } else {
+                repeated.count += 1;
+            }
         } else if self.write_within_limit(&Event { remote, ..event.clone() }, 1, now) {
-            self.recent.insert(event, Repeated { first_second: self.second, remote, count: 0 });
+            let first_second = self.second;
+            self.recent
+                .insert(event, Repeated { first_second, remote, others: Vec::new(), count: 0 });
         }
     }
 
@@ -249,14 +269,24 @@ impl Log {
         }
         self.second = second;
         self.lines = 1;
+        self.write_omitted(now);
+        self.write_repeated(COMBINED_SECONDS, now);
+    }
+
+    fn write_omitted(&mut self, now: Duration) {
         if let omitted @ 1.. = std::mem::take(&mut self.omitted) {
             self.write(serde_json::json!({"kind": "omitted"}), omitted, now);
         }
+    }
+
+    /// Writes the counts of the events that were first seen at least `age_seconds` ago.
+    fn write_repeated(&mut self, age_seconds: u64, now: Duration) {
         // the clock may also have been set back
-        let is_due = |first: u64| second.abs_diff(first) >= COMBINED_SECONDS;
+        let is_due = |first: u64| now.as_secs().abs_diff(first) >= age_seconds;
         let due: Vec<_> = self.recent.extract_if(|_, r| is_due(r.first_second)).collect();
-        for (event, Repeated { remote, count, .. }) in due {
+        for (event, Repeated { remote, count, others, .. }) in due {
             if count > 0 {
+                let remote = remote.filter(|_| others.is_empty()); // the count is for all addresses
                 self.write_within_limit(&Event { remote, ..event }, count, now);
             }
         }
@@ -316,5 +346,24 @@ mod tests {
     fn administrative_acts_are_never_combined_or_omitted() {
         let acts = std::iter::repeat_n(Event::new(Kind::Admin, Outcome::Allow), 500);
         assert_eq!(lines_by_second(acts)[0].len(), 500);
+    }
+
+    #[test]
+    fn the_first_addresses_of_a_refusal_are_named_and_a_stop_counts_the_rest() {
+        let audit = Audit::default();
+        let (sender, lines) = std::sync::mpsc::channel::<Value>();
+        audit.redirect(Box::new(move |l| sender.send(serde_json::from_str(l).unwrap()).unwrap()));
+
+        for host in 0..20_u8 {
+            let remote = Some(IpAddr::from([10, 0, 0, host / 2]));
+            audit.record(Event { remote, ..Event::new(Kind::Authn, Outcome::Deny) });
+        }
+        audit.flush();
+
+        let lines = Vec::from_iter(lines.try_iter());
+        assert_eq!(lines.len(), 9);
+        assert_eq!(lines[7]["remote"], "10.0.0.7");
+        assert_eq!(lines[8]["count"], 12);
+        assert!(lines[8]["remote"].is_null());
     }
 }

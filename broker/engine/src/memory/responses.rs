@@ -12,8 +12,8 @@ use crate::runtime::calls::Calls;
 use crate::runtime::disconnect::DisconnectCause;
 use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use weir_security::Origin;
 
@@ -26,6 +26,8 @@ const ANSWER_BYTES_MIN: usize = 64 << 10;
 const ANSWER_SHARE: usize = 16;
 /// Time within which a client must return memory that others need.
 pub const STALLED_AFTER: Duration = Duration::from_secs(20);
+/// Limit of a name that a client has chosen, in the log, in characters.
+const CLIENT_NAME_CHARS_MAX: usize = 128;
 
 /// A connection: its origin, its calls, and its answers that are not written yet.
 #[derive(Debug, Default)]
@@ -36,6 +38,9 @@ pub struct Connection {
     pub calls: Calls,
     /// Why it ends, for the log.
     pub disconnect: DisconnectCause,
+    /// The client's TCP port, for the log.
+    pub source_port: Option<u16>,
+    client_name: OnceLock<String>,
     pub(crate) last_login: LastLogin,
     /// Its places in the quotas of connections, by the id of the quota.
     pub(crate) counted: Mutex<HashMap<u64, Arc<()>>>,
@@ -63,6 +68,8 @@ impl Connection {
             origin,
             calls: self.calls.clone(),
             disconnect: DisconnectCause::default(),
+            source_port: None,
+            client_name: OnceLock::new(),
             last_login: LastLogin::default(),
             counted: Mutex::default(),
             outcomes: within(&self.outcomes),
@@ -77,13 +84,31 @@ impl Connection {
         self.last_login.principal_name()
     }
 
+    /// Keeps the first name that the client gives itself, for the log.
+    pub fn set_client_name(&self, name: &str) {
+        if !name.is_empty() {
+            self.client_name.get_or_init(|| name.chars().take(CLIENT_NAME_CHARS_MAX).collect());
+        }
+    }
+
+    /// Identifies the client in the limits of the log. Its name and its port are no part of this,
+    /// because a client can change them at will.
+    pub fn log_subject(&self) -> String {
+        let listener = Some(self.origin.listener.to_string());
+        let address = self.origin.peer.map(|address| address.to_string());
+        let principal = self.principal_name().map(|name| name.to_string());
+        Vec::from_iter([listener, address, principal].into_iter().flatten()).join(" ")
+    }
+
     /// Returns the span for log lines about it. Only the code that logs enters the span, so that
     /// messages do not pay for it. Its level keeps it in the lines of every filter.
     pub fn span(&self) -> tracing::Span {
         let Origin { protocol, listener, peer, .. } = &*self.origin;
         let address = peer.map(tracing::field::display);
         let principal = self.principal_name().map(tracing::field::display);
-        tracing::error_span!("connection", %protocol, %listener, address, principal)
+        let port = self.source_port;
+        let client = self.client_name.get().map(String::as_str);
+        tracing::error_span!("connection", %protocol, %listener, address, port, principal, client)
     }
 
     /// Ends its sessions, and with them its streams, because the broker stops.

@@ -187,13 +187,8 @@ impl Metrics {
     /// Counts and logs a message that an optional target of an exchange has refused.
     pub fn missed_by(&self, topic: &str, why: &str) {
         self.exchanges.count_missed();
-        if let Some(left_out) = self.log_limiter.admit("missed message", topic) {
-            tracing::warn!(
-                topic,
-                why,
-                left_out,
-                "a topic that a reader has bound misses a message"
-            );
+        if self.log_limiter.admit("missed message", topic) {
+            tracing::warn!(topic, why, "a topic that a reader has bound misses a message");
         }
     }
 
@@ -209,8 +204,8 @@ impl Metrics {
         let error = damage.error();
         let consequence = match damage {
             Damage::Repaired { bytes, .. } => {
-                if let Some(left_out) = self.log_limiter.admit("repaired", "") {
-                    tracing::warn!(%error, left_out, "repaired a damaged entry with a copy");
+                if self.log_limiter.admit("repaired", "") {
+                    tracing::warn!(%error, "repaired a damaged entry with a copy");
                 }
                 self.store.repaired_bytes.inc_by(*bytes);
                 "repaired"
@@ -231,16 +226,16 @@ impl Metrics {
                 "not_opened"
             }
             Damage::KeptInService(_) => {
-                if let Some(left_out) = self.log_limiter.admit("damage", &error.to_string()) {
+                if self.log_limiter.admit("damage", &error.to_string()) {
                     let text = "damaged data in a replica that cannot be repaired now; \
                                 it serves what can be read";
-                    tracing::error!(%error, left_out, "{text}");
+                    tracing::error!(%error, "{text}");
                 }
                 "kept_in_service"
             }
             Damage::ReadFailed(_) => {
-                if let Some(left_out) = self.log_limiter.admit("read failed", &error.to_string()) {
-                    tracing::warn!(%error, left_out, "a read failed and is retried");
+                if self.log_limiter.admit("read failed", &error.to_string()) {
+                    tracing::warn!(%error, "a read failed and is retried");
                 }
                 "read_failed"
             }
@@ -274,9 +269,9 @@ impl Metrics {
         match *event {
             TransactionEvent::Decided(phase, ms) => self.transactions.count_decision(phase, ms),
             TransactionEvent::Expired(ref name) => {
-                if let Some(left_out) = self.log_limiter.admit("expired transaction", "") {
+                if self.log_limiter.admit("expired transaction", "") {
                     let text = "aborted a transaction that its producer did not finish";
-                    tracing::warn!(transaction = &**name, left_out, "{text}");
+                    tracing::warn!(transaction = &**name, "{text}");
                 }
             }
             TransactionEvent::Checked => self.transactions.checks.inc(),

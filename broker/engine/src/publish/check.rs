@@ -112,8 +112,8 @@ impl Checked {
 /// Logs a header that its publisher may expect to have an effect. It is not refused, because
 /// programs use such names for themselves, and copy them from messages that they receive.
 pub(crate) fn warn_of_header(engine: &Engine, topic: &str, name: &str) {
-    if let Some(left_out) = engine.metrics.log_limiter.admit("header", topic) {
-        tracing::warn!(topic, left_out, "{}", records::ineffective_header_warning(name));
+    if engine.metrics.log_limiter.admit("header", topic) {
+        tracing::warn!(topic, "{}", records::ineffective_header_warning(name));
     }
 }
 

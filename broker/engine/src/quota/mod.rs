@@ -297,7 +297,7 @@ impl Quotas {
             if wait_ms == 0 {
                 return;
             }
-            if self.metrics.log_limiter.admit(kind, holder).is_some() {
+            if self.metrics.log_limiter.admit(kind, holder) {
                 tracing::info!(quota = kind, holder, "callers wait for a quota");
             }
             let begun = Instant::now();

@@ -1,12 +1,16 @@
-//! Why a connection ends. The code that ends it records the cause, and `weir-net` logs one line
-//! once the connection is closed. A connection without a cause ended in good order.
+//! Why a connection ends. The code that ends it records the cause, and `disconnect_log` writes one
+//! line for the connection. A connection without a cause ended in good order.
 
 use crate::error::{Error, ErrorKind};
 use parking_lot::Mutex;
 use std::fmt::Display;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Limit of the text of a cause, which may quote the client, in characters.
 const TEXT_CHARS_MAX: usize = 512;
+/// Replaces the error for the client, which hides the cause and lists the mechanisms instead.
+const LOGIN_REFUSED: &str = "login refused: the password or other credential is wrong, missing \
+                             or not accepted; the audit log has the cause";
 
 /// The cause of the end of a connection.
 #[derive(Debug)]
@@ -21,7 +25,10 @@ pub struct Disconnect {
 
 /// Keeps the first cause, because later ones follow from it. Only a fault replaces a notice.
 #[derive(Debug, Default)]
-pub struct DisconnectCause(Mutex<Option<Disconnect>>);
+pub struct DisconnectCause {
+    cause: Mutex<Option<Disconnect>>,
+    is_logged: AtomicBool,
+}
 
 impl DisconnectCause {
     /// Records a cause that is part of normal operation, such as an idle timeout.
@@ -53,13 +60,25 @@ impl DisconnectCause {
         }
     }
 
+    /// Returns true if a fault is recorded, so that the cause can no longer change.
+    pub fn is_fault(&self) -> bool {
+        self.cause.lock().as_ref().is_some_and(|cause| cause.is_fault)
+    }
+
+    /// Returns true for the first caller, which logs the cause.
+    pub fn mark_logged(&self) -> bool {
+        !self.is_logged.swap(true, Ordering::Relaxed)
+    }
+
     /// Removes and returns the cause.
     pub fn take(&self) -> Option<Disconnect> {
-        self.0.lock().take()
+        self.cause.lock().take()
     }
 
     fn record(&self, is_fault: bool, kind: &'static str, text: &str) {
-        let mut cause = self.0.lock();
+        let text = if kind == ErrorKind::Unauthenticated.reason() { LOGIN_REFUSED } else { text };
+
+        let mut cause = self.cause.lock();
         if cause.as_ref().is_none_or(|first| is_fault && !first.is_fault) {
             let printable = text.chars().map(|c| if c.is_control() { ' ' } else { c });
             let text = printable.take(TEXT_CHARS_MAX).collect();
@@ -90,5 +109,13 @@ mod tests {
         cause.fault_of_kind("kind", "é\n".repeat(TEXT_CHARS_MAX));
 
         assert_eq!(cause.take().unwrap().text, "é ".repeat(TEXT_CHARS_MAX / 2));
+    }
+
+    #[test]
+    fn a_refused_login_does_not_read_like_a_wrong_mechanism() {
+        let cause = DisconnectCause::default();
+        cause.error(&Error::new(ErrorKind::Unauthenticated, "listener amqp accepts plain"));
+
+        assert_eq!(cause.take().unwrap().text, LOGIN_REFUSED);
     }
 }

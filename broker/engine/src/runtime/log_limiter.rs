@@ -1,65 +1,119 @@
-//! Limits log lines of frequent events.
+//! Limits log lines of frequent events, and reports how many it left out.
 
+use crate::runtime::clock;
 use parking_lot::Mutex;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
-/// Interval in which an event is logged once for each subject.
+/// Interval to which the limits apply.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// Default limit of subjects that are remembered.
-const SUBJECTS_MAX: usize = 4_096;
+/// For events that may occur with every message, where a repetition says nothing new.
+const ONCE: Limit = Limit { subjects: 256, lines: 1 };
+/// For events that each matter, such as the disconnections of clients that share an address.
+const BURST: Limit = Limit { subjects: 32, lines: 5 };
 
-/// Limits the log lines of events that may occur with every message. Metrics count each event; the
-/// log contains one line per minute and subject, with the number of omitted ones.
-pub struct LogLimiter {
-    logged: Mutex<HashMap<Subject, (Instant, u64)>>,
-    subjects_max: usize,
+/// Each kind of event has its own limit, so that a frequent kind cannot hide a rare one.
+#[derive(Default)]
+pub struct LogLimiter(Mutex<HashMap<Kind, Window>>);
+
+/// An event, and its cause if it has several.
+type Kind = (&'static str, Option<&'static str>);
+
+/// How many subjects of one kind are logged in an interval, and how many lines about each.
+#[derive(Clone, Copy)]
+struct Limit {
+    subjects: usize,
+    lines: u64,
 }
 
-/// Event and subject.
-type Subject = (&'static str, String);
-
-impl Default for LogLimiter {
-    fn default() -> Self {
-        Self::new(SUBJECTS_MAX)
-    }
+/// The events of one kind in the current interval.
+struct Window {
+    end: Instant,
+    limit: Limit,
+    by_subject: BTreeMap<String, u64>,
+    /// Events whose subjects exceeded the limit.
+    overflow: u64,
 }
 
 impl LogLimiter {
-    /// Admits lines about at most this many subjects per minute.
-    pub fn new(subjects_max: usize) -> Self {
-        Self { logged: Mutex::default(), subjects_max }
+    /// Returns true for the first event about a subject in an interval.
+    pub fn admit(&self, event: &'static str, subject: &str) -> bool {
+        self.admit_at((event, None), subject, ONCE, Instant::now())
     }
 
-    /// Returns how many events were omitted since the last log line, or `None` if this one must be
-    /// omitted.
-    pub fn admit(&self, what: &'static str, subject: &str) -> Option<u64> {
-        self.at(what, subject, Instant::now())
+    /// Returns true for the first few events with one cause about a subject in an interval.
+    pub fn admit_burst(
+        &self,
+        event: &'static str,
+        cause: Option<&'static str>,
+        subject: &str,
+    ) -> bool {
+        self.admit_at((event, cause), subject, BURST, Instant::now())
     }
 
-    fn at(&self, what: &'static str, subject: &str, now: Instant) -> Option<u64> {
-        let mut logged = self.logged.lock();
-        let is_recent = |at: Instant| now.saturating_duration_since(at) < INTERVAL;
-        let key = (what, subject.to_owned());
-        match logged.get_mut(&key) {
-            Some((at, left_out)) if is_recent(*at) => {
-                *left_out += 1;
-                return None;
-            }
-            Some((at, left_out)) => {
-                *at = now;
-                return Some(std::mem::take(left_out));
-            }
-            None => {}
+    /// Logs the counts of omitted lines when their intervals end. Never returns.
+    pub async fn write_counts(&self) {
+        loop {
+            clock::pause(Duration::from_secs(1)).await;
+            self.end_windows(Instant::now());
         }
-        if logged.len() >= self.subjects_max {
-            logged.retain(|_, (at, _)| is_recent(*at));
+    }
+
+    /// Logs all counts now, because the broker stops.
+    pub fn flush(&self) {
+        self.end_windows(Instant::now() + INTERVAL);
+    }
+
+    fn admit_at(&self, kind: Kind, subject: &str, limit: Limit, now: Instant) -> bool {
+        let begin =
+            || Window { end: now + INTERVAL, limit, by_subject: BTreeMap::new(), overflow: 0 };
+
+        let mut windows = self.0.lock();
+        let window = windows.entry(kind).or_insert_with(begin);
+        if window.end <= now {
+            std::mem::replace(window, begin()).report(kind);
         }
-        if logged.len() >= self.subjects_max {
-            return None; // too many subjects in one interval to be useful
+        window.admit(subject)
+    }
+
+    fn end_windows(&self, now: Instant) {
+        let ended = Vec::from_iter(self.0.lock().extract_if(|_, window| window.end <= now));
+        for (kind, window) in ended {
+            window.report(kind);
         }
-        logged.insert(key, (now, 0));
-        Some(0)
+    }
+}
+
+impl Window {
+    fn admit(&mut self, subject: &str) -> bool {
+        if let Some(count) = self.by_subject.get_mut(subject) {
+            *count += 1;
+            return *count <= self.limit.lines;
+        }
+        if self.by_subject.len() >= self.limit.subjects {
+            self.overflow += 1;
+            return false;
+        }
+
+        self.by_subject.insert(subject.to_owned(), 1);
+        true
+    }
+
+    /// Returns the subjects that have omitted lines, with their counts.
+    fn left_out(&self) -> Vec<(&str, u64)> {
+        self.by_subject
+            .iter()
+            .map(|(subject, count)| (subject.as_str(), count.saturating_sub(self.limit.lines)))
+            .chain([("all others", self.overflow)])
+            .filter(|(_, count)| *count > 0)
+            .collect()
+    }
+
+    fn report(&self, (event, cause): Kind) {
+        for (subject, left_out) in self.left_out() {
+            let subject = (!subject.is_empty()).then_some(subject);
+            tracing::warn!(event, cause, subject, left_out, "left out similar lines");
+        }
     }
 }
 
@@ -67,33 +121,43 @@ impl LogLimiter {
 mod tests {
     use super::*;
 
+    const KIND: Kind = ("a", None);
+
     #[test]
     fn frequent_events_are_logged_once_a_minute_for_each_subject() {
         let limiter = LogLimiter::default();
         let begun = Instant::now();
-        let at = |s: u64| begun + Duration::from_secs(s);
-        assert_eq!(limiter.at("a", "x", at(0)), Some(0));
-        for s in 1..60 {
-            assert_eq!(limiter.at("a", "x", at(s)), None);
-        }
-        assert_eq!(
-            (limiter.at("a", "y", at(59)), limiter.at("b", "x", at(59))),
-            (Some(0), Some(0)),
-            "each subject has its own interval"
-        );
-        assert_eq!(limiter.at("a", "x", at(60)), Some(59));
-        assert_eq!(limiter.at("a", "x", at(120)), Some(0));
+        let admit = |kind: Kind, subject: &str, seconds: u64| {
+            limiter.admit_at(kind, subject, ONCE, begun + Duration::from_secs(seconds))
+        };
+
+        assert!(admit(KIND, "x", 0));
+        assert!((1..60).all(|seconds| !admit(KIND, "x", seconds)));
+        assert!(admit(KIND, "y", 59) && admit(("b", None), "x", 59));
+        assert_eq!(limiter.0.lock()[&KIND].left_out(), [("x", 59)]);
+
+        assert!(admit(KIND, "x", 60));
+        assert!(limiter.0.lock()[&KIND].left_out().is_empty());
     }
 
     #[test]
-    fn the_number_of_remembered_subjects_is_limited() {
-        let limiter = LogLimiter::default();
-        let begun = Instant::now();
-        let logged = (0..2 * SUBJECTS_MAX)
-            .filter(|n| limiter.at("a", &n.to_string(), begun).is_some())
-            .count();
-        assert_eq!((logged, limiter.logged.lock().len()), (SUBJECTS_MAX, SUBJECTS_MAX));
-        assert_eq!(limiter.at("a", "new", begun + INTERVAL), Some(0));
-        assert_eq!(limiter.logged.lock().len(), 1);
+    fn a_flood_is_limited_and_counted_and_hides_no_other_cause() {
+        for limit in [ONCE, BURST] {
+            let limiter = LogLimiter::default();
+            let now = Instant::now();
+            let admit = |n: &u32| limiter.admit_at(KIND, &(n % 1_000).to_string(), limit, now);
+
+            let logged = (0..10_000).filter(admit).count() as u64;
+            let left_out: u64 = limiter.0.lock()[&KIND].left_out().iter().map(|(_, n)| n).sum();
+            assert_eq!(logged, limit.subjects as u64 * limit.lines);
+            assert_eq!(logged + left_out, 10_000);
+            assert_eq!(limiter.0.lock()[&KIND].by_subject.len(), limit.subjects);
+            assert!(limiter.admit_at(("a", Some("rare")), "1", limit, now));
+
+            limiter.end_windows(now + INTERVAL / 2);
+            assert_eq!(limiter.0.lock().len(), 2);
+            limiter.end_windows(now + INTERVAL);
+            assert!(limiter.0.lock().is_empty());
+        }
     }
 }

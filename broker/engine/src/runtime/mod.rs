@@ -6,6 +6,7 @@ pub mod catch_up;
 pub mod clock;
 pub(crate) mod compaction;
 pub mod disconnect;
+pub mod disconnect_log;
 pub mod driver;
 pub mod exit;
 pub mod log_limiter;

@@ -249,16 +249,13 @@ impl Scheduler {
                     }
                     Err(why) if !self.cursor.is_acked(start) => {
                         self.engine.metrics.undecodable.with_label_values(&["skipped"]).inc();
-                        if let Some(left_out) =
-                            self.engine.metrics.log_limiter.admit("scheduled", &self.target.topic)
-                        {
+                        if self.engine.metrics.log_limiter.admit("scheduled", &self.target.topic) {
                             tracing::warn!(
                                 scheduled_for = self.target.topic,
                                 partition = self.target.partition,
                                 first = start,
                                 last = end - 1,
                                 why,
-                                left_out,
                                 "skipping scheduled records that cannot be decoded"
                             );
                         }

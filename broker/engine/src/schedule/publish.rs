@@ -198,13 +198,12 @@ impl Scheduler {
     /// partition tries to publish it again.
     fn keep_refused(&mut self, offset: u64, failure: &Error) {
         let topic = &self.target.topic;
-        if let Some(left_out) = self.engine.metrics.log_limiter.admit("refused", topic) {
+        if self.engine.metrics.log_limiter.admit("refused", topic) {
             tracing::warn!(
                 topic,
                 partition = self.target.partition,
                 offset,
                 why = failure.message,
-                left_out,
                 "the topic refuses a scheduled message; it stays unpublished"
             );
         }

@@ -864,9 +864,9 @@ impl Dispatcher {
             } else {
                 let range = OffsetRange { start: offset, end: ahead.batch.end_offset() };
                 let Scope { engine, name, topic, .. } = &self.scope;
-                if let Some(left_out) = engine.metrics.log_limiter.admit("reported", name) {
+                if engine.metrics.log_limiter.admit("reported", name) {
                     let text = "a consumer cannot decode a batch that this broker can decode";
-                    tracing::warn!(subscription = name, topic, offset, left_out, "{text}");
+                    tracing::warn!(subscription = name, topic, offset, "{text}");
                 }
                 let failed = Return::Failed { delay_ms: None };
                 self.delivery.give_back(vec![(range, failed)], self.scope.now_ms());

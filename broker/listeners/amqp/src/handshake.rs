@@ -70,6 +70,9 @@ pub(crate) async fn open(
     let Some(Method::ConnectionStartOk(started)) = next_method(input).await? else {
         return Err(unexpected("connection.start-ok"));
     };
+    if let Some(Value::Text(name)) = started.client_properties.get("connection_name") {
+        connection.set_client_name(&String::from_utf8_lossy(name));
+    }
     let capabilities = capabilities(started.client_properties);
     let (login, user) = log_in(broker, connection, &mechanisms, started).await?;
 

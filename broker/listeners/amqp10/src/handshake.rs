@@ -123,6 +123,7 @@ pub(crate) async fn open(
     let admitted = async {
         let open = read::Open::from(&expect(input, codes::OPEN).await?.fields);
         let container = mandatory(open.container_id, "container-id")?.to_owned();
+        on.set_client_name(&container);
         let namespace = open.hostname.and_then(namespace_of);
         let mut common =
             QueueClient::open(&server.gateway, &server.transaction_ids, on, login, namespace)?;

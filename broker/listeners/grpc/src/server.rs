@@ -121,6 +121,9 @@ impl Listener for GrpcServer {
             let mut serving = pin!(serving);
             match stop.run_until_cancelled(serving.as_mut()).await {
                 Some(Ok(())) => {}
+                Some(Err(error)) if error.is_timeout() => {
+                    connection.disconnect.fault("the client did not answer a ping");
+                }
                 Some(Err(error)) => connection.disconnect.protocol_error(&error),
                 None => {
                     serving.as_mut().graceful_shutdown();

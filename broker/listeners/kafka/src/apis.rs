@@ -167,6 +167,10 @@ fn begin<R: Request>(
         return Err(Malformed("the broker has no memory for the decoded request"));
     }
     cx.version = header.version;
+    // Clients begin with other requests, so messages need not pay for this.
+    if R::KEY != ProduceRequest::KEY && R::KEY != FetchRequest::KEY {
+        cx.connection.set_client_name(&header.client_id);
+    }
     cx.client_id = header.client_id;
     Ok((header.correlation_id, request))
 }

@@ -165,10 +165,21 @@ impl Requests<'_> {
             return Ok((length, None));
         }
         if !(HEAD_BYTES..=PRODUCE_BYTES_MAX).contains(&length) {
-            return Err(End::Refused("invalid length of a frame; check the client's port and TLS"));
+            return Err(self.refuse_length(length, PRODUCE_BYTES_MAX));
         }
         self.input.read_exact(&mut head).await?;
         Ok((length, Some(head)))
+    }
+
+    #[cold]
+    fn refuse_length(&self, length: usize, bytes_max: usize) -> End {
+        let kind = "invalid length of a frame";
+        let text = format!(
+            "{kind}: {length} bytes, where {HEAD_BYTES} to {bytes_max} are allowed; check the \
+             client's port and its maximum request size"
+        );
+        self.cx.connection.disconnect.fault_of_kind(kind, text);
+        End::Refused(kind)
     }
 
     async fn require_session(&mut self) -> Result<(), End> {
@@ -197,7 +208,7 @@ impl Requests<'_> {
             _ => (true, FRAME_BYTES_MAX),
         };
         if length > bytes_max {
-            return Err(End::Refused("a frame is too large"));
+            return Err(self.refuse_length(length, bytes_max));
         }
         if needs_session {
             self.require_session().await?;

@@ -23,6 +23,8 @@ use weir_tls::dial::Stream;
 
 /// The first bytes of HTTP/2.
 const HTTP2_PREFACE: &[u8] = b"PRI ";
+/// First byte of every TLS connection, and of no other protocol of a broker.
+pub(crate) const TLS_HANDSHAKE: u8 = 0x16;
 
 /// How long the connections of a protocol stay open.
 #[derive(Clone, Copy, Debug)]
@@ -62,6 +64,7 @@ pub struct Guarded {
     stream: Box<dyn Stream>,
     stage: Stage,
     counts_writes: bool,
+    has_received: bool,
     is_http2: bool,
     /// Time of the last received bytes, also if writes extend the deadline.
     received_at: Instant,
@@ -97,6 +100,7 @@ impl Guarded {
             stream,
             stage,
             counts_writes,
+            has_received: false,
             is_http2: false,
             received_at: start,
             idle_max,
@@ -176,6 +180,20 @@ impl Guarded {
         self.unless_late(polled, cx)
     }
 
+    /// Recognizes HTTP/2, and TLS, which each protocol would report as another syntax error.
+    #[cold]
+    fn on_first_read(&mut self, received: &[u8]) {
+        self.has_received = true;
+        self.is_http2 = received.starts_with(HTTP2_PREFACE);
+
+        if received.starts_with(&[TLS_HANDSHAKE]) {
+            self.connection.disconnect.fault(
+                "the client sent TLS to a plaintext port; check its TLS setting, unless it is a \
+                 probe such as `weir doctor`",
+            );
+        }
+    }
+
     /// Records received bytes.
     fn on_read(&mut self, received: &[u8]) {
         let bytes = received.len();
@@ -185,8 +203,8 @@ impl Guarded {
 
         let now = Instant::now();
         self.received_at = now;
-        if matches!(self.stage, Stage::Beginning { .. }) {
-            self.is_http2 |= received.starts_with(HTTP2_PREFACE);
+        if !self.has_received {
+            self.on_first_read(received);
         }
 
         match &mut self.stage {

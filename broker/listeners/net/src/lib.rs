@@ -3,7 +3,6 @@
 
 #![warn(missing_docs)]
 
-mod disconnect_log;
 mod guarded;
 mod guest;
 mod handshakes;

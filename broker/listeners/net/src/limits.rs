@@ -3,7 +3,6 @@
 //! for the longest time. So idle and unfinished connections keep out neither clients nor probes. If
 //! all others have calls, the new connection is closed.
 
-use crate::disconnect_log::DisconnectLog;
 use crate::handshakes::OpenHandshakes;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
@@ -145,7 +144,6 @@ pub struct Limits {
     pub(crate) deadlines: Deadlines,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) handshakes: OpenHandshakes,
-    pub(crate) disconnects: DisconnectLog,
     places: Mutex<Places>,
     turns: Semaphore,
 }
@@ -158,7 +156,6 @@ impl Limits {
             deadlines,
             metrics,
             handshakes: OpenHandshakes::default(),
-            disconnects: DisconnectLog::default(),
             places: Mutex::default(),
             turns: Semaphore::new(TURNS),
         })

@@ -1,7 +1,7 @@
 //! The life of a connection: it is admitted within the limits, completes its handshake, and is
 //! served until it ends, another one needs its place, or the port no longer admits it.
 
-use crate::guarded::{Guarded, Lifetime};
+use crate::guarded::{Guarded, Lifetime, TLS_HANDSHAKE};
 use crate::handshakes::Handshake;
 use crate::limits::{ConnectionPermit, Limits, NotAdmitted};
 use crate::socket::{self, Incoming, Socket};
@@ -22,12 +22,11 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use weir_engine::auth::audit::{Event, Kind, Outcome};
 use weir_engine::memory::budget::Connection;
+use weir_engine::runtime::disconnect_log::log_disconnect;
 use weir_security::{Channel, Origin};
 use weir_tls::ReadAhead;
 use weir_tls::dial::Stream;
 
-/// First byte of every TLS connection, and of no other protocol of a broker.
-const TLS_HANDSHAKE: u8 = 0x16;
 /// Limit of encrypted bytes that wait for the socket. A piece of an answer fits with its frame
 /// header, so that it needs one system call.
 const SEND_BUFFER_BYTES: usize = 128 << 10;
@@ -95,9 +94,10 @@ pub fn serve(socket: Socket, port: Port, listener: Arc<dyn Listener>) -> BoxFutu
                 }
                 Err(NotAdmitted::Draining) => {}
                 Err(NotAdmitted::Limit(limit)) => {
-                    let connection = port.unestablished(address, &*listener);
+                    let mut connection = port.unestablished(address, &*listener);
+                    connection.source_port = incoming.source_port();
                     connection.disconnect.fault(limit);
-                    port.limits.disconnects.closed(&connection);
+                    log_disconnect(&connection, &metrics.log_limiter);
                 }
             }
         }
@@ -134,7 +134,7 @@ impl Port {
         if is_displaced {
             connection.disconnect.fault("it was idle when the connection limit was reached");
         }
-        self.limits.disconnects.closed(&connection);
+        log_disconnect(&connection, &self.limits.metrics.log_limiter);
     }
 
     /// Describes a connection that ended before its handshake, for the log.
@@ -171,6 +171,7 @@ impl Port {
         }
         let transport = self.transport.borrow_and_update().clone();
         let peer = permit.address;
+        let source_port = incoming.source_port();
         let mut open = self.limits.handshakes.begin(self.limits.deadlines.beginning);
         let (stream, proof) = match incoming {
             Incoming::Unix(stream, user) => (Box::new(stream) as _, Proof::Unix(user)),
@@ -194,6 +195,7 @@ impl Port {
         let origin = Origin { protocol, listener: self.name.clone(), peer, channel };
         let mut connection = Connection::of(origin);
         connection.calls = permit.calls.clone();
+        connection.source_port = source_port;
         let connection = Arc::new(connection);
         *established = Some(connection.clone());
         let stop = CancellationToken::new();

@@ -29,6 +29,13 @@ pub(crate) enum Incoming {
     Unix(UnixStream, Option<u32>),
 }
 
+impl Incoming {
+    pub(crate) fn source_port(&self) -> Option<u16> {
+        let Self::Tcp(stream) = self else { return None };
+        stream.peer_addr().ok().map(|address| address.port())
+    }
+}
+
 impl Socket {
     /// Listens at a TCP address. Also returns the bound address, which never has port 0.
     pub fn tcp(address: SocketAddr) -> Result<(Self, SocketAddr)> {
@@ -84,9 +91,9 @@ where
             Err(error) if error.kind() == ErrorKind::ConnectionAborted => {}
             Err(error) => {
                 metrics.rejected.with_label_values(&["ACCEPT"]).inc();
-                if let Some(left_out) = metrics.log_limiter.admit("accept", "") {
+                if metrics.log_limiter.admit("accept", "") {
                     let text = "cannot accept connections; pausing";
-                    tracing::warn!(%error, left_out, pause = ?PAUSE, "{text}");
+                    tracing::warn!(%error, pause = ?PAUSE, "{text}");
                 }
                 tokio::time::sleep(PAUSE).await;
             }

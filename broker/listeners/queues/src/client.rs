@@ -155,9 +155,8 @@ impl QueueClient {
     /// Logs that a request is accepted without its full effect, unless `subject` was logged lately.
     pub fn warn(&self, subject: &'static str, what: impl std::fmt::Display) {
         let Session { origin, principal, .. } = &self.session;
-        if let Some(left_out) = self.broker().metrics().log_limiter.admit(origin.protocol, subject)
-        {
-            tracing::warn!(%principal, left_out, "{}", what.to_string().escape_debug());
+        if self.broker().metrics().log_limiter.admit(origin.protocol, subject) {
+            tracing::warn!(%principal, "{}", what.to_string().escape_debug());
         }
     }
 

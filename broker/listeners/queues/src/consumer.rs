@@ -141,9 +141,9 @@ fn log_failed_deletion(gateway: &Gateway, queue: &FoundQueue, error: &Error) {
 
     // One outage can affect thousands of queues, so the lines are limited by their cause.
     let limiter = &gateway.broker().metrics().log_limiter;
-    if let Some(left_out) = limiter.admit("auto-delete", error.kind.reason()) {
+    if limiter.admit("auto-delete", error.kind.reason()) {
         let queue = &queue.subscription.name;
-        tracing::warn!(queue, %error, left_out, "cannot delete an auto-delete queue");
+        tracing::warn!(queue, %error, "cannot delete an auto-delete queue");
     }
 }
 

@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use weir_engine::Broker;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::Connection;
+use weir_engine::runtime::disconnect_log::log_disconnect;
 
 /// Time within which a connection must be open.
 pub const OPEN_WITHIN: Duration = Duration::from_secs(10);
@@ -131,6 +132,11 @@ pub async fn serve<C: Conversation>(
         broker.metrics().rejected.with_label_values(&[why.reason()]).inc();
         connection.disconnect.fault_of_kind(why.reason(), why.log_line());
     }
+
+    // The line must not wait for a client that keeps its socket open.
+    if connection.disconnect.is_fault() {
+        log_disconnect(connection, &broker.metrics().log_limiter);
+    }
     let _ = timeout(LINGER, conversation.finish(end)).await;
 }
 
@@ -183,8 +189,8 @@ async fn run<C: Conversation>(
 /// Counts a refusal that leaves the connection open, and logs it unless there are many.
 pub fn record_refusal(broker: &Broker, on: &Connection, reason: &'static str, what: impl Display) {
     broker.metrics().rejected.with_label_values(&[reason]).inc();
-    if let Some(left_out) = broker.metrics().log_limiter.admit(on.origin.protocol, reason) {
+    if broker.metrics().log_limiter.admit_burst("refusal", Some(reason), &on.log_subject()) {
         let _span = on.span().entered();
-        tracing::warn!(left_out, "{}", what.to_string().escape_debug());
+        tracing::warn!("{}", what.to_string().escape_debug());
     }
 }

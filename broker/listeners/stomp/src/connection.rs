@@ -136,6 +136,10 @@ async fn open(frames: &mut Frames<'_>) -> Result<Session, End> {
             Some(Piece::Body(..) | Piece::Heartbeat) => {}
         }
     }
+
+    let client_id = head.get("client-id").unwrap_or_default();
+    connection.set_client_name(client_id);
+
     let accepted = head.get("accept-version").unwrap_or("1.0");
     let is_accepted =
         |(_, name): &(Version, &str)| accepted.split(',').any(|one| one.trim() == *name);
@@ -165,10 +169,8 @@ async fn open(frames: &mut Frames<'_>) -> Result<Session, End> {
         .authenticator
         .authenticate(connection, presented.as_bytes(), credential)
         .await?;
-    let names = Names {
-        user: publisher_name(&login, credential, user),
-        client_id: head.get("client-id").unwrap_or_default().to_owned(),
-    };
+    let names =
+        Names { user: publisher_name(&login, credential, user), client_id: client_id.to_owned() };
     let namespace = head.get("host").and_then(namespace_of);
     let mut client = QueueClient::open(gateway, transaction_ids, connection, login, namespace)?;
     client.publisher.has_jms_priorities = true;

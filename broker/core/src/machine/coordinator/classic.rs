@@ -11,6 +11,7 @@
 //! The start of a generation and its assignment are replicated. Deadlines, waiting requests and ids
 //! that wait for their join are not: the next coordinator gives every member a full session.
 
+use super::eviction::{Eviction, EvictionCause};
 use super::records::{GROUP_BYTES, GroupPhase, GroupType, MEMBER_BYTES, MemberRecord, Membership};
 use super::requests::*;
 use crate::ids::Ticket;
@@ -28,12 +29,15 @@ const FIRST_JOIN_MS_MAX: u64 = 5 * 60_000;
 
 /// Inputs and outputs of one step of a group.
 pub(super) struct Step<'a> {
+    /// Full name of the group.
+    pub(super) name: &'a str,
     /// Monotonic time, ms.
     pub(super) now_ms: u64,
     pub(super) limits: GroupLimits,
     /// Bytes by which the group may grow.
     pub(super) growth_max: usize,
     pub(super) answers: &'a mut Vec<(Ticket, GroupOutcome)>,
+    pub(super) evictions: &'a mut Vec<Eviction>,
     /// Whether the membership must be replicated before the answers are sent.
     pub(super) is_changed: bool,
 }
@@ -41,6 +45,17 @@ pub(super) struct Step<'a> {
 impl Step<'_> {
     fn answer(&mut self, ticket: Option<Ticket>, outcome: GroupOutcome) {
         self.answers.extend(ticket.map(|ticket| (ticket, outcome)));
+    }
+
+    fn report_eviction(&mut self, seat: &Seat) {
+        let cause = if self.now_ms < seat.deadline_ms() {
+            EvictionCause::RebalanceTimeout { ms: seat.member.rebalance_ms }
+        } else if seat.is_new {
+            EvictionCause::FirstJoinTimeout
+        } else {
+            EvictionCause::SessionTimeout { ms: seat.member.session_ms }
+        };
+        self.evictions.push(Eviction::new(self.name, &seat.member, cause));
     }
 }
 
@@ -361,7 +376,13 @@ impl Classic {
         }
         if is_overdue {
             // A static member remains until its session ends.
-            self.seats.retain(|_, s| s.waiting.is_some() || s.member.instance_id.is_some());
+            self.seats.retain(|_, seat| {
+                let remains = seat.waiting.is_some() || seat.member.instance_id.is_some();
+                if !remains {
+                    step.report_eviction(seat);
+                }
+                remains
+            });
         } else if self.gathers_until_ms > 0 || self.waiting().count() < self.seats.len() {
             return;
         }
@@ -456,6 +477,7 @@ impl Classic {
         let is_overdue = |s: &&Seat| now_ms >= s.deadline_ms() || is_stuck && s.waiting.is_none();
         let overdue = self.seats.values().filter(is_overdue).map(|seat| seat.member.id.clone());
         for id in overdue.collect::<Vec<_>>() {
+            step.report_eviction(&self.seats[&id]);
             self.remove(&id, step);
         }
         self.complete_joins(step);

@@ -9,6 +9,7 @@ use super::CoordinatorState;
 use super::classic::{Classic, Step};
 use super::consumer_protocol::{CONSUMER, subscribed_topics};
 use super::deadlines::Deadlines;
+use super::eviction::Eviction;
 use super::records::{self, *};
 use super::requests::*;
 use super::shares::Shares;
@@ -42,6 +43,8 @@ pub(crate) struct Output {
     pub(crate) records: Vec<Record>,
     /// Answers to send once all records so far are committed.
     pub(crate) answers: Vec<(Ticket, GroupOutcome)>,
+    /// Members whose time was up.
+    pub(crate) evictions: Vec<Eviction>,
 }
 
 /// A group in a list.
@@ -259,7 +262,15 @@ impl Coordinator {
         });
         let now_ms = now.mono_ms;
         let answers = &mut out.answers;
-        let mut step = Step { now_ms, limits: self.limits, growth_max, answers, is_changed: false };
+        let mut step = Step {
+            name,
+            now_ms,
+            limits: self.limits,
+            growth_max,
+            answers,
+            evictions: &mut out.evictions,
+            is_changed: false,
+        };
         let result = change(&mut group, &mut step);
         if step.is_changed {
             let membership = Membership { changed_ms: now.log_ms, ..group.membership() };

@@ -11,6 +11,7 @@
 //! | `leader/consumers.rs`, `leader/sessions.rs` | heartbeats of the consumer protocol |
 //! | `shares.rs` | how namespaces divide the size of the shard |
 //! | `deadlines.rs` | which groups are due at a tick |
+//! | `eviction.rs` | why a member was removed, for the log |
 //! | `classic.rs` | one group of Kafka's classic protocol: joins, rebalances and sessions |
 //! | `consumer.rs` | one group of Kafka's consumer protocol: epochs, targets and revocations |
 //! | `assignors.rs` | how the partitions of such a group are divided |
@@ -24,6 +25,7 @@ mod classic;
 mod consumer;
 pub mod consumer_protocol;
 mod deadlines;
+pub mod eviction;
 pub mod leader;
 mod loss;
 mod pending;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::thread::JoinHandle;
 use tokio::sync::oneshot;
-use weir_core::effects::{Effects, Fetch, Round};
+use weir_core::effects::{Effects, Fetch, ReplicaEvent, Round};
 use weir_core::ids::Ticket;
 use weir_core::node::Node;
 use weir_core::repair::reads::RepairRead;
@@ -163,12 +163,14 @@ impl CoreLoop {
             self.metrics.count_transaction(event, self.node.metadata());
         }
         for (group, event) in &effects.events {
-            self.event_log.record(
-                EventText::of(&self.node),
-                *group,
-                event,
-                self.view.now().mono_ms,
-            );
+            let text = EventText::of(&self.node);
+            if let ReplicaEvent::MemberEvicted(eviction) = event {
+                if self.metrics.log_limiter.admit_burst("removed member", None, &eviction.group) {
+                    tracing::warn!("{}", text.sentence(event));
+                }
+            } else {
+                self.event_log.record(text, *group, event, self.view.now().mono_ms);
+            }
         }
         for alarm in effects.alarms.drain(..) {
             self.metrics.alarm(&alarm);

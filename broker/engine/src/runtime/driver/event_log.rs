@@ -6,6 +6,7 @@ use crate::runtime::log_limiter::LogLimiter;
 use std::collections::BTreeSet;
 use weir_core::effects::{ElectionCause, ReplicaEvent, StepDownCause};
 use weir_core::ids::{BrokerId, RaftGroupId};
+use weir_core::machine::metadata::names::is_internal;
 use weir_core::machine::metadata::outages::Outages;
 
 /// Time for which events are collected, ms.
@@ -21,7 +22,28 @@ struct Summary {
     sentence: String,
     is_warning: bool,
     count: usize,
-    names: Vec<String>,
+    names: Vec<PartitionName>,
+}
+
+/// A partition in a line. The metadata sorts first, and internal topics last.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct PartitionName {
+    is_internal: bool,
+    topic: String,
+    group: RaftGroupId,
+    text: String,
+}
+
+impl Summary {
+    fn add(&mut self, topic: &str, group: RaftGroupId, text: String) {
+        let name =
+            PartitionName { is_internal: is_internal(topic), topic: topic.to_owned(), group, text };
+        let index = self.names.partition_point(|other| *other <= name);
+
+        self.count += 1;
+        self.names.insert(index, name);
+        self.names.truncate(NAMES_MAX);
+    }
 }
 
 /// The events that are not logged yet, and the outages that are.
@@ -57,11 +79,8 @@ impl EventLog {
             self.pending.len() - 1
         });
 
-        let summary = &mut self.pending[index];
-        summary.count += 1;
-        if summary.names.len() < NAMES_MAX {
-            summary.names.push(text.group_with_detail(group, event));
-        }
+        let topic = text.metadata.topic_of(group).map_or("", |topic| &topic.name[..]);
+        self.pending[index].add(topic, group, text.group_with_detail(group, event));
     }
 
     pub(super) fn flush_if_due(&mut self, now_ms: u64) {
@@ -72,6 +91,7 @@ impl EventLog {
 
     pub(super) fn flush(&mut self) {
         for Summary { sentence, is_warning, count, names } in self.pending.drain(..) {
+            let names = Vec::from_iter(names.into_iter().map(|name| name.text));
             let partitions = names.join(", ") + if count > names.len() { ", ..." } else { "" };
             if is_warning {
                 tracing::warn!(count, partitions, "{sentence}");
@@ -106,8 +126,19 @@ impl EventLog {
 /// Logs the end of a peer's connection. It is no warning, because a planned stop ends it, too.
 pub(super) fn log_lost_contact(text: EventText<'_>, peer: BrokerId, limiter: &LogLimiter) {
     let peer = text.broker(peer);
-    if let Some(left_out) = limiter.admit("lost contact", &peer) {
-        tracing::info!(left_out, "{} lost its connection from {peer}", text.broker(text.here));
+    if limiter.admit_burst("lost contact", None, &peer) {
+        tracing::info!("{} lost its connection from {peer}", text.broker(text.here));
+    }
+}
+
+/// Logs that the core did not run, which explains the lost connections and elections around it.
+pub(super) fn log_stall(text: EventText<'_>, stalled_ms: u64, limiter: &LogLimiter) {
+    if limiter.admit_burst("stall", None, "") {
+        tracing::warn!(
+            "{} stalled for {stalled_ms} ms: its process was frozen, or waited for CPU, memory \
+             or its disk",
+            text.broker(text.here)
+        );
     }
 }
 
@@ -147,7 +178,7 @@ mod tests {
         log.flush_if_due(COLLECT_MS - 1);
         let [summary] = &log.pending[..] else { panic!("{} lines", log.pending.len()) };
         assert_eq!((summary.count, summary.names.len()), (5_000, NAMES_MAX));
-        assert_eq!(summary.names[0], "metadata (term 3)");
+        assert_eq!(summary.names[0].text, "metadata (term 3)");
 
         log.flush_if_due(COLLECT_MS);
         assert!(log.pending.is_empty());
@@ -166,5 +197,18 @@ mod tests {
         assert_eq!(log.pending.len(), LINES_MAX + 2);
         assert_eq!(log.pending.iter().map(|summary| summary.count).sum::<usize>(), 1_001);
         assert!(log.pending.last().unwrap().is_warning);
+    }
+
+    #[test]
+    fn the_partitions_of_users_are_named_first_and_in_order() {
+        let mut summary =
+            Summary { sentence: String::new(), is_warning: false, count: 0, names: Vec::new() };
+        let topics = ["weir-system/coordinators"; NAMES_MAX].into_iter().chain(["z/t", "a/t"]);
+        for (group, topic) in (1..).zip(topics) {
+            summary.add(topic, RaftGroupId(group), String::new());
+        }
+
+        let groups = Vec::from_iter(summary.names.iter().map(|name| name.group.0));
+        assert_eq!(groups, [10, 9, 1, 2, 3, 4, 5, 6]);
     }
 }

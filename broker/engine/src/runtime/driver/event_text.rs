@@ -3,9 +3,13 @@
 
 use weir_core::effects::{ElectionCause, ReplicaEvent, StepDownCause, TransferCause};
 use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
+use weir_core::machine::coordinator::eviction::{Eviction, EvictionCause};
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::outages::Outage;
 use weir_core::node::Node;
+
+/// Limit of an id that a client has chosen, in characters. Generated member ids fit.
+const ID_CHARS_MAX: usize = 200;
 
 /// Describes events as the broker `here` sees them.
 #[derive(Clone, Copy)]
@@ -73,6 +77,7 @@ impl<'a> EventText<'a> {
             ReplicaEvent::CheckpointInstalled { .. } => {
                 "is catching up from the leader's checkpoint".to_owned()
             }
+            ReplicaEvent::MemberEvicted(evicted) => eviction(evicted),
         };
         format!("{} {action}", self.broker(self.here))
     }
@@ -130,4 +135,20 @@ impl<'a> EventText<'a> {
         };
         format!("handed leadership to {}: {why}", self.other_broker(to))
     }
+}
+
+fn eviction(Eviction { group, member_id, client_id, cause }: &Eviction) -> String {
+    let why = match cause {
+        EvictionCause::SessionTimeout { ms } => {
+            format!("it sent no heartbeat within its session timeout of {ms} ms")
+        }
+        EvictionCause::RebalanceTimeout { ms } => {
+            format!("it did not complete a rebalance within {ms} ms (max.poll.interval.ms)")
+        }
+        EvictionCause::FirstJoinTimeout => "its first rebalance did not end in time".to_owned(),
+    };
+
+    let member = String::from_iter(member_id.chars().take(ID_CHARS_MAX));
+    let client = String::from_iter(client_id.chars().take(ID_CHARS_MAX));
+    format!("removed member {member:?} of client {client:?} from Kafka group {group:?}: {why}")
 }

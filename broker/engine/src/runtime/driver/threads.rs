@@ -2,7 +2,8 @@
 
 use super::core_loop::{CoreLoop, Disk, PeerSender, Read, SHARD};
 use super::disk::{run_disk, run_reader};
-use super::event_log::EventLog;
+use super::event_log::{EventLog, log_stall};
+use super::event_text::EventText;
 use super::mailbox::{Driver, Inbox};
 use crate::metrics::Metrics;
 use crate::runtime::exit::{EndOnPanic, fail_stop};
@@ -15,6 +16,9 @@ use std::time::Duration;
 use weir_core::effects::Round;
 use weir_core::node::Node;
 use weir_core::storage::Store;
+
+/// Time between two turns of the core's thread that is logged, ms. It has a turn with every tick.
+const STALL_MS: u64 = 1_000;
 
 /// Runs the core on its own thread and on those of its callers, until [`Driver::stop`].
 pub fn start(
@@ -80,6 +84,7 @@ pub(super) fn install(
 /// Main loop of the core's own thread.
 fn run(driver: &Driver, disk_thread: JoinHandle<()>) {
     let _end = EndOnPanic("the core's thread");
+    let mut last_turn_ms: Option<u64> = None;
     let ended = loop {
         let mut place = driver.0.core.lock().unwrap_or_else(|_| fail_stop("the core panicked"));
         let Some(core) = place.as_mut() else { return };
@@ -87,7 +92,14 @@ fn run(driver: &Driver, disk_thread: JoinHandle<()>) {
         if core.stop.is_some() {
             break place.take();
         }
-        let pause_ms = core.node.next_tick_ms().saturating_sub(core.view.now().mono_ms);
+
+        let now_ms = core.view.now().mono_ms;
+        let gap_ms = now_ms.saturating_sub(last_turn_ms.replace(now_ms).unwrap_or(now_ms));
+        if gap_ms >= STALL_MS {
+            log_stall(EventText::of(&core.node), gap_ms, &core.metrics.log_limiter);
+        }
+
+        let pause_ms = core.node.next_tick_ms().saturating_sub(now_ms);
         drop(place);
         if driver.inbox().events.is_empty() {
             // at least 1 ms, so that other threads can take the lock

@@ -250,10 +250,24 @@ impl Consumers {
     /// Ends backoffs and leases whose time is over.
     pub(super) fn expire_leases(&mut self, scope: &Scope, delivery: &mut Delivery) {
         for id in delivery.tick(scope.now_ms()) {
-            let text = "a message was held for longer than the stream allows; \
-                        settle messages sooner, or raise the limit";
-            self.evict(delivery, id, Error::new(ErrorKind::LeaseTooLong, text));
+            self.evict(delivery, id, Self::lease_too_long(scope));
         }
+    }
+
+    #[cold]
+    fn lease_too_long(scope: &Scope) -> Error {
+        let metadata = scope.engine.view.metadata();
+        let queue = metadata.subscription_by_id(scope.subscription).and_then(|s| s.queue.as_ref());
+        let hint = match queue.map_or(0, |queue| queue.consumer_timeout_ms) {
+            0 => String::new(),
+            ms => format!(" (x-consumer-timeout is {ms} ms)"),
+        };
+
+        let text = format!(
+            "a message of {} was held too long{hint}; settle messages sooner, or raise the limit",
+            scope.name
+        );
+        Error::new(ErrorKind::LeaseTooLong, text)
     }
 
     /// Removes a consumer. Messages that its connection has not taken are returned uncounted,

@@ -229,7 +229,7 @@ impl DeadLetters {
         self.has_failed = true;
         self.back_off();
         count("failed");
-        if let Some(left_out) = metrics.log_limiter.admit("dead letter", &scope.name) {
+        if metrics.log_limiter.admit("dead letter", &scope.name) {
             let exchange = scope.dead_letter_exchange();
             tracing::warn!(
                 subscription = scope.name,
@@ -238,7 +238,6 @@ impl DeadLetters {
                 to = exchange.map_or(&scope.spec.dead_letter_topic, |to| &to.exchange),
                 key = exchange.and_then(|to| to.key.as_deref()),
                 why = failure.message,
-                left_out,
                 "cannot move a message to the dead-letter topic; retrying"
             );
         }

@@ -95,7 +95,7 @@ impl Unreadable {
             metrics.undecodable.with_label_values(&[outcome]).inc();
             let count: u64 = acked.iter().map(|range| range.end - range.start).sum();
             scope.engine.activities.update(scope.key(), |activity| activity.undecodable += count);
-            if let Some(left_out) = metrics.log_limiter.admit("passed over", &scope.name) {
+            if metrics.log_limiter.admit("passed over", &scope.name) {
                 tracing::warn!(
                     topic = scope.topic,
                     partition = scope.partition(),
@@ -104,7 +104,6 @@ impl Unreadable {
                     subscription = scope.name,
                     dead_letter_topic,
                     why,
-                    left_out,
                     "skipping a batch whose records cannot be decoded"
                 );
             }
@@ -193,7 +192,7 @@ impl Unreadable {
         self.backoff = (self.backoff * 2).clamp(RETRY_MIN, RETRY_MAX);
         self.retry_at = Some(Instant::now() + self.backoff);
         count("failed");
-        if let Some(left_out) = metrics.log_limiter.admit("unreadable", &scope.name) {
+        if metrics.log_limiter.admit("unreadable", &scope.name) {
             tracing::warn!(
                 subscription = scope.name,
                 topic = scope.topic,
@@ -201,7 +200,6 @@ impl Unreadable {
                 offset = batch.base_offset,
                 to = scope.spec.dead_letter_topic,
                 why = failure.message,
-                left_out,
                 "cannot move an undecodable batch to the dead-letter topic; retrying"
             );
         }

@@ -151,7 +151,9 @@ fn a_lease_lasts_while_its_consumer_is_attached_or_outlasts_it_as_requested() {
             assert_eq!(attempts(&received(&mut inlet).await), [(offset, 1)]);
             sleep(20_000).await;
         }
-        assert_eq!(inlet.recv().await.unwrap().err().unwrap().kind, ErrorKind::LeaseTooLong);
+        let error = inlet.recv().await.unwrap().err().unwrap();
+        assert_eq!(error.kind, ErrorKind::LeaseTooLong);
+        assert!(error.message.contains("s was held too long"), "{error}");
         let (lost, mut inlet) = rig.attach(9, Some(Lease::Lasting { ms: 30_000 })).await;
         let held = received(&mut inlet).await;
         assert_eq!(attempts(&held), [(0, 2), (1, 1)], "only the old lease has failed");

@@ -326,7 +326,8 @@ impl Sink for Outlet {
         }
         if error.kind == ErrorKind::LeaseTooLong {
             let text = format!(
-                "delivery acknowledgement on channel {channel} timed out; see x-consumer-timeout"
+                "delivery acknowledgement on channel {channel} timed out: {}",
+                error.message
             );
             output.fail(Exception { text, ..error.into() });
         } else if !is_deletion(&error) {

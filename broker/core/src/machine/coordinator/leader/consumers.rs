@@ -5,6 +5,7 @@ use super::sessions::{Session, Sessions};
 use super::{ACTIVE_BYTES_MAX, Coordinator, Output, STATE_BYTES_MAX};
 use crate::ids::Now;
 use crate::machine::coordinator::consumer::{Draft, reserved_bytes};
+use crate::machine::coordinator::eviction::{Eviction, EvictionCause};
 use crate::machine::coordinator::records::*;
 use crate::machine::coordinator::requests::*;
 
@@ -213,8 +214,22 @@ impl Coordinator {
             let first_ms = all.by_member.values().map(Session::deadline_ms).min().unwrap_or(0);
             self.consumer_deadlines.change(&name, &mut all.deadline_ms, first_ms);
             if !callers.is_empty() {
+                let eviction = |caller: &Caller| self.eviction(&name, &caller.member_id, now);
+                out.evictions.extend(callers.iter().filter_map(eviction));
                 self.remove_consumers(&name, &callers, now, out);
             }
         }
+    }
+
+    /// Describes the removal of a member whose deadline has passed.
+    fn eviction(&self, name: &str, member_id: &str, now: Now) -> Option<Eviction> {
+        let member = self.with_consumers(name)?.member(member_id)?;
+        let session = self.consumers.get(name)?.by_member.get(member_id)?;
+        let cause = if session.expires_ms <= now.mono_ms {
+            EvictionCause::SessionTimeout { ms: self.limits.consumer_session_ms }
+        } else {
+            EvictionCause::RebalanceTimeout { ms: member.rebalance_ms }
+        };
+        Some(Eviction::new(name, member, cause))
     }
 }

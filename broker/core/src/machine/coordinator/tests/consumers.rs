@@ -132,6 +132,10 @@ fn a_member_is_removed_without_heartbeats_or_if_it_does_not_revoke() {
     assert_eq!(shard.describe().members.len(), 1);
     shard.wait(1);
     assert_eq!(shard.describe().phase(), GroupPhase::Empty);
+
+    let slow = EvictionCause::RebalanceTimeout { ms: REBALANCE_MS as u32 };
+    let silent = EvictionCause::SessionTimeout { ms: CONSUMER_SESSION_MS as u32 };
+    assert_eq!(shard.evictions, [("a".to_owned(), slow), ("b".to_owned(), silent)]);
 }
 
 #[test]

@@ -112,6 +112,14 @@ fn a_member_that_is_silent_or_never_joins_is_removed() {
         }
         assert_eq!(shard.joined(new).membership.members.len(), 1);
         assert_eq!(shard.heartbeat(&ids[0], 1), Some(UnknownMember));
+
+        let ms = removed_after_ms as u32;
+        let cause = if sends_heartbeats {
+            EvictionCause::RebalanceTimeout { ms }
+        } else {
+            EvictionCause::SessionTimeout { ms }
+        };
+        assert_eq!(shard.evictions, [(ids[0].clone(), cause)]);
     }
 }
 

@@ -7,6 +7,7 @@ mod offsets;
 mod owners;
 mod pending;
 
+use super::eviction::EvictionCause;
 use super::leader::{Coordinator, Output};
 use super::records::*;
 use super::requests::*;
@@ -27,6 +28,7 @@ struct Shard {
     now: Now,
     tickets: u64,
     answers: BTreeMap<Ticket, GroupOutcome>,
+    evictions: Vec<(String, EvictionCause)>,
 }
 
 fn entry(kind: EntryKind, data: Vec<u8>) -> Entry {
@@ -60,12 +62,13 @@ impl Shard {
     fn new() -> Self {
         let (follower, now) = (CoordinatorState::default(), Now { mono_ms: 1, log_ms: 1 << 40 });
         let leader = Coordinator::new(follower.clone(), GroupLimits::default(), 0, now);
-        Self { leader, follower, now, tickets: 0, answers: BTreeMap::new() }
+        Self { leader, follower, now, tickets: 0, answers: BTreeMap::new(), evictions: Vec::new() }
     }
 
     fn act(&mut self, act: impl FnOnce(&mut Coordinator, Now, &mut Output)) {
         let mut out = Output::default();
         act(&mut self.leader, self.now, &mut out);
+        self.evictions.extend(out.evictions.into_iter().map(|e| (e.member_id, e.cause)));
         for record in out.records {
             let entry = entry(EntryKind::Coordinator, record.encode_to_vec());
             self.follower.apply(&entry, LEVEL_MAX).unwrap();

@@ -25,7 +25,7 @@ pub mod steps;
 pub mod upgrade;
 pub mod volumes;
 
-pub use shell::shell;
+pub use shell::{kubectl, shell};
 
 use anyhow::{Context as _, bail};
 use k8s_openapi::api::core::v1::{ContainerStatus, Namespace, Pod};

@@ -1,6 +1,6 @@
 //! A shell for the commands that the manual prints.
 
-use crate::{LONG, tool};
+use crate::{LONG, NAMESPACE, tool};
 use anyhow::{Context as _, ensure};
 use std::process::Stdio;
 use tokio::process::Command;
@@ -24,4 +24,9 @@ pub async fn shell(script: &str) -> anyhow::Result<String> {
     let messages = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{script}: {messages}{printed}");
     Ok(printed)
+}
+
+/// Runs kubectl in the namespace of Weir. The shell splits `line` into arguments.
+pub async fn kubectl(line: &str) -> anyhow::Result<String> {
+    shell(&format!("kubectl -n {NAMESPACE} {line}")).await
 }

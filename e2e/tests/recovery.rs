@@ -9,7 +9,7 @@ use weir_crds::{StreamCluster, Topic};
 use weir_e2e::invalid::topic;
 use weir_e2e::load::Load;
 use weir_e2e::plugin::plugin;
-use weir_e2e::{Kubernetes, LONG, NAMESPACE, faults, repository, shell};
+use weir_e2e::{Kubernetes, LONG, NAMESPACE, faults, kubectl, repository, shell};
 use weir_harness::manual::section;
 
 const VALUES: [&str; 4] = [
@@ -24,7 +24,7 @@ async fn installed() -> anyhow::Result<Kubernetes> {
     let k = Kubernetes::connect().await?;
     if k.cluster().await.is_err() {
         k.install(None, &VALUES)?;
-        kubectl(&k, "create serviceaccount ops").await?;
+        kubectl("create serviceaccount ops").await?;
     }
     k.settled(3, LONG).await?;
     Ok(k)
@@ -36,17 +36,13 @@ async fn uninstall(k: &Kubernetes) -> anyhow::Result<()> {
     k.until("the brokers are gone", LONG, are_gone).await.map(drop)
 }
 
-async fn kubectl(k: &Kubernetes, line: &str) -> anyhow::Result<String> {
-    k.kubectl(&Vec::from_iter(["-n", NAMESPACE].into_iter().chain(line.split(' ')))).await
-}
-
 async fn as_administrator(line: &str) -> anyhow::Result<String> {
     plugin(&format!("-n {NAMESPACE} --service-account ops run -- {line}")).await
 }
 
 async fn await_event(k: &Kubernetes, reason: &str, words: &str) -> anyhow::Result<()> {
     let has_event = async || {
-        let events = kubectl(k, &format!("get events --field-selector reason={reason}")).await?;
+        let events = kubectl(&format!("get events --field-selector reason={reason}")).await?;
         ensure!(events.contains(words), "{events}");
         Ok(())
     };
@@ -73,7 +69,7 @@ async fn accepting_the_loss_of_two_volumes_works_as_the_manual_prints_it() -> an
     k.run("fill-kept", &["bench", "produce", "--topic=weir/kept", "--records=1000"]).await?;
 
     run_as_printed("=Hibernated").await?;
-    kubectl(&k, "delete pvc data-default-broker-1 data-default-broker-2").await?;
+    kubectl("delete pvc data-default-broker-1 data-default-broker-2").await?;
     let ends = run_as_printed("=RemoveAcceptDataLoss").await?;
     let end = "weir/kept partition 0 continues from default-broker-0 at offset 1000";
     ensure!(ends.contains(end), "{ends}");
@@ -97,19 +93,19 @@ async fn a_partition_without_a_leader_concerns_only_its_topic() -> anyhow::Resul
     k.topic_ready("scratch").await?;
     k.topic_ready("steady").await?;
 
-    let node = kubectl(&k, "get pod default-broker-2 -ojsonpath={.spec.nodeName}").await?;
-    kubectl(&k, &format!("cordon {node}")).await?;
-    kubectl(&k, "delete pod default-broker-2").await?;
+    let node = kubectl("get pod default-broker-2 -ojsonpath={.spec.nodeName}").await?;
+    kubectl(&format!("cordon {node}")).await?;
+    kubectl("delete pod default-broker-2").await?;
     k.reason_is::<StreamCluster>(NAMESPACE, "default", "Leaderless").await?;
     k.reason_is::<Topic>(NAMESPACE, "scratch", "Leaderless").await?;
 
     k.apply(&topic("later", "partitions: 3, replicas: 3")).await?;
     k.topic_ready("later").await?;
     k.topic_ready("steady").await?;
-    kubectl(&k, "delete topic scratch --timeout=2m").await?;
+    kubectl("delete topic scratch --timeout=2m").await?;
     k.ready::<StreamCluster>("default").await?;
 
-    kubectl(&k, &format!("uncordon {node}")).await.map(drop)
+    kubectl(&format!("uncordon {node}")).await.map(drop)
 }
 
 #[tokio::test]
@@ -121,7 +117,7 @@ async fn deletions_of_resources_and_of_their_topics_are_reported() -> anyhow::Re
         k.topic_ready(name).await?;
     }
 
-    kubectl(&k, "delete topic pay").await?;
+    kubectl("delete topic pay").await?;
     as_administrator("topic delete weir/behind --yes").await?;
     await_event(&k, "Recreated", "weir/behind").await?;
     await_event(&k, "Retained", "weir/pay").await?;
@@ -164,20 +160,20 @@ async fn a_user_that_is_restored_with_new_uids_keeps_its_password() -> anyhow::R
     k.apply("{apiVersion: weir.dev/v1alpha1, kind: StreamUser, metadata: {name: su}, spec: {}}")
         .await?;
     k.ready::<StreamUser>("su").await?;
-    let password = async || kubectl(&k, "get secret su-weir -ojsonpath={.data.password}").await;
+    let password = async || kubectl("get secret su-weir -ojsonpath={.data.password}").await;
     let before = password().await?;
 
     let mut backup = Vec::new();
     for object in ["secret/su-weir", "streamuser/su"] {
         let mut saved: Value =
-            serde_json::from_str(&kubectl(&k, &format!("get {object} -ojson")).await?)?;
+            serde_json::from_str(&kubectl(&format!("get {object} -ojson")).await?)?;
         saved.as_object_mut().context("an object")?.remove("status");
         let metadata = saved["metadata"].as_object_mut().context("metadata")?;
         metadata.retain(|field, _| field == "name" || field == "labels");
         backup.push(saved.to_string());
     }
-    kubectl(&k, "delete streamuser su").await?;
-    kubectl(&k, "delete secret su-weir --ignore-not-found").await?;
+    kubectl("delete streamuser su").await?;
+    kubectl("delete secret su-weir --ignore-not-found").await?;
 
     for saved in backup {
         k.apply(&saved).await?;
@@ -211,8 +207,8 @@ async fn reinstalling_a_scaled_cluster_keeps_its_records() -> anyhow::Result<()>
 }
 
 /// Returns a node with two of five brokers, other than node 0, on which the loads run.
-async fn node_with_two_brokers(k: &Kubernetes) -> anyhow::Result<&'static str> {
-    let placed = kubectl(k, "get pod -l weir.dev/cluster=default -o wide").await?;
+async fn node_with_two_brokers() -> anyhow::Result<&'static str> {
+    let placed = kubectl("get pod -l weir.dev/cluster=default -o wide").await?;
     let node = ["node-1", "node-2"].into_iter().find(|node| placed.matches(node).count() == 2);
     node.context("a node with two brokers")
 }
@@ -240,7 +236,7 @@ async fn topics_of_five_brokers_survive_a_zone_outage_a_reinstallation_and_a_res
     k.run("first", &["consume", "--topic=weir/mixed-5", "--from=latest", "--max=1"]).await?;
 
     let home = k.home.as_ref().context("a local cluster")?;
-    let node = node_with_two_brokers(&k).await?;
+    let node = node_with_two_brokers().await?;
     faults::command(home, &format!("stop-{node}")).await?;
     k.reason_is::<Topic>(NAMESPACE, "mixed-1", "Leaderless").await?;
     for name in &names[1..] {
@@ -270,7 +266,7 @@ async fn topics_of_five_brokers_survive_a_zone_outage_a_reinstallation_and_a_res
             anyhow::Ok(BTreeSet::from_iter(lines.map(str::to_owned)))
         };
         let before = records("before").await?;
-        kubectl(&k, &format!("delete topic {name} --timeout=2m")).await?;
+        kubectl(&format!("delete topic {name} --timeout=2m")).await?;
         plugin(&format!("{administrator} restore {file} {argument}")).await?;
         ensure!(!before.is_empty() && records("after").await? == before, "{name} differs");
         as_administrator(&format!("topic delete weir/{name} --yes")).await?;
@@ -294,12 +290,12 @@ async fn two_of_five_brokers_that_are_lost_with_their_zone_are_rebuilt() -> anyh
         loads.push(Load::start(&k, &[name, "--rate=20", "--keys=10"]).await?);
     }
     k.run("first", &["consume", "--topic=weir/five", "--from=latest", "--max=1"]).await?;
-    let node = node_with_two_brokers(&k).await?;
+    let node = node_with_two_brokers().await?;
 
     faults::command(k.home.as_ref().context("a local cluster")?, &format!("stop-{node}")).await?;
-    kubectl(&k, &format!("delete node {node}")).await?;
+    kubectl(&format!("delete node {node}")).await?;
     k.until_ok("the status names a lost volume", LONG, async || {
-        let row = kubectl(&k, "get streamcluster default").await?;
+        let row = kubectl("get streamcluster default").await?;
         ensure!(row.contains("which no longer exists"), "{row}");
         Ok(())
     })

@@ -11,7 +11,7 @@ use weir_crds::Topic;
 use weir_e2e::invalid::{subscription, topic};
 use weir_e2e::load::Load;
 use weir_e2e::plugin::plugin;
-use weir_e2e::{Kubernetes, LONG, NAMESPACE, apply, faults, shell, volumes};
+use weir_e2e::{Kubernetes, LONG, NAMESPACE, apply, faults, kubectl, shell, volumes};
 use weir_harness::manual::{Section, section};
 
 fn manual(heading: &str) -> Section {
@@ -35,10 +35,6 @@ async fn under_load() -> anyhow::Result<(Kubernetes, Load)> {
     let first = ["consume", "--topic=weir/load", "--from=latest", "--max=1"];
     k.run(&format!("first-{}", weir_proto::now_ms()), &first).await?;
     Ok((k, load))
-}
-
-async fn kubectl(k: &Kubernetes, line: &str) -> anyhow::Result<String> {
-    k.kubectl(&Vec::from_iter(["-n", NAMESPACE].into_iter().chain(line.split(' ')))).await
 }
 
 fn assert_refused<T>(result: anyhow::Result<T>, words: &str) {
@@ -84,13 +80,13 @@ async fn deletion_protection_asks_for_an_annotation() -> anyhow::Result<()> {
     k.apply(&subscription("backlog", "topic: precious")).await?;
     k.apply(&subscription("position", "topic: precious, deletionPolicy: Retain")).await?;
     for object in ["streamcluster default", "topic precious", "subscriptions.weir.dev backlog"] {
-        assert_refused(kubectl(&k, &format!("delete {object}")).await, "weir.dev/allow-deletion");
-        kubectl(&k, &format!("annotate {object} weir.dev/allow-deletion=true")).await?;
-        kubectl(&k, &format!("delete {object} --dry-run=server")).await?;
+        assert_refused(kubectl(&format!("delete {object}")).await, "weir.dev/allow-deletion");
+        kubectl(&format!("annotate {object} weir.dev/allow-deletion=true")).await?;
+        kubectl(&format!("delete {object} --dry-run=server")).await?;
     }
-    kubectl(&k, "annotate streamcluster default weir.dev/allow-deletion-").await?;
-    kubectl(&k, "delete subscriptions.weir.dev backlog position").await?;
-    kubectl(&k, "delete topic precious retained").await?;
+    kubectl("annotate streamcluster default weir.dev/allow-deletion-").await?;
+    kubectl("delete subscriptions.weir.dev backlog position").await?;
+    kubectl("delete topic precious retained").await?;
 
     k.namespace("shop").await?;
     let spec =
@@ -120,8 +116,8 @@ async fn hibernation_keeps_ids_and_records_and_defers_deletions() -> anyhow::Res
     ensure!(k.brokers().await?.is_empty());
     k.reason_is::<Topic>(NAMESPACE, "load", "ClusterHibernated").await?;
     assert_refused(plugin("restart 0 --yes").await, "hibernated");
-    kubectl(&k, "annotate topic doomed weir.dev/allow-deletion=true").await?;
-    kubectl(&k, "delete topic doomed --timeout=5m").await?;
+    kubectl("annotate topic doomed weir.dev/allow-deletion=true").await?;
+    kubectl("delete topic doomed --timeout=5m").await?;
     k.apply(&doomed).await?;
     k.change_cluster(json!({"hibernated": false})).await?;
     k.settled(3, LONG).await?;
@@ -188,7 +184,7 @@ async fn storage_of_another_class_and_a_smaller_size_replaces_all() -> anyhow::R
 async fn volume_that_is_lost_with_its_node_is_replaced() -> anyhow::Result<()> {
     let (k, load) = under_load().await?;
     let before = identities(&k).await?;
-    let operator = kubectl(&k, "get pod -l app.kubernetes.io/name=weir-operator -o wide").await?;
+    let operator = kubectl("get pod -l app.kubernetes.io/name=weir-operator -o wide").await?;
     let brokers = k.brokers().await?;
     let node_of = |pod: &Pod| pod.spec.clone().and_then(|spec| spec.node_name).unwrap_or_default();
     let is_alone = |node: &str| brokers.iter().filter(|pod| node_of(pod) == node).count() == 1;
@@ -198,9 +194,9 @@ async fn volume_that_is_lost_with_its_node_is_replaced() -> anyhow::Result<()> {
     let node = *nodes.first().context("a node with one broker")?;
     let lost = brokers.iter().find(|pod| node_of(pod) == node).context("its broker")?.name_any();
     faults::command(k.home.as_ref().context("a local cluster")?, &format!("stop-{node}")).await?;
-    kubectl(&k, &format!("delete node {node}")).await?;
+    kubectl(&format!("delete node {node}")).await?;
     k.until_ok("the status names the volume", LONG, async || {
-        let row = kubectl(&k, "get streamcluster default").await?;
+        let row = kubectl("get streamcluster default").await?;
         ensure!(row.contains(&format!("{node}, which no longer exists")), "{row}");
         Ok(())
     })

@@ -1,10 +1,10 @@
 //! Changes of the spec that the operator does not carry out, or warns about.
 
 use super::cluster::{Cluster, MANAGER, broker_template};
-use super::installation::{forbid, kubectl, shared};
+use super::installation::{forbid, shared};
 use anyhow::ensure;
 use serde_json::json;
-use weir_e2e::shell;
+use weir_e2e::{kubectl, shell};
 use weir_harness::manual::runbook;
 
 /// Drill: RollStuck

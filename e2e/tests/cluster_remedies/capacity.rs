@@ -1,10 +1,10 @@
 //! Volumes that cannot grow or shrink.
 
 use super::cluster::Cluster;
-use super::installation::{kubectl, shared};
+use super::installation::shared;
 use anyhow::ensure;
 use serde_json::json;
-use weir_e2e::{LONG, shell, volumes};
+use weir_e2e::{LONG, kubectl, shell, volumes};
 use weir_harness::try_eventually;
 
 const BULK: &str = "partitions: 8, replicas: 1";

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use tokio::sync::{OnceCell, RwLock};
-use weir_e2e::{Kubernetes, NAMESPACE, shell};
+use weir_e2e::{Kubernetes, NAMESPACE, kubectl};
 
 /// The operator runs on the node that no drill stops.
 const VALUES: &str = r"cluster.create=false,operator.replicas=1,operator.nodeSelector.kubernetes\.io/hostname=node-0";
@@ -30,11 +30,6 @@ async fn connect() -> anyhow::Result<Kubernetes> {
     };
     INSTALLED.get_or_try_init(install).await?;
     Ok(k)
-}
-
-/// Runs kubectl in the namespace of Weir.
-pub(super) async fn kubectl(line: &str) -> anyhow::Result<String> {
-    shell(&format!("kubectl -n {NAMESPACE} {line}")).await
 }
 
 /// Applies an object that has no namespace.

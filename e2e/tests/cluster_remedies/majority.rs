@@ -1,11 +1,11 @@
 //! A majority of the brokers shares a node, crashes, or loses its volumes.
 
 use super::cluster::Cluster;
-use super::installation::{kubectl, shared};
+use super::installation::shared;
 use anyhow::ensure;
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
-use weir_e2e::{LONG, shell};
+use weir_e2e::{LONG, kubectl, shell};
 use weir_harness::manual::section;
 
 /// Drill: Colocated

@@ -1,11 +1,11 @@
 //! A broker with data gets a pod that cannot start. Each remedy reveals the next cause.
 
 use super::cluster::{Cluster, broker_template};
-use super::installation::{kubectl, shared};
+use super::installation::shared;
 use anyhow::Context as _;
 use k8s_openapi::api::core::v1::ResourceQuota;
 use serde_json::{Value, json};
-use weir_e2e::{Kubernetes, LONG, shell};
+use weir_e2e::{Kubernetes, LONG, kubectl, shell};
 
 /// Creates a priority class whose pods may have 1Gi of memory, so that other drills have no quota.
 async fn limit_memory(k: &Kubernetes, name: &str) -> anyhow::Result<()> {

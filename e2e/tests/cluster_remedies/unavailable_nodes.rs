@@ -2,10 +2,10 @@
 
 use super::alerts::Alerts;
 use super::cluster::Cluster;
-use super::installation::{exclusive, kubectl};
+use super::installation::exclusive;
 use anyhow::{Context as _, ensure};
 use serde_json::json;
-use weir_e2e::{faults, shell};
+use weir_e2e::{faults, kubectl, shell};
 use weir_harness::manual::runbook;
 
 const NODE: &str = "node-2";

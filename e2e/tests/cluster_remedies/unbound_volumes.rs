@@ -1,10 +1,10 @@
 //! A Kubernetes without a default storage class, and without the driver of a class.
 
 use super::cluster::Cluster;
-use super::installation::{apply_global, exclusive, kubectl};
+use super::installation::{apply_global, exclusive};
 use anyhow::Context as _;
 use serde_json::json;
-use weir_e2e::volumes;
+use weir_e2e::{kubectl, volumes};
 
 const IS_DEFAULT: &str = "storageclass.kubernetes.io/is-default-class";
 const DRIVER: &str = "e2e.weir.dev/late";

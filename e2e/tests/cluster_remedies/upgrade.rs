@@ -1,10 +1,10 @@
 //! Upgrades of the release between images of two feature levels, while another cluster is broken.
 
 use super::cluster::Cluster;
-use super::installation::{exclusive, forbid, kubectl};
+use super::installation::{exclusive, forbid};
 use anyhow::{Context as _, ensure};
 use serde_json::json;
-use weir_e2e::{Kubernetes, LONG, chart, shell, upgrade};
+use weir_e2e::{Kubernetes, LONG, chart, kubectl, shell, upgrade};
 use weir_harness::manual::section;
 
 const PAGE: &str = "operations/upgrade.md";

@@ -22,12 +22,20 @@ without_nodes=(chart helm monitoring dashboards schema)
 if [ -n "${SUITE:-}${ONLY:-}" ]; then lanes=("${ONLY:-}") without_nodes=(); fi
 
 home=$(mktemp -d) tests=${WEIR_E2E_TESTS:-}
-touch "$home/clusters"
+touch "$home"/{clusters,failures}
+
+# CI shows only the last 20 lines.
+report_failure() {
+  rm -rf "$home"/{images,released} "$home"/*/{images,root-pause,etcd} "$home"/*/node-*/{containerd,kubelet,volumes} || true
+  head -n 14 "$home/failures"
+  echo "logs, and the list of all failures: $home"
+}
+
 end() {
   local code=$?
   xargs -r kill < "$home/clusters" 2>/dev/null || true
   wait
-  if [ $code = 0 ]; then rm -rf "$home"; else echo "logs: $home"; fi
+  if [ $code = 0 ]; then rm -rf "$home"; else report_failure; fi
   exit $code
 }
 trap end EXIT
@@ -46,8 +54,17 @@ tests_of() { # SUITE [NAME…]
     { echo "no test of e2e/tests/$1.rs has '${*:2}' in its name" >&2; return 1; }
 }
 
+# Runs the tests whose names are on standard input, and records their failures.
+run_tests() { # [WRAPPER]
+  local log
+  log=$(mktemp "$home/tests-XXXX.log")
+  xargs -r "$@" "$tests" "${options[@]}" 2>&1 | tee "$log" && return
+  awk -f "$root/e2e/failures.awk" "$log" >> "$home/failures"
+  return 1
+}
+
 run_suite() { # SUITE [OPTION…]
-  tests_of "$@" | xargs -r "$tests" "${options[@]}"
+  tests_of "$@" | run_tests
 }
 
 offer_release() { # COMMIT
@@ -70,10 +87,17 @@ on_own_cluster() ( # FOLDER 'NAME…'
   "$root/e2e/cluster/up.sh" "$WEIR_E2E_BIN" "$1" > "$1/up.log" 2>&1 &
   up=$!; echo $up >> "$home/clusters"
   trap 'kill $up 2>/dev/null; wait $up 2>/dev/null; sed -i "/^$up$/d" "$home/clusters"' EXIT
-  until grep -qs '^up$' "$1/up.log"; do kill -0 $up 2>/dev/null || { cat "$1/up.log"; exit 1; }; sleep 0.2; done
+  until grep -qs '^up$' "$1/up.log"; do
+    if ! kill -0 $up 2>/dev/null; then
+      cat "$1/up.log"
+      echo "FAILED to start Kubernetes: $(tail -n 1 "$1/up.log")" >> "$home/failures"
+      exit 1
+    fi
+    sleep 0.2
+  done
   echo "Kubernetes is up after $((SECONDS - begun)) s"
   tests_of "$suite" "${names[@]}" |
-    KUBECONFIG=$1/kubeconfig KUBECACHEDIR=$1/kubectl-cache WEIR_E2E_HOME=$1 xargs -r "$1/ns" "$tests" "${options[@]}"
+    KUBECONFIG=$1/kubeconfig KUBECACHEDIR=$1/kubectl-cache WEIR_E2E_HOME=$1 run_tests "$1/ns"
 )
 
 run_lane() { # FOLDER GROUP,…

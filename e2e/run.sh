@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the end-to-end tests: on the cluster of $KUBECONFIG with the image $WEIR_IMAGE (which must exist there), or on local
 # clusters that are started here and removed afterwards. `make e2e` builds everything before.
-#   SUITE=NAME          runs e2e/tests/NAME.rs on one local cluster, instead of the tests of CI
+#   SUITE=NAME          runs e2e/tests/NAME.rs instead of the tests of CI, on one local cluster if it needs nodes
 #   ONLY='NAME…'        runs the tests of the suite (default: kubernetes) that have one of these in their names
 #   RELEASE=COMMIT      also offers the image and the chart of that commit, as $WEIR_IMAGE_RELEASED and $WEIR_CHART_RELEASED
 #   PRELOAD=no          gives the nodes no image of Weir, for a suite that starts a registry
@@ -19,7 +19,11 @@ options=(--ignored --exact --nocapture "--test-threads=$threads")
 # cluster of its own. The first lane ends first, and the suites that need no nodes follow it.
 lanes=(a_cluster_from "local_,an_open_cluster")
 without_nodes=(chart helm monitoring dashboards schema)
-if [ -n "${SUITE:-}${ONLY:-}" ]; then lanes=("${ONLY:-}") without_nodes=(); fi
+if [[ " ${without_nodes[*]} " = *" $suite "* ]]; then
+  lanes=()
+elif [ -n "${SUITE:-}${ONLY:-}" ]; then
+  lanes=("${ONLY:-}") without_nodes=()
+fi
 
 home=$(mktemp -d) tests=${WEIR_E2E_TESTS:-}
 touch "$home"/{clusters,failures}
@@ -128,6 +132,11 @@ on_local_clusters() {
   "$root/e2e/cluster/install.sh" "$cache" "$WEIR_E2E_BIN"
   compile
   read -ra names <<< "${ONLY:-}"
+  if [ ${#lanes[@]} = 0 ]; then
+    run_suite "$suite" "${names[@]}"
+    return
+  fi
+
   selected=$(tests_of "$suite" "${names[@]}")
   mkdir "$home/images"
   [ "${PRELOAD:-}" = no ] || "$root/packaging/oci.sh" $WEIR_IMAGE "$home/images/weir.tar"

@@ -43,6 +43,30 @@ impl Kubernetes {
         Ok(log)
     }
 
+    /// Reads a topic from its start in a Job, and fails unless it has this number of records. The
+    /// Job runs until its log has them all, because containerd may drop the last output of a
+    /// container that has ended.
+    pub async fn read_records(&self, job: &str, topic: &str, count: usize) -> anyhow::Result<()> {
+        let consume = ["consume", "--topic", topic, "--from=earliest", "--format=%p/%o"];
+        self.start(job, &consume).await?;
+
+        let has_all = async || {
+            let log = self.output(job).await?;
+            let lines = log.lines().count();
+            ensure!(lines >= count, "{lines} lines, the last of which is {:?}", log.lines().last());
+            Ok(())
+        };
+        self.until_ok(&format!("job {job} prints {count} records"), LONG, has_all).await?;
+
+        let lines = self.output(job).await?.lines().count();
+        ensure!(lines == count, "job {job} has printed {lines} lines for {count} records");
+
+        let pod = self.pod_of(job).await.with_context(|| format!("job {job} has no pod"))?;
+        self.api::<Pod>().delete(&pod.name_any(), &DeleteParams::default().grace_period(1)).await?;
+        self.api::<Job>().delete(job, &DeleteParams::background()).await?;
+        Ok(())
+    }
+
     /// Starts `weir ARGUMENTS` as a Job. In the local cluster it runs on node 0, which no test
     /// stops.
     pub async fn start(&self, name: &str, arguments: &[&str]) -> anyhow::Result<()> {

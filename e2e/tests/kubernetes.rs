@@ -248,11 +248,7 @@ async fn publish_and_consume(k: &Kubernetes) -> anyhow::Result<()> {
     k.start("publisher", &produce).await?;
     let (published, log) = k.finish("publisher", LONG).await?;
     assert!(published, "{log}");
-    let consume =
-        ["consume", "--topic", "weir/orders", "--from", "earliest", "--max", "10000", "-o", "raw"];
-    k.start("consumer", &consume).await?;
-    let (consumed, log) = k.finish("consumer", LONG).await?;
-    assert!(consumed && log.lines().count() == 10_000, "{} lines", log.lines().count());
+    k.read_records("consumer", "weir/orders", 10_000).await?;
     k.ready::<Subscription>("mail").await?;
     subscribed(k, "subscriber").await?;
     println!(
@@ -443,9 +439,7 @@ async fn stop_and_resume(k: &Kubernetes) -> anyhow::Result<()> {
     k.change_cluster(json!({"paused": null})).await?;
     k.settled(3, LONG).await?;
     assert_eq!(claims().await?, before);
-    let consume =
-        ["consume", "--topic", "weir/orders", "--from", "earliest", "--max", "10000", "-o", "raw"];
-    assert_eq!(k.run("resumed", &consume).await?.lines().count(), 10_000);
+    k.read_records("resumed", "weir/orders", 10_000).await?;
     println!("paused, scaled to zero and resumed: the claims and all records are there");
     Ok(())
 }
@@ -737,11 +731,7 @@ async fn reinstall(k: &Kubernetes) -> anyhow::Result<()> {
     k.install(None, &[])?;
     k.settled(3, LONG).await?;
     assert_eq!(authority().await?, trusted);
-    let consume =
-        ["consume", "--topic", "weir/orders", "--from", "earliest", "--max", "10000", "-o", "raw"];
-    k.start("again", &consume).await?;
-    let (consumed, log) = k.finish("again", LONG).await?;
-    assert!(consumed && log.lines().count() == 10_000, "{} lines", log.lines().count());
+    k.read_records("again", "weir/orders", 10_000).await?;
     subscribed(k, "subscriber-again").await?;
     nothing_is_left(k).await?;
     println!(

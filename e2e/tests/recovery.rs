@@ -78,10 +78,7 @@ async fn accepting_the_loss_of_two_volumes_works_as_the_manual_prints_it() -> an
     k.settled(3, LONG).await?;
     let conditions = k.cluster().await?.status.context("a status")?.conditions;
     ensure!(conditions.iter().all(|condition| condition.type_ != "AcceptsDataLoss"));
-    let consume = ["consume", "--topic=weir/kept", "--from=earliest", "--max=1000", "-o", "json"];
-    let records = k.run("read-kept", &consume).await?;
-    assert_eq!(records.lines().filter(|line| line.starts_with('{')).count(), 1000);
-    Ok(())
+    k.read_records("read-kept", "weir/kept", 1000).await
 }
 
 #[tokio::test]
@@ -200,10 +197,7 @@ async fn reinstalling_a_scaled_cluster_keeps_its_records() -> anyhow::Result<()>
     k.settled(3, LONG).await?;
 
     assert_eq!(id().await?, before);
-    let consume = ["consume", "--topic=weir/spread", "--from=earliest", "--max=1000", "-o", "json"];
-    let records = k.run("consume", &consume).await?;
-    assert_eq!(records.lines().filter(|line| line.starts_with('{')).count(), 1000);
-    Ok(())
+    k.read_records("consume", "weir/spread", 1000).await
 }
 
 /// Returns a node with two of five brokers, other than node 0, on which the loads run.

@@ -10,6 +10,7 @@ mod install;
 mod kubernetes;
 mod monitoring;
 mod platform;
+mod ports;
 mod prometheus_stack;
 mod queues;
 mod recovery;

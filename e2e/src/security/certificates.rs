@@ -201,7 +201,7 @@ async fn admin_channels(k: &Kubernetes) -> anyhow::Result<Vec<Channel>> {
     k.channels(7422, internal(k, broker_certificate(k).await?).await?).await
 }
 
-pub(crate) async fn containers(k: &Kubernetes) -> anyhow::Result<Vec<String>> {
+pub async fn containers(k: &Kubernetes) -> anyhow::Result<Vec<String>> {
     Ok(k.brokers().await?.iter().filter_map(|pod| container(pod)?.container_id.clone()).collect())
 }
 

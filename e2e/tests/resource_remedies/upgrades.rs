@@ -6,6 +6,7 @@ use super::preload::LEVEL_9;
 use super::site::{BROKER, CLUSTER, Site, until};
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
+use weir_e2e::upgrade::remove_security_command;
 use weir_harness::manual::runbook;
 use weir_proto::v1::log_client::LogClient;
 
@@ -33,25 +34,13 @@ async fn a_resource_is_applied_once_the_upgrade_is_finalized() -> Result<()> {
     Ok(())
 }
 
-/// Leaves a paused cluster as an operator without security made it: it has no Secrets, and its
-/// broker runs without settings.
+/// Pauses the cluster, and waits until its broker runs without security.
 async fn remove_security(site: &Site) -> Result<()> {
     site.change(CLUSTER, json!({"paused": true})).await?;
     site.shows(CLUSTER, "Paused").await?;
 
     let before = site.get(BROKER).await?;
-    let patch = json!({"spec": {"template": {"spec": {
-        "volumes": [{"name": "tls", "$patch": "delete"}],
-        "containers": [{"name": "broker",
-            "env": [{"name": "WEIR_SETTINGS", "$patch": "delete"}],
-            "volumeMounts": [{"mountPath": "/etc/weir/tls", "$patch": "delete"}]}],
-    }}}});
-    site.run(&format!(
-        "kubectl patch statefulset default-broker -p '{patch}'\n\
-         kubectl delete secret default-tls default-internal-ca default-serving-ca\n\
-         kubectl delete pod default-broker-0"
-    ))
-    .await?;
+    site.run(&remove_security_command()).await?;
     site.replaced(&before).await
 }
 

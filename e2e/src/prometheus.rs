@@ -1,11 +1,11 @@
 //! Starts a Prometheus, and queries one. All calls block.
 
 use anyhow::{Context as _, ensure};
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::process::Command;
 use std::time::Duration;
-use tempfile::TempDir;
-use weir_harness::{Spawned, free_address, try_eventually_blocking};
+use weir_harness::prometheus::PrometheusProcess;
+use weir_harness::try_eventually_blocking;
 
 /// Time limit for data to appear in Prometheus.
 pub const SCRAPED: Duration = Duration::from_secs(240);
@@ -19,7 +19,7 @@ pub fn value(series: &Value) -> f64 {
 pub struct Prometheus {
     /// Its address, as `http://HOST:PORT`.
     pub url: String,
-    _server: Option<(Spawned, TempDir)>,
+    _server: Option<PrometheusProcess>,
 }
 
 impl Prometheus {
@@ -30,10 +30,8 @@ impl Prometheus {
 
     /// Starts a server that scrapes each address every second, and gives its series these labels.
     pub fn scraping(targets: &[(String, Value)], honor_labels: bool) -> anyhow::Result<Self> {
-        let target = |(at, labels): &(String, Value)| json!({"targets": [at], "labels": labels});
-        let job = json!({"job_name": "weir", "scrape_interval": "1s", "honor_labels": honor_labels,
-            "static_configs": Vec::from_iter(targets.iter().map(target))});
-        let server = Self::start(tempfile::tempdir()?, &json!({"scrape_configs": [job]}))?;
+        let process = PrometheusProcess::start(tempfile::tempdir()?, targets, honor_labels);
+        let server = Self::connect(process)?;
         try_eventually_blocking(SCRAPED, || {
             let up = server.query("up == 1")?.len();
             ensure!(up == targets.len(), "Prometheus reaches {up} of {targets:?}");
@@ -49,17 +47,11 @@ impl Prometheus {
         let arguments = ["tsdb", "create-blocks-from", "openmetrics", "samples", "data"];
         let said = Command::new("promtool").args(arguments).current_dir(&folder).output()?;
         ensure!(said.status.success(), "promtool: {}", String::from_utf8_lossy(&said.stderr));
-        Self::start(folder, &json!({}))
+        Self::connect(PrometheusProcess::start(folder, &[], false))
     }
 
-    fn start(folder: TempDir, config: &Value) -> anyhow::Result<Self> {
-        std::fs::write(folder.path().join("config"), config.to_string())?;
-        let address = free_address();
-        let mut command = Command::new("prometheus");
-        command.args(["--config.file=config", "--storage.tsdb.path=data", "--log.level=error"]);
-        command.arg(format!("--web.listen-address={address}")).current_dir(&folder);
-        let process = Spawned::new(&mut command);
-        let server = Self { url: format!("http://{address}"), _server: Some((process, folder)) };
+    fn connect(process: PrometheusProcess) -> anyhow::Result<Self> {
+        let server = Self { url: format!("http://{}", process.address), _server: Some(process) };
         try_eventually_blocking(SCRAPED, || server.query("up"))?;
         Ok(server)
     }

@@ -12,21 +12,26 @@ use std::process::Command;
 /// Replaces the windows of minutes and hours.
 const SHORT_WINDOW: &str = "10s";
 
-/// A running server. It is killed when it is dropped.
-pub struct Prometheus {
-    _server: Spawned,
-    address: SocketAddr,
+/// A process of Prometheus. It is killed when it is dropped.
+pub struct PrometheusProcess {
+    /// Address of its HTTP API.
+    pub address: SocketAddr,
+    _process: Spawned,
     _folder: tempfile::TempDir,
 }
 
-impl Prometheus {
-    /// Scrapes these addresses as the pods `weir-0`, `weir-1` and so on.
-    pub fn start(brokers: impl Iterator<Item = SocketAddr>) -> Self {
+impl PrometheusProcess {
+    /// Scrapes each address every second, and gives its series these labels. The samples are stored
+    /// in `data` within the folder.
+    pub fn start(
+        folder: tempfile::TempDir,
+        targets: &[(String, Value)],
+        honor_labels: bool,
+    ) -> Self {
         requires(Need::Program("prometheus"));
-        let target = |(at, address): (usize, SocketAddr)| json!({"targets": [address.to_string()], "labels": {"pod": format!("weir-{at}")}});
-        let targets = Vec::from_iter(brokers.enumerate().map(target));
-        let job = json!({"job_name": "weir", "scrape_interval": "1s", "static_configs": targets});
-        let folder = tempfile::tempdir().unwrap();
+        let target = |(at, labels): &(String, Value)| json!({"targets": [at], "labels": labels});
+        let job = json!({"job_name": "weir", "scrape_interval": "1s", "honor_labels": honor_labels,
+            "static_configs": Vec::from_iter(targets.iter().map(target))});
         let config = json!({"scrape_configs": [job]}).to_string();
         std::fs::write(folder.path().join("config"), config).unwrap();
 
@@ -34,7 +39,23 @@ impl Prometheus {
         let mut server = Command::new("prometheus");
         server.current_dir(&folder).arg(format!("--web.listen-address={address}"));
         server.args(["--config.file=config", "--storage.tsdb.path=data", "--log.level=error"]);
-        Self { _server: Spawned::new(&mut server), address, _folder: folder }
+        Self { address, _process: Spawned::new(&mut server), _folder: folder }
+    }
+}
+
+/// A server that scrapes brokers.
+pub struct Prometheus(PrometheusProcess);
+
+impl Prometheus {
+    /// Scrapes these addresses as the pods `weir-0`, `weir-1` and so on.
+    pub fn start(brokers: impl Iterator<Item = SocketAddr>) -> Self {
+        let labels = |at: usize| json!({"pod": format!("weir-{at}")});
+        let targets = brokers.enumerate().map(|(at, address)| (address.to_string(), labels(at)));
+        Self(PrometheusProcess::start(
+            tempfile::tempdir().unwrap(),
+            &Vec::from_iter(targets),
+            false,
+        ))
     }
 
     /// Waits until a query has a result.
@@ -63,7 +84,7 @@ impl Prometheus {
         let path = format!("/api/v1/query?query={encoded}");
 
         eventually(what, async || {
-            let response = http_get(self.address, &path).await.unwrap_or_default();
+            let response = http_get(self.0.address, &path).await.unwrap_or_default();
             let (_, body) = response.split_once("\r\n\r\n").unwrap_or_default();
             let answer: Value = serde_json::from_str(body).unwrap_or_default();
             if answer["data"]["result"][0].is_object() { Ok(()) } else { Err(body.to_owned()) }

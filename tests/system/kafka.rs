@@ -3,6 +3,7 @@
 
 mod applications;
 mod compared;
+mod elections;
 mod kills;
 mod matrix;
 mod scram;

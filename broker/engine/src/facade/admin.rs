@@ -234,6 +234,7 @@ impl Broker {
         let act = self.deletion(session, "Topic", &change);
         let deleted = async {
             if !change.release {
+                self.engine.await_controller().await?;
                 self.engine.raise_first_term(&change.name).await?;
             }
             let legacy = self.legacy_schedule(&change.name).filter(|_| !change.release);

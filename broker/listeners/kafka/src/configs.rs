@@ -6,7 +6,8 @@ use crate::context::RequestContext;
 use crate::errors::{self, AdminError, outcome};
 use crate::limits::{Close, check_elements};
 use crate::topic_configs::{Config, Configs, Type, type_of};
-use crate::topics::{self, SOURCE_DEFAULT, SOURCE_TOPIC, once_each};
+use crate::topics::{self, CONTROLLER_TIMEOUT, SOURCE_DEFAULT, SOURCE_TOPIC, once_each};
+use tokio::time::Instant;
 use weir_security::Action;
 
 /// Types of resources.
@@ -168,13 +169,14 @@ async fn alter_one(
     resource: &IncrementalResource,
     replaces_all: bool,
     validate_only: bool,
+    deadline: Instant,
 ) -> Result<(), AdminError> {
     if resource.resource_type != TOPIC {
         let text = "only topics are configured here; change the StreamCluster or the settings";
         return Err(AdminError::new(Code::INVALID_REQUEST, text));
     }
     let edit = |configs: &mut Configs| edit_all(cx, configs, resource, replaces_all);
-    topics::change(cx, &resource.resource_name, validate_only, edit).await
+    topics::change(cx, &resource.resource_name, validate_only, deadline, edit).await
 }
 
 fn edit_all(
@@ -209,9 +211,10 @@ pub(crate) async fn alter_incrementally(
     replaces_all: bool,
 ) -> Result<AlterConfigsResponse, Close> {
     check_elements(cx, resources.len())?;
+    let deadline = Instant::now() + CONTROLLER_TIMEOUT;
     let mut responses = Vec::new();
     for resource in resources {
-        let altered = alter_one(cx, &resource, replaces_all, validate_only).await;
+        let altered = alter_one(cx, &resource, replaces_all, validate_only, deadline).await;
         let (error_code, error_message) = outcome(cx, &altered).await;
         responses.push(AlterConfigsResourceResponse {
             error_code,

@@ -9,13 +9,17 @@ use crate::topic_configs::Configs;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
-use weir_engine::error::ErrorKind;
+use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::{ApplyTopic, Delete, Topic};
+use weir_engine::retry_until;
 use weir_proto::v1;
 use weir_security::Action;
 
 /// Limit of the repetitions of a change that others have overtaken.
 const REPETITIONS_MAX: u32 = 16;
+/// Time for which a request is retried without a metadata leader. With its last attempt, the
+/// request usually ends before the 30 s after which clients give up.
+pub(crate) const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Longest wait for the leaders of new partitions.
 const LEADERS_WITHIN: Duration = Duration::from_secs(2);
 /// The topics in which Kafka's brokers keep their own state.
@@ -55,6 +59,19 @@ fn changeable(cx: &RequestContext, name: &str) -> Result<Topic, AdminError> {
     Err(AdminError::new(Code::POLICY_VIOLATION, text))
 }
 
+/// Retries a change while the metadata leader is being replaced. Kafka's brokers do the same for
+/// their controller, and librdkafka relies on that: it never retries NOT_CONTROLLER.
+async fn retry_through_elections<F: Future<Output = Result<(), Error>>>(
+    cx: &RequestContext,
+    deadline: Instant,
+    attempt: impl FnMut() -> F,
+) -> Result<(), AdminError> {
+    let is_retriable = |error: &Error| {
+        AdminError::from(error.clone()).code == Code::NOT_CONTROLLER && !cx.stop.is_cancelled()
+    };
+    Ok(retry_until(deadline, is_retriable, attempt).await?)
+}
+
 /// Stores the spec of the topic with a full name. It is new unless it was `read`.
 async fn store(
     cx: &RequestContext,
@@ -62,13 +79,17 @@ async fn store(
     read: Option<&Topic>,
     configs: &Configs,
     validate_only: bool,
+    deadline: Instant,
 ) -> Result<(), AdminError> {
     let change = ApplyTopic { name: name.into(), spec: configs.stored()?, ..Default::default() };
-    Ok(match read {
-        _ if validate_only => cx.broker.check_topic(&cx.session, &change).await,
-        Some(read) => cx.broker.change_topic(&cx.session, change, read).await.map(drop),
-        None => cx.broker.apply_topic_if(&cx.session, change, Some(0)).await.map(drop),
-    }?)
+    let attempt = || async {
+        match read {
+            _ if validate_only => cx.broker.check_topic(&cx.session, &change).await,
+            Some(read) => cx.broker.change_topic(&cx.session, change.clone(), read).await.map(drop),
+            None => cx.broker.apply_topic_if(&cx.session, change.clone(), Some(0)).await.map(drop),
+        }
+    };
+    retry_through_elections(cx, deadline, attempt).await
 }
 
 /// Edits the spec of a topic. Begins again if another change is faster, so that it is not undone.
@@ -76,6 +97,7 @@ pub(crate) async fn change(
     cx: &RequestContext,
     name: &str,
     validate_only: bool,
+    deadline: Instant,
     edit: impl Fn(&mut Configs) -> Result<(), AdminError>,
 ) -> Result<(), AdminError> {
     let mut repetitions = 0;
@@ -83,7 +105,7 @@ pub(crate) async fn change(
         let topic = changeable(cx, name)?;
         let mut configs = Configs::of(&topic.spec);
         edit(&mut configs)?;
-        match store(cx, &topic.name, Some(&topic), &configs, validate_only).await {
+        match store(cx, &topic.name, Some(&topic), &configs, validate_only, deadline).await {
             Err(refusal) if refusal.is_stale() && repetitions < REPETITIONS_MAX => repetitions += 1,
             stored => return stored,
         }
@@ -119,6 +141,7 @@ async fn create_one(
     cx: &RequestContext,
     topic: &CreatableTopic,
     validate_only: bool,
+    deadline: Instant,
 ) -> Result<(u64, Configs), AdminError> {
     let name = cx.topic_name(&topic.name)?;
     let exists =
@@ -145,7 +168,7 @@ async fn create_one(
         let value = value.as_deref().ok_or_else(|| AdminError::no_value(Code::INVALID_CONFIG))?;
         configs.set(name, value)?;
     }
-    let stored = store(cx, &name, None, &configs, validate_only).await;
+    let stored = store(cx, &name, None, &configs, validate_only, deadline).await;
     match (stored, existing(cx, &name)?) {
         // Another client was faster, or the outcome of this request is unknown.
         (Err(refusal), Some(_)) if refusal.code == Code::REQUEST_TIMED_OUT => Err(exists()),
@@ -164,7 +187,8 @@ pub(crate) async fn create_automatically(cx: &RequestContext, name: &Text) -> Re
     let name = name.clone();
     let topic =
         CreatableTopic { name, num_partitions: -1, replication_factor: -1, ..Default::default() };
-    match create_one(cx, &topic, false).await.map_err(|refusal| refusal.code) {
+    let deadline = Instant::now(); // clients repeat Metadata themselves
+    match create_one(cx, &topic, false, deadline).await.map_err(|refusal| refusal.code) {
         Ok(_) | Err(Code::TOPIC_ALREADY_EXISTS) => Ok(()),
         Err(Code::REQUEST_TIMED_OUT | Code::NOT_CONTROLLER) => Err(Code::LEADER_NOT_AVAILABLE),
         Err(Code::POLICY_VIOLATION) => Err(Code::UNKNOWN_TOPIC_OR_PARTITION),
@@ -179,11 +203,12 @@ pub(crate) async fn create(
 ) -> Result<CreateTopicsResponse, Close> {
     check_elements(cx, request.topics.len())?;
     let check_once = once_each(request.topics.iter().map(|topic| &topic.name));
+    let deadline = Instant::now() + CONTROLLER_TIMEOUT;
     let mut topics = Vec::new();
     for topic in &request.topics {
         let created = async {
             check_once(&topic.name)?;
-            create_one(cx, topic, request.validate_only).await
+            create_one(cx, topic, request.validate_only, deadline).await
         };
         let created = created.await;
         let (error_code, error_message) = outcome(cx, &created).await;
@@ -228,11 +253,13 @@ pub(crate) async fn create_partitions(
 ) -> Result<CreatePartitionsResponse, Close> {
     check_elements(cx, request.topics.len())?;
     let check_once = once_each(request.topics.iter().map(|topic| &topic.name));
+    let deadline = Instant::now() + CONTROLLER_TIMEOUT;
     let mut results = Vec::new();
     for topic in &request.topics {
         let grown = async {
             check_once(&topic.name)?;
-            change(cx, &topic.name, request.validate_only, |configs| grow(configs, topic)).await
+            let edit = |configs: &mut Configs| grow(configs, topic);
+            change(cx, &topic.name, request.validate_only, deadline, edit).await
         };
         let (error_code, error_message) = outcome(cx, &grown.await).await;
         let name = topic.name.clone();
@@ -244,7 +271,11 @@ pub(crate) async fn create_partitions(
 }
 
 /// Deletes a topic by its name or by its id, and completes both.
-async fn delete_one(cx: &RequestContext, asked: &mut DeleteTopicState) -> Result<(), AdminError> {
+async fn delete_one(
+    cx: &RequestContext,
+    asked: &mut DeleteTopicState,
+    deadline: Instant,
+) -> Result<(), AdminError> {
     let unknown = || AdminError::new(Code::UNKNOWN_TOPIC_ID, "no topic has this id");
     let topic = match (&asked.name, asked.topic_id == Uuid::default()) {
         // Clients that delete a topic if it exists expect this code.
@@ -266,8 +297,16 @@ async fn delete_one(cx: &RequestContext, asked: &mut DeleteTopicState) -> Result
     };
     asked.name = cx.short_name(&topic.name).map(Text::from);
     asked.topic_id = cx.topic_uuid(topic.id);
-    let change = Delete { name: topic.name, ..Default::default() };
-    Ok(cx.broker.delete_topic(&cx.session, change).await.map(drop)?)
+
+    let attempt = || async {
+        // An interrupted attempt may have succeeded, and another topic may have the name by now.
+        if existing(cx, &topic.name).is_ok_and(|id| id != Some(topic.id)) {
+            return Ok(());
+        }
+        let change = Delete { name: topic.name.clone(), ..Default::default() };
+        cx.broker.delete_topic(&cx.session, change).await.map(drop)
+    };
+    retry_through_elections(cx, deadline, attempt).await
 }
 
 /// Handles DeleteTopics.
@@ -279,12 +318,13 @@ pub(crate) async fn delete(
     let named = |name| DeleteTopicState { name: Some(name), ..Default::default() };
     let all: Vec<_> = topics.into_iter().chain(topic_names.into_iter().map(named)).collect();
     let check_once = once_each(all.iter().map(|asked| (&asked.name, asked.topic_id)));
+    let deadline = Instant::now() + CONTROLLER_TIMEOUT;
     let mut responses = Vec::new();
     for original in &all {
         let mut asked = original.clone();
         let deleted = async {
             check_once((&original.name, original.topic_id))?;
-            delete_one(cx, &mut asked).await
+            delete_one(cx, &mut asked, deadline).await
         };
         let (error_code, error_message) = outcome(cx, &deleted.await).await;
         let DeleteTopicState { name, topic_id } = asked;

@@ -194,7 +194,7 @@ impl Coordinator {
             }),
             GroupRequest::Read => Ok(Some(GroupAnswer::Stored(self.state.group(name).cloned()))),
             GroupRequest::Describe => self.describe(name).map(Some),
-            GroupRequest::Delete => self.delete(name, out).map(done),
+            GroupRequest::Delete => self.delete(name, now, out).map(done),
             GroupRequest::DeleteOffsets(topics) => {
                 self.delete_offsets(name, &topics, out).map(Some)
             }
@@ -314,7 +314,12 @@ impl Coordinator {
             .ok_or(GroupError::UnknownGroup)
     }
 
-    fn delete(&mut self, name: &str, out: &mut Output) -> Result<(), GroupError> {
+    fn delete(&mut self, name: &str, now: Now, out: &mut Output) -> Result<(), GroupError> {
+        // Static members never leave, so a client may wait for exactly their session timeout.
+        if self.active.get(name).is_some_and(|active| active.deadline_ms <= now.mono_ms) {
+            self.step(name, now, out, Classic::expire);
+        }
+
         if self.has_members(name) || self.state.group(name).is_some_and(|g| !g.pending.is_empty()) {
             return Err(GroupError::NotEmpty);
         }

@@ -76,6 +76,20 @@ fn what_members_use_is_not_deleted() {
 }
 
 #[test]
+fn a_group_can_be_deleted_between_the_end_of_its_last_session_and_the_next_tick() {
+    let mut shard = Shard::new();
+    let id = shard.form([dynamic("")]).remove(0);
+    assert_eq!(shard.commit(caller(&id, 1), 1, 7), None);
+
+    shard.wait(SESSION_MS - 1);
+    assert_eq!(shard.ask(GroupRequest::Delete), Err(NotEmpty));
+
+    shard.now.mono_ms += 1;
+    assert_eq!(shard.ask(GroupRequest::Delete), Ok(GroupAnswer::Done));
+    assert_eq!(shard.kept(0), None);
+}
+
+#[test]
 fn a_full_group_or_namespace_accepts_only_commits_that_need_no_more_space() {
     let mut shard = Shard::new();
     let mut commit = |group: &str, topic: u64| {

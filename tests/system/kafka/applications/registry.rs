@@ -31,7 +31,7 @@ async fn register(port: u16, number: usize) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Karapace 3: make kafka-clients"]
+#[ignore = "needs Karapace 3: make schema-registry"]
 async fn a_schema_registry_keeps_its_schemas_through_killed_leaders_and_compaction() {
     requires(Need::Program("karapace"));
     let (system, port, none) = (System::start().await, free_ports(), &Value::Null);

@@ -1,23 +1,25 @@
-"""Reads the mutations in this folder's TOML files, orders them, and applies them to source text."""
+"""Reads the mutations in this folder's TOML files, and applies them to source text."""
 
 import re
 import tomllib
 from dataclasses import dataclass
 from pathlib import Path
 
-# Cargo's selection for each suite. With --workspace, the features are those of the ordinary tests.
+# The test program of each suite, as a filter of nextest.
 SUITES = {
-    "core": "-p weir-core --lib",
-    "scenarios": "-p weir-sim --test scenarios",
-    "seeds": "-p weir-sim --test seeds",
-    "compaction": "-p weir-sim --lib",
-    "engine": "-p weir-engine --lib",
-    "gateway": "--workspace --test broker",
-    "queues": "-p weir-queues --lib",
-    "backup": "-p weir-backup --lib",
-    "client": "-p weir-client --lib",
-    "store": "--workspace --test store",
+    "core": "binary_id(weir-core)",
+    "scenarios": "binary(scenarios)",
+    "seeds": "binary(seeds)",
+    "compaction": "binary_id(weir-sim)",
+    "engine": "binary_id(weir-engine)",
+    "gateway": "binary(broker)",
+    "queues": "binary_id(weir-queues)",
+    "backup": "binary_id(weir-backup)",
+    "client": "binary_id(weir-client)",
+    "store": "binary(store)",
 }
+# Builds those programs. With --workspace, the features are those of the ordinary tests.
+TARGETS = "--workspace --lib --test scenarios --test seeds --test broker --test store"
 # All tests of a folder as SUITE/REGEX, the cheapest first. The first matching folder counts.
 FOLDER_TESTS = {
     "broker/engine/": ["engine/subscribe::|access::tests|latest::tests"],
@@ -50,28 +52,22 @@ class Mutation:
         """Returns the test that is expected to fail, and then all tests of the file."""
         return [self.test, *next(tests for folder, tests in FOLDER_TESTS.items() if self.file.startswith(folder))]
 
-    def apply(self, source: str) -> str:
-        """Replaces the only occurrence of `old`. Whitespace and trailing commas may differ, since rustfmt changes them."""
+    def find(self, source: str) -> re.Match[str]:
+        """Finds the only occurrence of `old`. Whitespace and trailing commas may differ, since rustfmt changes them."""
         tokens = re.findall(r"\w+|\S", self.old)
         pattern = r"\s*".join((r",?\s*" if token in ")]}" else "") + re.escape(token) for token in tokens)
 
-        mutated, count = re.subn(pattern, lambda _: self.new, source)
-        if count != 1:
-            raise ValueError(f"found {count} times in {self.file}: {self.old}")
-        return mutated
+        found = list(re.finditer(pattern, source))
+        if len(found) != 1:
+            raise ValueError(f"found {len(found)} times in {self.file}: {self.old}")
+        return found[0]
 
-
-def build_order(mutation: Mutation) -> tuple[bool, str, str, str]:
-    """Restoring a file rebuilds its crate and the crates above it, so each crate's mutations run together.
-
-    The libraries come first, because all other crates depend on them. Within a crate, consecutive mutations share
-    their test program and their file, which keeps incremental builds small.
-    """
-    crate = mutation.file.partition("/src/")[0]
-    return not crate.startswith("lib/"), crate, mutation.suite, mutation.file
+    def apply(self, source: str) -> str:
+        code = self.find(source)
+        return source[: code.start()] + self.new + source[code.end() :]
 
 
 def load() -> list[Mutation]:
-    files = sorted(Path(__file__).parent.glob("*.toml"))
-    mutations = [Mutation(label, **keys) for file in files for label, keys in tomllib.loads(file.read_text()).items()]
-    return sorted(mutations, key=build_order)
+    """Reads all files as one document, so that a label cannot occur twice."""
+    text = "\n".join(file.read_text() for file in sorted(Path(__file__).parent.glob("*.toml")))
+    return [Mutation(label, **keys) for label, keys in tomllib.loads(text).items()]

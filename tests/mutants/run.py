@@ -10,11 +10,13 @@ import os
 import re
 import subprocess
 import sys
+import tempfile
 import time
 from collections import defaultdict
 from pathlib import Path
 
-from mutations import SUITES, Mutation, load
+from mutations import SUITES, TARGETS, Mutation, load
+from schemata import VARIABLE, enclosing_body, with_switches
 
 ROOT = Path(__file__).resolve().parents[2]
 # The exit status of nextest if a test has failed.
@@ -22,16 +24,24 @@ TEST_FAILED = 100
 
 
 class Workspace:
-    """A copy of the tree. Its path is fixed and its unchanged files keep their times, so builds are incremental."""
+    """A copy of the tree with all mutations. Its unchanged files keep their times, so builds are incremental."""
 
     def __init__(self, target: Path) -> None:
         self.target = target
         self.tree = target / "tree"
         self.log = target / "log"
+        self.binaries = target / "binaries.json"
+        self.packages = target / "packages.json"
+        self.env = os.environ | {
+            "CARGO_TARGET_DIR": str(target),
+            "NEXTEST_PROFILE": "default",
+            "RUNS": os.environ.get("RUNS") or "300",
+            "RUST_BACKTRACE": "0",
+        }
         # For each suite, the tests that have detected a mutation.
         self.killers: dict[str, set[str]] = defaultdict(set)
 
-    def prepare(self, ordinary_target: Path) -> None:
+    def reuse_libraries(self, ordinary_target: Path) -> None:
         # The profile is that of the ordinary tests, so their libraries need not be compiled again.
         if (ordinary_target / "debug/deps").is_dir():
             libraries = [f"--include=/deps/*.{ending}" for ending in ("rlib", "rmeta", "so", "d")]
@@ -39,27 +49,37 @@ class Workspace:
             folders = [ordinary_target / "debug" / name for name in ("deps", "build", ".fingerprint")]
             subprocess.check_call(["rsync", *flags, *folders, self.target / "debug"])
 
-        flags = ["--recursive", "--links", "--perms", "--checksum", "--delete"]
+    def write_tree(self, mutations: list[Mutation]) -> None:
+        copy = ["rsync", "--recursive", "--links", "--perms", "--checksum", "--delete"]
         filters = ["--exclude=/.git", "--exclude=/target", "--filter=:- .gitignore"]
-        subprocess.check_call(["rsync", *flags, *filters, "./", self.tree], cwd=ROOT)
+        with tempfile.TemporaryDirectory() as draft:
+            subprocess.check_call([*copy, *filters, "./", draft], cwd=ROOT)
 
-        # nextest needs the crates of all features, and its timeouts would count a slow machine as a failure.
-        subprocess.check_call(["cargo", "fetch", "--quiet", "--locked"], cwd=self.tree)
-        (self.tree / ".config/nextest.toml").write_text("")
+            for name in {mutation.file for mutation in mutations}:
+                file = Path(draft, name)
+                file.write_text(with_switches(file.read_text(), [each for each in mutations if each.file == name]))
 
-    def run_tests(self, suite: str, pattern: str) -> int:
-        """Builds and runs tests until one fails, and returns the exit status of nextest."""
-        # An endless loop fails by its CPU time, which does not depend on the load of the machine.
-        command = ["prlimit", "--cpu=900", "timeout", "2h", "cargo", "nextest", "run", "--locked", "--offline"]
-        command += ["--color", "never", "--max-fail", "1:immediate", "--no-tests", "pass"]
-        command += [*SUITES[suite].split(), "--filterset", f"test(/{pattern}/)"]
-        env = os.environ | {
-            "CARGO_TARGET_DIR": str(self.target),
-            "CARGO_INCREMENTAL": "1",
-            "NEXTEST_PROFILE": "default",
-            "RUNS": os.environ.get("RUNS") or "300",
-            "RUST_BACKTRACE": "0",
+            # The timeouts of nextest would count a slow machine as a failure.
+            Path(draft, ".config/nextest.toml").write_text("")
+            subprocess.check_call([*copy, "./", self.tree], cwd=draft)
+
+    def build(self) -> None:
+        """Compiles the tests, and saves what nextest needs to run them without Cargo."""
+        commands = {
+            self.packages: "cargo metadata --locked --all-features --format-version 1",
+            self.binaries: f"cargo nextest list --locked --list-type binaries-only --message-format json {TARGETS}",
         }
+        for file, command in commands.items():
+            file.write_bytes(subprocess.check_output(command.split(), cwd=self.tree, env=self.env))
+
+    def run_tests(self, suite: str, pattern: str, label: str = "") -> int:
+        """Runs tests with the mutation `label` until one fails, and returns the exit status of nextest."""
+        # An endless loop fails by its CPU time, which does not depend on the load of the machine.
+        command = ["prlimit", "--cpu=900", "timeout", "2h", "cargo", "nextest", "run"]
+        command += ["--binaries-metadata", str(self.binaries), "--cargo-metadata", str(self.packages)]
+        command += ["--color", "never", "--max-fail", "1:immediate", "--no-tests", "pass"]
+        command += ["--filterset", f"{SUITES[suite]} & test(/{pattern}/)"]
+        env = self.env | {VARIABLE: label}
 
         with self.log.open("w") as log:
             return subprocess.call(command, cwd=self.tree, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
@@ -67,16 +87,10 @@ class Workspace:
     def is_detected(self, mutation: Mutation, progress: str) -> bool:
         """Tests a mutation, and prints its verdict."""
         begun = time.monotonic()
-        file = self.tree / mutation.file
-        original = file.read_text()
-        file.write_text(mutation.apply(original))
-        try:
-            for test in mutation.tests():
-                suite, _, pattern = test.partition("/")
-                if status := self.run_tests(suite, pattern):
-                    break
-        finally:
-            file.write_text(original)
+        for test in mutation.tests():
+            suite, _, pattern = test.partition("/")
+            if status := self.run_tests(suite, pattern, mutation.label):
+                break
 
         details = f"{time.monotonic() - begun:.0f} s, {progress}"
         log = self.log.read_text(errors="replace")
@@ -90,7 +104,7 @@ class Workspace:
         if status == 0:
             report(f"SURVIVED: {mutation.label} ({details})")
         else:
-            report(f"DOES NOT BUILD OR END: {mutation.label} ({details})", *log.splitlines()[-30:])
+            report(f"DOES NOT START OR END: {mutation.label} ({details})", *log.splitlines()[-30:])
         return False
 
     def detects_all(self, mutations: list[Mutation]) -> bool:
@@ -112,7 +126,7 @@ def report(*lines: str) -> None:
 
 def is_applicable(mutation: Mutation) -> bool:
     try:
-        mutation.apply((ROOT / mutation.file).read_text())
+        enclosing_body(mutation, (ROOT / mutation.file).read_text())
     except (OSError, ValueError) as error:
         report(f"DOES NOT APPLY: {mutation.label}: {error}")
         return False
@@ -124,23 +138,27 @@ def main() -> bool:
     parser.add_argument("--check", action="store_true", help="only check that each mutation finds its code")
     arguments = parser.parse_args()
 
+    mutations = load()
+    if list(filter(is_applicable, mutations)) != mutations:
+        return False
+    if arguments.check:
+        return True
+
     labels = re.compile(os.environ.get("ONLY", ""))
     files = re.compile(os.environ.get("FILES", ""))
-    selected = [mutation for mutation in load() if labels.search(mutation.label) and files.search(mutation.file)]
+    selected = [mutation for mutation in mutations if labels.search(mutation.label) and files.search(mutation.file)]
     if not selected:
         sys.exit("ONLY and FILES select no mutation")
-
-    applicable = list(filter(is_applicable, selected))
-    if arguments.check:
-        return applicable == selected
 
     ordinary_target = ROOT / (os.environ.get("CARGO_TARGET_DIR") or "target")
     workspace = Workspace(ordinary_target / "mutants")
     workspace.target.mkdir(parents=True, exist_ok=True)
     with (workspace.target / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        workspace.prepare(ordinary_target)
-        return workspace.detects_all(applicable) and applicable == selected
+        workspace.reuse_libraries(ordinary_target)
+        workspace.write_tree(mutations)
+        workspace.build()
+        return workspace.detects_all(selected)
 
 
 if __name__ == "__main__":

@@ -1,20 +1,42 @@
-"""How mutations are applied, ordered and judged."""
+"""How mutations are applied and judged."""
 
 import contextlib
 import io
-import itertools
+import subprocess
 import tempfile
 import unittest
 from pathlib import Path
 
-from mutations import Mutation, load
+from mutations import Mutation
 from run import TEST_FAILED, Workspace
+from schemata import VARIABLE, with_switches
 
 LOG = "     SIGTERM [ 0.1s] (1/2) weir-core bystander\n        FAIL [ 0.1s] (2/2) weir-core log::syncs\n"
+PROGRAM = """const START: u32 = 1;
+
+fn empty() {}
+
+fn numbers() -> impl Iterator<Item = u32> {
+    (START..4).map(|number| {
+        number * 2
+    })
+}
+
+pub(crate) fn total(
+    extra: u32,
+) -> u32 {
+    numbers().sum::<u32>() + extra
+}
+
+fn main() {
+    empty();
+    print!("{}", total(100));
+}
+"""
 
 
-def mutation(old, new):
-    return Mutation("no sync", "core/log::", "lib.rs", old, new)
+def mutation(old, new, label="no sync"):
+    return Mutation(label, "core/log::", "lib.rs", old, new)
 
 
 class Mutations(unittest.TestCase):
@@ -25,23 +47,30 @@ class Mutations(unittest.TestCase):
         for source in ("a+b", "a.b; a.b"):
             self.assertRaises(ValueError, mutation("a.b", "").apply, source)
 
-    def test_no_crate_is_visited_twice(self):
-        crates = [crate for crate, _ in itertools.groupby(entry.file.split("/src/")[0] for entry in load())]
-        self.assertCountEqual(crates, set(crates))
+
+class Switches(unittest.TestCase):
+    def test_the_variable_activates_exactly_one_mutation(self):
+        mutations = [mutation("* 2", "* 3", "closure"), mutation("+ extra", "", '"a"'), mutation("sum", "product", "b")]
+        program = Path(self.enterContext(tempfile.TemporaryDirectory()), "program")
+        subprocess.run(["rustc", "-o", program, "-"], input=with_switches(PROGRAM, mutations), text=True, check=True)
+
+        for label, total in {"": 112, "closure": 118, '"a"': 12, "b": 148}.items():
+            self.assertEqual(int(subprocess.check_output([program], env={VARIABLE: label})), total)
+
+    def test_code_that_cannot_be_switched_is_refused(self):
+        for old in ("= 1", "..4", "extra: u32"):
+            self.assertRaisesRegex(ValueError, "inside a function", with_switches, PROGRAM, [mutation(old, "")])
 
 
 class Verdicts(unittest.TestCase):
     def judge(self, statuses, verdict):
         """Answers the runs of nextest with these statuses, and returns whether the suite passes."""
         workspace = Workspace(Path(self.enterContext(tempfile.TemporaryDirectory())))
-        workspace.tree.mkdir()
         workspace.log.write_text(LOG)
-        file = workspace.tree / "lib.rs"
-        file.write_text("sync")
         self.runs = []
 
-        def run_tests(suite, pattern):
-            self.runs.append(f"{file.read_text()} {suite}/{pattern}")
+        def run_tests(suite, pattern, label="none"):
+            self.runs.append(f"{label}: {suite}/{pattern}")
             return statuses.pop(0)
 
         workspace.run_tests = run_tests
@@ -49,18 +78,18 @@ class Verdicts(unittest.TestCase):
             passed = workspace.detects_all([mutation("sync", "skip")])
 
         self.assertIn(verdict, printed.getvalue())
-        self.assertEqual((statuses, file.read_text()), ([], "sync"))
+        self.assertEqual(statuses, [])
         return passed
 
     def test_tests_run_until_one_fails_which_then_runs_without_the_mutation(self):
         self.assertTrue(self.judge([0, TEST_FAILED, 0], "red: no sync (core/log::syncs, "))
-        self.assertEqual(self.runs, ["skip core/log::", "skip core/.", "sync core/^log::syncs$"])
+        self.assertEqual(self.runs, ["no sync: core/log::", "no sync: core/.", "none: core/^log::syncs$"])
 
     def test_a_survivor_fails_the_suite(self):
         self.assertFalse(self.judge([0] * 5, "SURVIVED"))
 
-    def test_a_compile_error_detects_nothing(self):
-        self.assertFalse(self.judge([101], "DOES NOT BUILD"))
+    def test_an_error_of_nextest_detects_nothing(self):
+        self.assertFalse(self.judge([101], "DOES NOT START"))
 
     def test_a_test_that_always_fails_detects_nothing(self):
         self.assertFalse(self.judge([TEST_FAILED] * 2, "FAILS WITHOUT A MUTATION"))

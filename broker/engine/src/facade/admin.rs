@@ -230,6 +230,17 @@ impl Broker {
 
     /// Deletes a topic, or removes its owner.
     pub async fn delete_topic(&self, session: &Session, change: Delete) -> Result<u64, Error> {
+        self.delete_topic_if(session, change, None).await
+    }
+
+    /// As [`Self::delete_topic`], but does nothing if the topic `expected_id` is already gone. This
+    /// lets a caller retry a deletion although another topic may have the name by now.
+    pub async fn delete_topic_if(
+        &self,
+        session: &Session,
+        change: Delete,
+        expected_id: Option<u64>,
+    ) -> Result<u64, Error> {
         self.authorize_owner(session, Resource::Topic(&change.name), &change.owner_uid)?;
         let act = self.deletion(session, "Topic", &change);
         let deleted = async {
@@ -237,6 +248,15 @@ impl Broker {
                 self.engine.await_controller().await?;
                 self.engine.raise_first_term(&change.name).await?;
             }
+
+            if expected_id.is_some() {
+                self.engine.catch_up_with_controller().await;
+                let meta = self.engine.view.metadata();
+                if meta.topics.get(&change.name).map(|topic| topic.id) != expected_id {
+                    return Ok(meta.version);
+                }
+            }
+
             let legacy = self.legacy_schedule(&change.name).filter(|_| !change.release);
             let version = self.change(CommandKind::DeleteTopic(change)).await?;
             // the command removes a log of scheduled messages only under its current name
@@ -527,6 +547,29 @@ impl Broker {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::follower::Follower;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_retried_deletion_at_a_lagging_broker_spares_a_new_topic_of_the_same_name() {
+        let follower = Follower::start(std::time::Duration::from_millis(800)).await;
+        let leader = follower.leader;
+        let broker = Broker::new(follower.engine);
+        let topic_id = || leader.view.metadata().topics.get("default/t").map(|topic| topic.id);
+        let deletion = || Delete { name: "default/t".into(), ..Default::default() };
+
+        leader.create_topic(1).await;
+        let old_id = topic_id();
+        assert!(broker.engine.catch_up_with_controller().await);
+        leader.propose(CommandKind::DeleteTopic(deletion())).await.unwrap();
+        leader.create_topic(1).await;
+        let new_id = topic_id();
+
+        broker.delete_topic_if(&Session::default(), deletion(), old_id).await.unwrap();
+        assert_eq!(topic_id(), new_id);
+
+        broker.delete_topic_if(&Session::default(), deletion(), new_id).await.unwrap();
+        assert_eq!(topic_id(), None);
+    }
 
     fn cluster(brokers: u64) -> MetadataState {
         let broker = |id: u64| state::Broker { id, name: id.to_string(), ..Default::default() };

@@ -299,12 +299,8 @@ async fn delete_one(
     asked.topic_id = cx.topic_uuid(topic.id);
 
     let attempt = || async {
-        // An interrupted attempt may have succeeded, and another topic may have the name by now.
-        if existing(cx, &topic.name).is_ok_and(|id| id != Some(topic.id)) {
-            return Ok(());
-        }
         let change = Delete { name: topic.name.clone(), ..Default::default() };
-        cx.broker.delete_topic(&cx.session, change).await.map(drop)
+        cx.broker.delete_topic_if(&cx.session, change, Some(topic.id)).await.map(drop)
     };
     retry_through_elections(cx, deadline, attempt).await
 }

@@ -316,9 +316,7 @@ impl Coordinator {
 
     fn delete(&mut self, name: &str, now: Now, out: &mut Output) -> Result<(), GroupError> {
         // Static members never leave, so a client may wait for exactly their session timeout.
-        if self.active.get(name).is_some_and(|active| active.deadline_ms <= now.mono_ms) {
-            self.step(name, now, out, Classic::expire);
-        }
+        self.tick(now, out);
 
         if self.has_members(name) || self.state.group(name).is_some_and(|g| !g.pending.is_empty()) {
             return Err(GroupError::NotEmpty);

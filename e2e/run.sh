@@ -115,6 +115,7 @@ run_lane() { # FOLDER GROUP,…
 }
 
 on_given_cluster() {
+  [ -z "${SUITE:-}${ONLY:-}" ] || { echo "SUITE and ONLY need the local cluster; unset KUBECONFIG"; exit 1; }
   : "${WEIR_IMAGE:?set it to the image to test, NAME:TAG, as your nodes know it}"
   for tool in helm kubectl prometheus promtool; do
     command -v "$tool" >/dev/null || { echo "please install $tool first (Debian: prometheus; Helm: https://helm.sh)"; exit 1; }

@@ -38,8 +38,9 @@ pub(super) async fn run(k: &Kubernetes) -> anyhow::Result<()> {
     through_node_ports(k, &remote).await?;
     through_load_balancers(k, &client_machine(k, "10.201.0").await?).await?;
 
-    let connect = format!("timeout 5 bash -c ': < /dev/tcp/{LOAD_BALANCERS}.1/8443'");
-    ensure!(remote.run(&connect).await.is_err(), "loadBalancerSourceRanges has no effect");
+    let connect = format!("timeout 5 bash -c ': < /dev/tcp/{LOAD_BALANCERS}.1/8443' || echo $?");
+    let has_timed_out = remote.run(&connect).await?.trim() == "124";
+    ensure!(has_timed_out, "loadBalancerSourceRanges has no effect");
     ensure!(containers(k).await? == before, "a new listener has restarted a broker");
     Ok(())
 }

@@ -165,19 +165,17 @@ fn a_leader_whose_disk_hangs_is_replaced_whether_or_not_its_topic_waits_for_sync
     }
 }
 
-/// Idle brokers still sync each other's incarnations, so the healthy ones have times to report.
+/// Only a write reveals that a disk hangs, so publishers return 15 s after the disks stop.
 #[test]
 fn two_hung_disks_among_five_idle_brokers_do_not_hide_each_other() {
     for seed in 0..4 {
         let mut world = World::with(seed, 5, TopicSpec::default(), Limits::default());
         world.run(7_000, Faults::None);
-        world.lull(80_000);
+        world.lull(55_000);
         world.run(40_000, Faults::None);
 
         let (_, leader) = world.claims()[0];
-        // The partition needs the disks of both followers for an election.
-        let outsider = (1..=5).map(BrokerId).find(|at| world.replica(*at).is_none()).unwrap();
-        let hung = [leader, outsider];
+        let hung = [leader, BrokerId(1 + leader.0 % 5)];
         for broker in hung {
             world.hang_disk(broker);
         }

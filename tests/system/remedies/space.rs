@@ -4,6 +4,8 @@ use super::availability::FAILURES;
 use super::load::Load;
 use super::site::Site;
 use crate::full_disk::Small;
+use crate::replicas::files;
+use weir_harness::eventually;
 
 const ALERTS: &[&str] = &["WeirDiskAlmostFull", "WeirDiskFillsSoon"];
 
@@ -106,6 +108,13 @@ async fn too_full_to_free_space() -> (Site, Small, Load) {
     std::fs::remove_file(site.volume(2).join("reserve")).unwrap();
     disk.resize(512);
     site.start([2]).await;
+
+    // The first write-ahead log is preallocated, and freeing it would give the broker enough room.
+    let first_log = files(&site.volume(2).join("db"), "log").pop().unwrap();
+    let filler = Load::start_on(&site, "t", 50_000).await;
+    eventually("a flush replaces the write-ahead log", async || !first_log.exists()).await;
+    filler.stop();
+
     disk.leave(32);
     site.prometheus.shows("weir_disk_full == 1").await;
     disk.leave(10);
@@ -120,7 +129,8 @@ async fn too_full_to_free_space() -> (Site, Small, Load) {
 async fn a_disk_that_is_too_full_to_free_space_is_enlarged() {
     let (site, disk, load) = too_full_to_free_space().await;
     disk.resize(768);
-    site.prometheus.shows("weir_store_blob_bytes{pod='weir-2'} < 60e6").await;
+    let blobs = "weir_store_blob_bytes{pod='weir-2'}";
+    site.prometheus.shows(&format!("{blobs} < 0.8 * max_over_time({blobs}[10m])")).await;
     site.prometheus.shows("max(weir_disk_full) == 0").await;
     site.is_healthy().await;
     load.verify(&site).await;

@@ -73,7 +73,10 @@ async fn a_replica_for_which_no_copy_fits_is_rebuilt() {
     publish_payloads(&site).await;
     site.kill(2);
     damage(&site, 2);
-    site.weir("bench produce --topic t --records 200 --size 100000");
+    // Replicas end the parts of their logs at different entries, so the cut must span two parts.
+    for _ in 0..2 {
+        site.weir("bench produce --topic t --records 200 --size 100000");
+    }
     site.weir("topic trim t --before latest --yes");
     site.prometheus.shows("count(weir_retention_deleted_bytes_total > 60000) == 2").await;
     site.weir("publish t later");

@@ -1,6 +1,6 @@
 //! `weir cluster`: status, brokers and the end of an upgrade.
 
-use crate::{Output, args, health};
+use crate::{Output, args, health, upgrade};
 use clap::Subcommand;
 use serde_json::json;
 use std::time::Duration;
@@ -92,18 +92,7 @@ pub(crate) async fn cluster(
             };
             output.done(format_args!("broker {id} {text}"), json!({"id": id, "phase": phase}))?;
         }
-        Cluster::FinalizeUpgrade => {
-            let before = client.cluster().metadata.feature_level;
-            let request = v1::FinalizeUpgradeRequest {};
-            let answer = client.admin().await?.finalize_upgrade(request).await;
-            let level = answer.map_err(Error::from)?.into_inner().feature_level;
-            let text = if level > before {
-                format!("feature level raised from {before} to {level}")
-            } else {
-                format!("nothing to do: the feature level is already {level}")
-            };
-            output.done(text, json!({"featureLevel": level, "raised": level > before}))?;
-        }
+        Cluster::FinalizeUpgrade => upgrade::finalize(client, output).await?,
     }
     Ok(())
 }

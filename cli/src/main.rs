@@ -35,6 +35,7 @@ mod security;
 mod serve;
 mod top;
 mod transaction;
+mod upgrade;
 mod verify;
 
 use clap::{CommandFactory as _, Parser, Subcommand};

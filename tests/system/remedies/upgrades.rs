@@ -108,6 +108,7 @@ async fn damage_is_repaired_once_the_upgrade_is_finished() {
     request_scrub(&site, 2);
     site.start([2]).await;
     site.fires(&["WeirRecordsUnrepaired"]).await;
+    site.prints("cluster finalize-upgrade", "is not finished; upgrade weir-0, weir-1,").await;
 
     for at in 0..2 {
         change_program(&mut site, at, &programs()).await;

@@ -190,7 +190,7 @@ async fn round(
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "runs for MINUTES: make soak"]
 async fn soak() {
-    let minutes: f64 = setting("MINUTES", 2.0);
+    let minutes: f64 = setting("MINUTES", 10.0);
     let seed = setting("SEED", 1);
     let power = Power::new();
     let mut down = power.preload(Cluster::builder().brokers(3).arg("--amqp=0"));

@@ -38,6 +38,15 @@ fn run_with_damage(seed: u64) -> BTreeMap<&'static str, u64> {
     world.faults
 }
 
+/// Returns the numbers of committed and of other transactions, for each producer.
+fn run_with_transactions(seed: u64) -> BTreeMap<&'static str, [u64; 2]> {
+    let (brokers, faults) = setting(seed);
+    let mut world = World::with_transactions(seed, brokers);
+    world.run(20_000, faults);
+    world.finish();
+    world.check_transactions()
+}
+
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|v| v.parse().ok())
 }
@@ -160,6 +169,9 @@ fn seeds_that_found_something_pass() {
     for (seed, what) in with_damage {
         assert!(catch_unwind(|| run_with_damage(seed)).is_ok(), "seed {seed}: {what}");
     }
+
+    // The simulated checker was too slow for a backlog of half messages.
+    run_with_transactions(659);
 }
 
 #[test]
@@ -207,13 +219,8 @@ fn a_record_with_one_good_copy_survives_whatever_breaks() {
 /// Has as many schedules as that, or `TRANSACTION_RUNS`.
 #[test]
 fn a_transaction_takes_effect_wholly_or_not_at_all_whatever_breaks() {
-    let outcomes = schedules(number("TRANSACTION_RUNS").unwrap_or(runs().div_ceil(5)), |seed| {
-        let (brokers, faults) = setting(seed);
-        let mut world = World::with_transactions(seed, brokers);
-        world.run(20_000, faults);
-        world.finish();
-        world.check_transactions()
-    });
+    let count = number("TRANSACTION_RUNS").unwrap_or(runs().div_ceil(5));
+    let outcomes = schedules(count, run_with_transactions);
 
     let count = outcomes.len();
     let mut sums: BTreeMap<_, [u64; 2]> = BTreeMap::new();

@@ -100,7 +100,10 @@ impl Transactors {
                 let init = Init { spare_id, timeout_ms: TIMEOUT_MS, ..Default::default() };
                 call(TransactionCall::Init(init))
             }
-            Stage::Idle if dice.chance(80) => call(TransactionCall::TakeChecks(())),
+            // It answers only one of the checks that it takes, and the others stay leased to it.
+            Stage::Idle if !self.is_ending && dice.chance(80) => {
+                call(TransactionCall::TakeChecks(()))
+            }
             Stage::Idle => call(TransactionCall::List(List::default())),
             Stage::Begin => call(TransactionCall::Begin(commit(0, None, true))),
             Stage::Reserve { attempt } => {

@@ -370,6 +370,7 @@ async fn load(cluster: &Cluster, other: &Other) -> (u64, BTreeMap<&'static str, 
     let redriven = Arc::<AtomicU64>::default();
     pulls.spawn(redrive_all(cluster.servers.clone(), redriven.clone(), stop.clone()));
     let (begun, before, mut most) = (Instant::now(), other.served(), 0);
+    let (mut refused_before, mut progressed) = (0, begun);
     loop {
         most = most.max(rss_mib(cluster));
         let (seen, served) = (pulled.lock().unwrap().clone(), other.served() - before);
@@ -385,8 +386,13 @@ async fn load(cluster: &Cluster, other: &Other) -> (u64, BTreeMap<&'static str, 
         if all && begun.elapsed() > load_time_min() {
             break;
         }
+
+        // The refusing consumers need the most turns, and take them with those that decompress.
+        if refused > refused_before {
+            (refused_before, progressed) = (refused, Instant::now());
+        }
         assert!(
-            begun.elapsed() < PATIENCE,
+            progressed.elapsed() < PATIENCE,
             "{served} publishes of another client, {refused} messages refused, \
              {redriven} redriven; readers that read: {seen:?}"
         );

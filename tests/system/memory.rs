@@ -378,17 +378,16 @@ async fn load(cluster: &Cluster, other: &Other) -> (u64, BTreeMap<&'static str, 
         // each message was a dead letter, was redriven, and was refused again
         let refused = seen.get("refused").copied().unwrap_or(0);
         let redriven = redriven.load(Ordering::Relaxed);
-        let all = is_served
-            && redriven >= REFUSED
-            && refused > DELIVERIES_MAX * REFUSED
+        let others_are_served = is_served
             && seen.get("h").is_some_and(|count| *count >= LARGE_HEADERS)
             && served >= SERVED_MIN;
+        let all = others_are_served && redriven >= REFUSED && refused > DELIVERIES_MAX * REFUSED;
         if all && begun.elapsed() > load_time_min() {
             break;
         }
 
         // The refusing consumers need the most turns, and take them with those that decompress.
-        if refused > refused_before {
+        if others_are_served && refused.min(2 * DELIVERIES_MAX * REFUSED) > refused_before {
             (refused_before, progressed) = (refused, Instant::now());
         }
         assert!(

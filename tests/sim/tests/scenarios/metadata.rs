@@ -332,6 +332,22 @@ fn a_restarted_broker_decides_nothing_until_it_has_the_newest_policies() {
 }
 
 #[test]
+fn a_restarted_broker_decides_nothing_even_if_its_peers_know_no_newer_policies() {
+    let mut world = World::new(1, 3, 3);
+    let late = BrokerId(3);
+    world.run(5_000, Faults::None);
+
+    world.isolate_metadata(late, u64::MAX);
+    world.stop(late, 100);
+    world.run(3_000, Faults::None);
+    assert!(world.taking_part().contains(&late));
+    assert_eq!(world.enforced(late), None);
+
+    world.settle();
+    assert_eq!(world.enforced(late), Some([0, 0]));
+}
+
+#[test]
 fn one_of_several_creations_wins_at_all_brokers_and_none_before_level_4() {
     for (seed, level) in [(1, LEVEL_MAX), (2, LEVEL_MAX), (3, LEVEL_MAX), (4, LEVEL_BASE)] {
         let mut world = World::with_short_logs(seed, 3, 3, level);

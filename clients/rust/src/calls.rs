@@ -51,7 +51,9 @@ impl Client {
 
     /// Returns the transport to a broker that has just answered.
     pub async fn any_broker(&self) -> Result<Transport, Error> {
-        self.channel(&self.anywhere(|address| async { Ok(address) }).await?)
+        let address = self.anywhere(|address| async { Ok(address) }).await?;
+        self.probe(&address).await?;
+        self.channel(&self.any_address().unwrap_or(address))
     }
 
     /// Returns a client for administrative calls to any broker.
@@ -86,7 +88,7 @@ impl Client {
 
     /// Fails if the broker that sent the metadata would deny an action. Other errors are ignored.
     pub(crate) async fn check_access(&self, action: v1::Action, on: Object) -> Result<(), Error> {
-        let Some(address) = self.cluster().answered_by() else { return Ok(()) };
+        let Some(address) = self.any_address() else { return Ok(()) };
         let mut access = v1::access_client::AccessClient::new(self.channel(&address)?);
         let permission = Some(v1::Permission { action: action.into(), object: Some(on) });
         let check = access.check(v1::CheckAccessRequest { permission, ..Default::default() });
@@ -108,8 +110,8 @@ impl Client {
         let started = tokio::time::Instant::now();
         let mut backoff = backoff();
         loop {
-            let cluster = self.connect(within).await?;
-            let failed = match cluster.answered_by() {
+            self.connect(within).await?;
+            let failed = match self.any_address() {
                 Some(address) => match call(address).await {
                     Ok(answer) => return Ok(answer),
                     Err(status) if !is_transient(&status) => return Err(status.into()),

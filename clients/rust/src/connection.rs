@@ -16,6 +16,8 @@ use weir_proto::{pages, v1};
 const ASK_NEXT_AFTER: Duration = Duration::from_millis(20);
 /// Time within which a broker must answer a request for metadata.
 const ANSWER_WITHIN: Duration = Duration::from_millis(700);
+/// Time for a probe, which must outlast an attempt to connect.
+const PROBE_WITHIN: Duration = Duration::from_secs(3);
 /// Explains a server that does not implement the Metadata service.
 const NO_METADATA: &str = "a gRPC server without the service weir.v1.Metadata answers there, \
     such as the peer port of a broker (7421)";
@@ -90,6 +92,26 @@ impl Client {
         let broker = self.cluster().broker_at(address)?;
         let via = self.0.answered_at.lock().clone()?;
         Some((broker, self.direct(&via).ok().filter(|via| !via.has_failed())?))
+    }
+
+    /// Returns the address for a call that any broker can answer: the one that the sender of the
+    /// metadata advertises. While that cannot be reached, it is the address that has answered.
+    pub(crate) fn any_address(&self) -> Option<String> {
+        let advertised = self.cluster().answered_by()?;
+        let has_failed = self.direct(&advertised).is_ok_and(|direct| direct.has_failed());
+        let answered = has_failed.then(|| self.0.answered_at.lock().clone()).flatten();
+        Some(answered.unwrap_or(advertised))
+    }
+
+    /// Tries an address that has not just answered, so that [`Self::any_address`] avoids it if it
+    /// cannot be reached.
+    pub(crate) async fn probe(&self, address: &str) -> Result<(), Error> {
+        let has_answered = self.0.answered_at.lock().as_deref() == Some(address);
+        if !has_answered {
+            let mut broker = v1::metadata_client::MetadataClient::new(self.direct(address)?);
+            let _ = response_of(broker.get(v1::GetMetadataRequest::default()), PROBE_WITHIN).await;
+        }
+        Ok(())
     }
 
     fn direct(&self, address: &str) -> Result<Transport, Error> {

@@ -125,9 +125,9 @@ async fn read_inbox(
     pending: &Pending,
     announced: &watch::Sender<Result<String, Error>>,
 ) -> Result<(), Error> {
-    let cluster = client.connect(Duration::from_secs(10)).await?;
+    client.connect(Duration::from_secs(10)).await?;
     // A broker that has just started has not announced its address yet.
-    let Some(address) = cluster.answered_by() else { return Ok(()) };
+    let Some(address) = client.any_address() else { return Ok(()) };
     let mut requester = v1::requester_client::RequesterClient::new(client.channel(&address)?)
         .max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
     let mut replies = requester.inbox(v1::InboxRequest {}).await?.into_inner();

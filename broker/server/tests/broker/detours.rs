@@ -12,6 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use weir_client::consumer::{self, From};
 use weir_client::producer::Producer;
+use weir_client::requester::{self, Requester};
 use weir_client::subscriber::Subscriber;
 use weir_client::{Client, Record};
 use weir_harness::{PATIENCE, eventually, free_address};
@@ -158,5 +159,30 @@ async fn a_client_connects_anew_if_another_broker_answers_at_the_address_of_the_
     forward(hidden.advertised, hidden.address(hidden.other), hidden.address(hidden.leader)).await;
     let client = Client::new(&hidden.address(hidden.other).to_string()).unwrap();
     publish_and_consume(&client).await;
+    hidden.trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_for_any_broker_use_the_seed_while_no_advertised_address_can_be_reached() {
+    let hidden = Hidden::start(Settings::open()).await;
+    // A new client does not know yet which addresses fail.
+    let new_client = || Client::new(&hidden.address(hidden.other).to_string()).unwrap();
+
+    let mut admin = new_client().admin().await.unwrap();
+    admin.finalize_upgrade(v1::FinalizeUpgradeRequest {}).await.unwrap();
+    new_client().transactional("till").await.map(drop).unwrap();
+
+    let requester = Requester::open(&new_client());
+    let respond = async {
+        let mut requests = Subscriber::open(&new_client(), "s", Default::default()).await.unwrap();
+        let request = requests.next().await.unwrap().unwrap();
+        let pong = Record { value: Some("pong".into()), ..Default::default() };
+        requester::reply(&new_client(), &request.message.record, pong).await.unwrap();
+    };
+    let ask = async { requester.request("t", Record::default(), PATIENCE).await.unwrap() };
+    let (reply, ()) = tokio::join!(ask, respond);
+    assert_eq!(reply.value.unwrap(), "pong");
+
+    drop((admin, requester));
     hidden.trio.stop().await;
 }

@@ -53,13 +53,16 @@ where
     let started = Instant::now();
     let left = || within.saturating_sub(started.elapsed());
     let mut pauses = backoff();
-    let mut known = client.cluster().answered_by();
+    let mut known = client.any_address();
     let mut is_uncertain = false;
     loop {
         let failure = move |error| Failure { error, is_uncertain };
         let address = match known.take() {
             Some(address) => Some(address),
-            None => client.connect(left()).await.map_err(failure)?.answered_by(),
+            None => {
+                client.connect(left()).await.map_err(failure)?;
+                client.any_address()
+            }
         };
         let mut last = "no broker has announced its address yet".to_owned();
         if let Some(address) = address {

@@ -102,10 +102,11 @@ impl Pool {
         mut request: Request<Body>,
     ) -> Result<Response<Body>, Status> {
         let (channel, retired) = self.channel(to).or_status()?;
-        let end_requests = retired.child_token();
         let method = request.uri().path().rsplit('/').next();
         let is_fetch = method == Some("FetchStream");
-        if matches!(method, Some("PublishStream" | "StreamingPull")) {
+        let streams_requests = matches!(method, Some("PublishStream" | "StreamingPull"));
+        let end_requests = streams_requests.then(|| retired.child_token());
+        if let Some(end_requests) = &end_requests {
             request = request.map(|body| until(body, end_requests.clone(), None));
         }
 

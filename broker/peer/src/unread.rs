@@ -2,18 +2,23 @@
 //! takes memory here and a part of the connection that all clients share. Their number is therefore
 //! limited, and the caller with the most of them gives way.
 
-use futures::StreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _, future};
 use http_body_util::{BodyStream, StreamBody};
 use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::task::Poll;
+use std::time::Duration;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::CallerKey;
 use weir_rpc::status;
+
+/// Time within which a leader must end a response after the end of its requests.
+const END_WITHIN: Duration = Duration::from_secs(30);
 
 /// How far a client has read a response.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -23,16 +28,15 @@ enum Progress {
     /// It has waited for a frame since the last check.
     CaughtUp,
     Behind,
-    /// The last check has ended the call.
-    Closed,
 }
 
 struct Response {
     caller: CallerKey,
-    /// `None` once a closed call has had the time to end its requests
+    /// `None` once the call is closed
     frames: Option<BodyStream<Body>>,
     progress: Progress,
-    end_requests: CancellationToken,
+    /// `None` if the call has a single request
+    end_requests: Option<CancellationToken>,
 }
 
 impl Response {
@@ -41,10 +45,18 @@ impl Response {
         match self.progress {
             Progress::Waiting => {}
             Progress::CaughtUp => self.progress = Progress::Behind,
-            Progress::Behind => return true,
-            Progress::Closed => self.frames = None,
+            Progress::Behind => return self.frames.is_some(),
         }
         false
+    }
+
+    /// Ends the requests, and discards the rest of the response. Dropping it would reset the
+    /// stream, and a leader that sees the reset first counts the deliveries as failed.
+    fn close(&mut self) {
+        if let (Some(frames), Some(end_requests)) = (self.frames.take(), &self.end_requests) {
+            end_requests.cancel();
+            tokio::spawn(timeout(END_WITHIN, frames.try_for_each(|_| future::ok(()))));
+        }
     }
 }
 
@@ -59,7 +71,7 @@ impl OpenResponses {
         &self,
         body: Body,
         caller: CallerKey,
-        end_requests: CancellationToken,
+        end_requests: Option<CancellationToken>,
     ) -> Body {
         let frames = Some(BodyStream::new(body));
         let response = Response { caller, frames, progress: Progress::CaughtUp, end_requests };
@@ -68,7 +80,7 @@ impl OpenResponses {
 
         Body::new(StreamBody::new(futures::stream::poll_fn(move |cx| {
             let Response { frames, progress, .. } = &mut *response.lock();
-            let Some(frames) = frames.as_mut().filter(|_| *progress != Progress::Closed) else {
+            let Some(frames) = frames else {
                 let text =
                     "too many responses of other brokers are not read; read faster, and retry";
                 return Poll::Ready(Some(Err(status::of(Error::new(
@@ -110,8 +122,7 @@ impl OpenResponses {
             let response = &mut *response.lock();
             // A reader that has just caught up would not be woken.
             if response.progress == Progress::Behind {
-                response.progress = Progress::Closed;
-                response.end_requests.cancel();
+                response.close();
             }
         }
         excess
@@ -121,18 +132,22 @@ impl OpenResponses {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use bytes::Bytes;
     use futures::FutureExt as _;
-    use http_body_util::BodyExt as _;
+    use http_body_util::{BodyExt as _, Full};
+    use tokio::sync::mpsc;
+    use tokio_stream::wrappers::ReceiverStream;
 
     fn open(all: &OpenResponses, caller: &str) -> (Body, CancellationToken) {
         let frames = futures::stream::pending().chain(BodyStream::new(Body::empty()));
         let body = Body::new(StreamBody::new(frames));
         let end_requests = CancellationToken::new();
-        (all.watch(body, CallerKey::Principal(caller.into()), end_requests.clone()), end_requests)
+        let caller = CallerKey::Principal(caller.into());
+        (all.watch(body, caller, Some(end_requests.clone())), end_requests)
     }
 
-    #[test]
-    fn only_unread_responses_are_closed_and_first_those_of_the_caller_with_the_most() {
+    #[tokio::test]
+    async fn only_unread_responses_are_closed_and_first_those_of_the_caller_with_the_most() {
         let all = OpenResponses::default();
         let mut calls =
             ["few", "few", "many", "many", "many", "many", "many"].map(|caller| open(&all, caller));
@@ -147,5 +162,23 @@ mod tests {
             assert_eq!((has_failed, end_requests.is_cancelled()), (at >= 4, at >= 4));
         }
         assert_eq!(all.check(0), 0, "the others are waiting now");
+    }
+
+    #[tokio::test]
+    async fn a_closed_call_is_not_reset_while_its_leader_has_yet_to_see_the_end_of_the_requests() {
+        let all = OpenResponses::default();
+        let (leader, data) = mpsc::channel(1);
+        let frames = ReceiverStream::new(data).flat_map(|data| BodyStream::new(Full::new(data)));
+        let body = Body::new(StreamBody::new(frames));
+        let caller = CallerKey::Principal("slow".into());
+        let mut body = all.watch(body, caller, Some(CancellationToken::new()));
+        assert_eq!([all.check(0), all.check(0), all.check(0)], [0, 1, 0]);
+
+        assert!(body.frame().await.unwrap().is_err());
+        drop(body);
+
+        for _ in 0..3 {
+            leader.send(Bytes::from("late")).await.expect("the response is still read");
+        }
     }
 }

@@ -86,6 +86,8 @@ class Amqp091:
 class Stomp(stomp.ConnectionListener):
     def __init__(self, login=USER, port=61613, kind=stomp.Connection12, **options):
         self.frames = queue.Queue()
+        # Over TLS, stomp.py 9 notices a closed socket only through heartbeats.
+        options["heartbeats"] = (10000, 10000)
         self.connection = kind([(HOST, port)], vhost=f"vhost:{NAMESPACE}", reconnect_attempts_max=1, **options)
         self.connection.set_ssl([(HOST, port)], ca_certs="ca.crt")
         self.connection.set_listener("", self)

@@ -15,6 +15,8 @@ use weir_core::storage::WriteOp;
 /// Name of the memory topic, which has a partition at each of the first two brokers at first.
 pub const MEMORY_TOPIC: &str = "default/memory";
 const READER: &str = "default/reader";
+/// Allowance for the entries of one replica that no client has published.
+const OWN_ENTRIES_BYTES: u64 = 1_000;
 
 /// Declares a temporary queue of a connection at a broker.
 pub fn temporary_queue(name: &str, broker: BrokerId) -> Command {
@@ -85,11 +87,19 @@ impl World {
         let header = BatchHeader::validate(&data).expect("a right batch");
         let ticket = self.ticket(at, Asked::InMemory(group));
         let Some(node) = self.node(at) else { return };
+        let before = node.memory_topics_bytes();
         node.publish(ticket, group, data.into(), &header);
         self.pump(at);
-        let bytes = self.node(at).map_or(0, |node| node.memory_topics_bytes());
-        // The limit does not refuse the broker's own entries.
-        assert!(bytes < self.limits.memory_topics_bytes_max + 1_000, "{bytes} bytes at {at}");
+
+        let Some(node) = self.node(at) else { return };
+        let bytes = node.memory_topics_bytes();
+        let groups = node.metadata().groups.values();
+        let replicas = groups.filter(|a| a.is_volatile && a.replica_on(at).is_some()).count();
+
+        // The limit refuses publishes, but not the entries that each replica writes for itself.
+        let writers = if bytes > before { 1 } else { replicas.max(1) as u64 };
+        let bytes_max = self.limits.memory_topics_bytes_max + writers * OWN_ENTRIES_BYTES;
+        assert!(bytes < bytes_max, "{bytes} bytes after {before}, in {replicas} replicas at {at}");
     }
 
     pub(crate) fn published_in_memory(&mut self, group: RaftGroupId, reply: &Reply) {

@@ -172,6 +172,9 @@ fn seeds_that_found_something_pass() {
 
     // The simulated checker was too slow for a backlog of half messages.
     run_with_transactions(659);
+
+    // Several replicas write their own entries while the memory is full.
+    run_with_memory(769);
 }
 
 #[test]
@@ -233,21 +236,24 @@ fn a_transaction_takes_effect_wholly_or_not_at_all_whatever_breaks() {
     assert!(has_both || count < 20, "a producer lacks one of the outcomes");
 }
 
+/// Returns the number of the partitions in memory that were replaced or deleted.
+fn run_with_memory(seed: u64) -> usize {
+    let (brokers, faults) = setting(seed);
+    let mut world = World::with_memory_topic(seed, brokers);
+    for step in 0..200 {
+        world.use_memory();
+        world.change_queues();
+        world.run(100, if step % 2 == 1 { faults } else { Faults::None });
+    }
+    world.finish();
+    world.check_queues();
+    world.check_memory()
+}
+
 /// Has a fifth as many schedules as the test of records, and the same variables.
 #[test]
 fn memory_topics_stay_off_the_disk_and_use_no_offset_twice_whatever_breaks() {
-    let counts = schedules(runs().div_ceil(5), |seed| {
-        let (brokers, faults) = setting(seed);
-        let mut world = World::with_memory_topic(seed, brokers);
-        for step in 0..200 {
-            world.use_memory();
-            world.change_queues();
-            world.run(100, if step % 2 == 1 { faults } else { Faults::None });
-        }
-        world.finish();
-        world.check_queues();
-        world.check_memory()
-    });
+    let counts = schedules(runs().div_ceil(5), run_with_memory);
 
     let gone: usize = counts.iter().sum();
     println!("{gone} partitions in memory were replaced or deleted");

@@ -67,6 +67,9 @@ list() {
   done
 }
 
+# These tests run last, and alone. 0033 creates its topics again if their deletion is slow, and 0055 measures latency.
+export alone='^(0033|0055)_'
+
 run_one() {
   local name=${1%@*} protocol=classic part='' log=$cache/logs/${1//\//.}.log
   [[ $1 != *@* ]] || protocol=${1#*@}
@@ -74,6 +77,8 @@ run_one() {
   cd "$work" || return
   # The regular expressions of a test would match the topics of its run with the other protocol.
   exec 9>"${name//\//.}.lock" && flock 9
+  exec 8>cluster.lock
+  if [[ $name =~ $alone ]]; then flock 8; else flock --shared 8; fi
   env TESTS="${name%/*}" ${part:+SUBTESTS=$part} TEST_CONSUMER_GROUP_PROTOCOL="$protocol" \
     RDKAFKA_TEST_CONF="$2.conf" timeout -s KILL 900 "$cache/tests/test-runner" -p1 -s "$2" 2>&1 |
     sed 's/\x1b\[[0-9;]*m//g' >"$log"
@@ -87,4 +92,5 @@ run_one() {
   fi
 }
 rm -rf "$cache/logs" && mkdir "$cache/logs"
-list | grep -E "${1:-.}" | sort -s -t@ -k2,2.8 | run_all "$here" "${PARALLEL:-8}"
+list | grep -E "${1:-.}" | sort -s -t@ -k2,2.8 >"$work/tests"
+{ sed -E "/$alone/d" "$work/tests"; sed -En "/$alone/p" "$work/tests"; } | run_all "$here" "${PARALLEL:-8}"

@@ -125,6 +125,14 @@ impl<'a> Run<'a> {
         partitions.map(|partition| partition.leader_epoch).collect()
     }
 
+    /// Counts the elections since the subscription was declared. A busy machine causes some, and so
+    /// does the balancing of leaders after other scenarios have created their topics.
+    pub(super) async fn elections(&self) -> u64 {
+        let terms = self.terms().await;
+        let state = self.state.borrow();
+        state.terms.iter().zip(terms).map(|(before, now)| now.abs_diff(*before)).sum()
+    }
+
     /// Declares that the scenario causes all further elections.
     pub(super) fn prepare_fault(&self) {
         self.state.borrow_mut().has_fault = true;
@@ -373,11 +381,11 @@ impl<'a> Run<'a> {
                 logs[message.partition as usize].records.push((message.offset, name));
             }
         }
-        let terms = self.terms().await;
+        let elections = self.elections().await;
         let state = self.state.borrow();
-        // Any election, also one that a busy machine causes, may repeat unconfirmed deliveries.
+        // Any election may repeat unconfirmed deliveries.
         let mut history = History::default();
-        if state.terms.iter().zip(&terms).any(|(before, now)| before != now) {
+        if elections > 0 {
             history.push(Event::BrokerFailed);
         }
         state.events.iter().for_each(|event| history.push(event.clone()));

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
-use tokio::sync::mpsc;
+use tokio::sync::{Mutex, mpsc};
 use weir_checker::{Event, History, Log, RecordPosition};
 use weir_client::consumer::Message;
 use weir_client::{Client, proto as v1};
@@ -16,6 +16,9 @@ use weir_harness::{Cluster, Signal};
 
 /// Number of keys, which are published concurrently.
 pub(super) const KEYS: usize = 8;
+/// Topics that are created at the same moment prefer the same leader, and the brokers would then
+/// move leaders in the middle of a scenario.
+static CREATING: Mutex<()> = Mutex::const_new(());
 /// Largest batch of the topics.
 pub(super) const BATCH_BYTES_MAX: usize = 256 << 10;
 /// Time without a message after which a scenario checks whether it is done.
@@ -36,9 +39,9 @@ pub(super) struct Run<'a> {
     /// Index of the broker whose address the adapter gets.
     pub(super) entry: Cell<usize>,
     adapter: &'a Adapter,
-    inbox: (Lines, tokio::sync::Mutex<mpsc::UnboundedReceiver<Value>>),
+    inbox: (Lines, Mutex<mpsc::UnboundedReceiver<Value>>),
     /// Positions that the driver has read, by the name of the message.
-    logged: tokio::sync::Mutex<BTreeMap<String, RecordPosition>>,
+    logged: Mutex<BTreeMap<String, RecordPosition>>,
     state: RefCell<State>,
 }
 
@@ -97,6 +100,7 @@ impl<'a> Run<'a> {
         self.apply_topic(partitions).await;
         if spec.deliveries_max.is_some() {
             spec.dead_letter_topic = format!("{}-dead", self.name);
+            let _turn = CREATING.lock().await;
             cluster::make_topic(&self.client, &spec.dead_letter_topic, 1, 3).await;
         }
         spec.topic.clone_from(&self.name);
@@ -111,7 +115,11 @@ impl<'a> Run<'a> {
         let message_bytes_max = Some(BATCH_BYTES_MAX as u32);
         let spec =
             v1::TopicSpec { partitions, replicas: 3, message_bytes_max, ..Default::default() };
+
+        let turn = CREATING.lock().await;
         cluster::make_topic_of(&self.client, &self.name, spec).await;
+        drop(turn);
+
         cluster::preferred_replicas_lead(&self.client, Some(&self.name)).await;
     }
 
@@ -125,8 +133,7 @@ impl<'a> Run<'a> {
         partitions.map(|partition| partition.leader_epoch).collect()
     }
 
-    /// Counts the elections since the subscription was declared. A busy machine causes some, and so
-    /// does the balancing of leaders after other scenarios have created their topics.
+    /// Counts the elections since the subscription was declared. A busy machine can cause some.
     pub(super) async fn elections(&self) -> u64 {
         let terms = self.terms().await;
         let state = self.state.borrow();

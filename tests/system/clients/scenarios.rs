@@ -158,8 +158,9 @@ async fn order_by_key(run: &Run<'_>) {
     run.publish(80).await;
 }
 
+/// The restarted broker takes the partition back while the consumer receives.
 async fn leader_killed_while_publishing(run: &Run<'_>) {
-    run.declare(1, spec(KeyShared, LONG)).await;
+    run.declare(1, spec(KeyShared, MEDIUM)).await;
     run.publish(24).await;
     fail_under_load(run, run.leader().await, Signal::KILL, &[]).await;
     run.open(100).await.unwrap();

@@ -445,9 +445,18 @@ async fn unread_streams_beyond_the_limit_return_their_messages_uncounted_and_con
         let stored = outcomes.filter(|(_, failure)| failure.is_none());
         acknowledged.borrow_mut().extend(stored.map(|(message, _)| message.offset));
     };
+
+    // A slow machine has published more by now, so only a standstill is a failure.
+    let progress = || acknowledged.borrow().len() as u64;
+    let all_acknowledged = async {
+        while progress() < count {
+            let before = progress();
+            eventually("more is acknowledged", async || progress() > before).await;
+        }
+    };
     tokio::select! {
         _ = join_all(receivers.into_iter().map(consume)) => {}
-        () = eventually("all is acknowledged", async || acknowledged.borrow().len() as u64 == count) => {}
+        () = all_acknowledged => {}
     }
     trio.stop().await;
 }

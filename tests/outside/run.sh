@@ -15,6 +15,8 @@ export REPOSITORY=${REPOSITORY:-file://$checkout}
 WEIR_BIN_DIR=$(realpath -m "${WEIR_BIN_DIR:-$checkout/target/release}")
 export WEIR_BIN_DIR
 work=$(mktemp -d) groups=()
+# The parts share their dependencies, and must not replace the programs in $WEIR_BIN_DIR. `make build` covers optimization.
+export CARGO_TARGET_DIR=$work/target CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_DEBUG=false
 stop() {
   for group in "${groups[@]}"; do kill -- "-$group" 2> /dev/null || true; done
   wait

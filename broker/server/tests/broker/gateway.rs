@@ -456,7 +456,7 @@ async fn unread_streams_beyond_the_limit_return_their_messages_uncounted_and_con
     };
     tokio::select! {
         _ = join_all(receivers.into_iter().map(consume)) => {}
-        () = all_acknowledged => {}
+        () = all_acknowledged => assert_eq!(progress(), count),
     }
     trio.stop().await;
 }

@@ -9,6 +9,8 @@ use backon::{BlockingRetryable as _, ConstantBuilder};
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::{self as unix, UnixDatagram};
 use std::time::{Duration, Instant};
 use weir_security::settings::ProtocolRow;
 
@@ -33,6 +35,18 @@ pub(super) fn once_free<T>(
         .call()
 }
 
+/// Binds a port, and reserves it until this process ends. The port is unbound while its broker
+/// starts or restarts, and only the reservation keeps another `weir serve` from choosing it then.
+fn bind_reserved(address: SocketAddr) -> std::io::Result<TcpListener> {
+    // Like a port, an abstract socket belongs to the network namespace and leaves no file behind.
+    let name = unix::SocketAddr::from_abstract_name(format!("weir-port-{}", address.port()))?;
+    let reservation = UnixDatagram::bind_addr(&name)?;
+
+    let listener = TcpListener::bind(address)?;
+    std::mem::forget(reservation);
+    Ok(listener)
+}
+
 /// The ports that have been bound.
 struct Ports {
     taken: Vec<TcpListener>,
@@ -43,13 +57,13 @@ struct Ports {
 impl Ports {
     /// Binds a free port, outside the ephemeral ports if possible.
     fn take_free(&mut self, ip: IpAddr) -> std::io::Result<SocketAddr> {
-        let bind = |port| TcpListener::bind(SocketAddr::new(ip, port));
+        let bind = |port| bind_reserved(SocketAddr::new(ip, port));
         let in_use = |tried: &std::io::Result<_>| {
             tried.as_ref().is_err_and(|e| e.kind() == ErrorKind::AddrInUse)
         };
         let free =
             (0..FREE_TRIES).map(|_| bind(fastrand::u16(FREE_PORTS))).find(|tried| !in_use(tried));
-        let listener = free.unwrap_or_else(|| bind(0))?;
+        let listener = free.unwrap_or_else(|| TcpListener::bind((ip, 0)))?;
         let bound = listener.local_addr()?;
         self.taken.push(listener);
         Ok(bound)
@@ -123,4 +137,21 @@ pub(super) fn addresses(serve: &Serve, end: Instant) -> anyhow::Result<Vec<Addre
         Ok(Addresses { name: format!("weir-{i}"), client, peer, admin, metrics, further })
     };
     (0..serve.brokers).map(broker).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::HashSet;
+
+    #[test]
+    fn a_chosen_port_is_not_chosen_again_while_it_is_unbound() {
+        let mut chosen = HashSet::new();
+        // Among 600 independent choices, about eight pairs would be equal.
+        for _ in 0..600 {
+            let mut ports = Ports { taken: Vec::new(), end: Instant::now() };
+            let address = ports.take_free(Ipv4Addr::LOCALHOST.into()).unwrap();
+            assert!(chosen.insert(address), "{address} was chosen twice");
+        }
+    }
 }

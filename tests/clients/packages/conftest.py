@@ -38,8 +38,8 @@ def serve(tmp_path: Path) -> Iterator[Callable[..., Cluster]]:
 
     def start(*flags: str) -> Cluster:
         cluster = Cluster(tmp_path / f"data-{len(clusters)}", flags)
-        clusters.append(cluster)
         cluster.start()
+        clusters.append(cluster)
         cluster.topic("orders")
         return cluster
 

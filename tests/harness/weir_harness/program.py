@@ -1,8 +1,10 @@
 """Child processes and their ports."""
 
 import contextlib
+import itertools
 import os
 import queue
+import random
 import signal
 import socket
 import subprocess
@@ -20,9 +22,22 @@ def port_of(address: str) -> int:
     return int(address.rpartition(":")[2])
 
 
+def _reserve(port: int) -> bool:
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as reservation:
+        try:
+            reservation.bind(f"\0weir-port-{port}")
+            socket.create_server(("127.0.0.1", port)).close()
+        except OSError:
+            return False
+
+        reservation.detach()
+        return True
+
+
 def free_ports(count: int) -> list[int]:
-    with contextlib.ExitStack() as held:
-        return [held.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)]
+    """Reserves ports until this process ends, as `weir serve` does. They are below those of outgoing connections."""
+    candidates = random.sample(range(10_000, 32_768), 1_000)
+    return list(itertools.islice(filter(_reserve, candidates), count))
 
 
 class Program:

@@ -6,6 +6,7 @@ use crate::confirm::Confirm;
 use crate::{Output, args, counted, position};
 use clap::Subcommand;
 use serde_json::json;
+use std::io::IsTerminal as _;
 use weir_admin::groups::{self, find, rows};
 use weir_admin::modes::adopted_group;
 use weir_admin::reports::groups::{GroupDescription, GroupList, GroupReset, GroupSummary};
@@ -127,7 +128,7 @@ async fn list(client: &Client, output: Output) -> anyhow::Result<()> {
     let mut summaries = Vec::new();
     for group in &groups {
         let summary = GroupSummary::new(group, &rows(client, group).await);
-        if output == Output::Json {
+        if output == Output::Json || std::io::stdout().is_terminal() {
             summaries.push(summary);
         } else {
             output.print(&GroupList(vec![summary]))?; // reading many groups takes long

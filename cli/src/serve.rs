@@ -123,7 +123,10 @@ pub(crate) async fn run(serve: Serve, output: Output) -> anyhow::Result<()> {
         brokers.running.push(brokers.spawn(at)?);
     }
     let served = tokio::select! {
-        () = stop => None,
+        () = stop => {
+            note("weir: stopping all brokers; the last one may report that it has no majority");
+            None
+        }
         ended = brokers.supervise(&control, &report) => Some(ended),
     };
     brokers.stop().await;

@@ -21,7 +21,7 @@ use weir_client::producer::{Options, Position, Producer};
 use weir_client::schedule::{Scheduled, schedule};
 use weir_client::{Client, Error, Record};
 use weir_records::now_ms;
-use weir_stderr::output;
+use weir_stderr::output::{self, Unwritten};
 
 #[derive(Args)]
 #[command(after_help = "Examples:
@@ -148,14 +148,14 @@ pub(crate) async fn publish(client: &Client, args: Publish, output: Output) -> a
     weir_admin::messages::check_partition(&topic, args.partition)?;
     let (outcomes, mut waiting) = mpsc::channel(10_000);
     let sending = async {
-        loop {
+        let is_complete = loop {
             // The first failure ends the loop, even if standard input remains open without data.
             let next = tokio::select! {
                 biased;
-                () = outcomes.closed() => break,
+                () = outcomes.closed() => break false,
                 next = input.next() => next,
             };
-            let Some((number, read)) = next? else { break };
+            let Some((number, read)) = next? else { break true };
             let unsent = || format!("{} was not published", input.place(number, number));
             let receipt = match args.partition {
                 Some(partition) => producer.send_to(partition, record(read)).await,
@@ -163,11 +163,11 @@ pub(crate) async fn publish(client: &Client, args: Publish, output: Output) -> a
             };
             let receipt = receipt.with_context(unsent)?;
             if outcomes.send((number, receipt)).await.is_err() {
-                break; // a message could not be published, which `receiving` reports
+                break false; // `receiving` reports why
             }
-        }
+        };
         drop(outcomes);
-        anyhow::Ok(())
+        anyhow::Ok(is_complete)
     };
     let receiving = async {
         let mut count = 0u64;
@@ -200,13 +200,24 @@ pub(crate) async fn publish(client: &Client, args: Publish, output: Output) -> a
         return Err(anyhow::Error::new(explain_refusal(error))
             .context(format!("{place} was not published; {}", others())));
     }
-    sent.with_context(others)?;
+    let is_complete = sent.with_context(others)?;
     let done = format!("{} published to {}", counted(count, "message"), args.topic);
-    printed.with_context(|| done.clone())?;
+    printed.map_err(|error| output_error(error, &done, is_complete))?;
     if output == Output::Text {
         output::note(done);
     }
     Ok(())
+}
+
+/// Returns the error for results that cannot be printed. An [`Unwritten`] tells scripts that the
+/// command has done its work, so it is kept only if all of the input was published.
+fn output_error(error: Unwritten, done: &str, is_complete: bool) -> anyhow::Error {
+    let error = anyhow::Error::new(error);
+    if is_complete {
+        return error.context(done.to_owned());
+    }
+
+    anyhow::anyhow!("stopped before the end of the input, with at least {done}: {error:#}")
 }
 
 /// Number of messages that one call schedules.
@@ -267,13 +278,15 @@ async fn publish_later(
         let scheduled = scheduled.with_context(|| {
             format!("cannot schedule {place}; {} scheduled", counted(count, "other message"))
         })?;
+        count += scheduled.len() as u64;
         for message in scheduled {
-            count += 1;
             if output == Output::Json {
                 let json = serde_json::json!({"partition": message.partition,
                     "offset": message.offset, "topicId": message.topic_id, "scheduled": true});
-                output::line(json)
-                    .with_context(|| format!("at least {} scheduled", counted(count, "message")))?;
+                output::line(json).map_err(|error| {
+                    let done = format!("{} scheduled", counted(count, "message"));
+                    output_error(error, &done, matches!(ended, Some(Ok(_))))
+                })?;
             }
             last = Some(message);
         }

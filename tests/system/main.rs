@@ -30,6 +30,7 @@ mod names;
 mod network;
 mod omitted;
 mod outages;
+mod output;
 mod prefetch;
 mod processes;
 mod queues;

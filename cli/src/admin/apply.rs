@@ -357,11 +357,15 @@ pub(crate) async fn apply_files(
     }
     let mut applied = Vec::new();
     let mut version = 0;
+    // Reported last, so that a closed pipe neither stops the work nor hides its errors.
+    let mut printed = Ok(());
     let mut took = |kind: &str, name: &str, done: Result<&'static str, Error>| match done {
         Ok(result) => {
             applied.push(json!({"kind": kind, "name": name, "result": result}));
             let dry = dry(dry_run);
-            if output == Output::Json { Ok(()) } else { outln!("{kind} {name} {result}{dry}") }
+            if output != Output::Json && printed.is_ok() {
+                printed = outln!("{kind} {name} {result}{dry}");
+            }
         }
         Err(error) => {
             let what = format!("{kind} {name}");
@@ -369,12 +373,11 @@ pub(crate) async fn apply_files(
                 .get(&what)
                 .map_or(String::new(), |(file, line)| format!("{}:{line}: ", file.display()));
             wrong.push(format!("{at}{what}: {:#}", anyhow::Error::from(error)));
-            Ok(())
         }
     };
     // first, because a subscription may need their grants
     for policy in &policies {
-        took("policy", &policy.name, apply_policy(client, policy, dry_run, output).await)?;
+        took("policy", &policy.name, apply_policy(client, policy, dry_run, output).await);
     }
     let applier = &Applier { client, admin: client.admin().await?, is_dry_run: dry_run };
     let before = client.cluster();
@@ -398,7 +401,7 @@ pub(crate) async fn apply_files(
             }
             planned.extend((dry_run && stored.is_none()).then(|| topic.name.clone()));
         }
-        took("topic", &topic.name, done.map(|_| result))?;
+        took("topic", &topic.name, done.map(|_| result));
     }
     let calls =
         subscriptions.iter().map(|one| async move { (one, applier.subscription(one).await) });
@@ -424,13 +427,13 @@ pub(crate) async fn apply_files(
                 note_subscription_changes(stored, subscription, output);
             }
         }
-        took("subscription", name, done.map(|_| result))?;
+        took("subscription", name, done.map(|_| result));
     }
     for (name, done) in apply_exchanges(client, exchanges, &planned, dry_run, output).await? {
-        took("exchange", &name, done)?;
+        took("exchange", &name, done);
     }
     if output == Output::Json {
-        outln!("{}", json!({"applied": applied, "wrong": wrong, "dryRun": dry_run}))?;
+        printed = outln!("{}", json!({"applied": applied, "wrong": wrong, "dryRun": dry_run}));
     }
     change::spread(client, version).await;
     for ValidatedSubscription { name, spec } in &subscriptions {
@@ -439,7 +442,7 @@ pub(crate) async fn apply_files(
         }
     }
     match wrong.as_slice() {
-        [] => Ok(()),
+        [] => Ok(printed?),
         [one] => anyhow::bail!("{one}"),
         many => anyhow::bail!("{} errors:\n{}", many.len(), many.join("\n")),
     }

@@ -78,9 +78,10 @@ async fn apply_files(client: &Client, files: &[PathBuf], output: Output) -> anyh
             Err(error) => wrong.push(format!("policy {}: {error}", policy.name)),
         }
     }
+    let mut printed = Ok(());
     if !lines.is_empty() || output == Output::Json {
-        output.done(lines.join("\n"), json!({"applied": json, "wrong": wrong}))?;
+        printed = output.done(lines.join("\n"), json!({"applied": json, "wrong": wrong}));
     }
     anyhow::ensure!(wrong.is_empty(), "{}", wrong.join("\n"));
-    Ok(())
+    Ok(printed?)
 }

@@ -9,7 +9,7 @@ use weir_core::eraftpb::Entry;
 use weir_core::ids::{RaftGroupId, ReplicaId};
 use weir_core::storage::{Checkpoint, Fingerprint, Store as _, StoreError, WriteOp};
 use weir_store::blobs::Flaw;
-use weir_store::keys::payloads::HEADER_BYTES;
+use weir_store::keys::payloads::{HEADER_BYTES, REFERENCES, SWEEPS};
 use weir_store::rocks::{Collector, PayloadBytes, RocksStore};
 use weir_store::space::Disk;
 
@@ -293,6 +293,17 @@ fn open_without_log(path: &Path) -> RocksStore {
     RocksStore::open_accepting(path, Some(mark.sequence)).unwrap()
 }
 
+/// Leaves the tables as if the entries had been flushed, but their references had not.
+fn lose_references(path: &Path) {
+    let options = rocksdb::Options::default();
+    let families = rocksdb::DB::list_cf(&options, path).unwrap();
+    let db = rocksdb::DB::open_cf(&options, path, families).unwrap();
+
+    let meta = db.cf_handle("meta").unwrap();
+    db.delete_range_cf(meta, REFERENCES, SWEEPS).unwrap();
+    db.flush_cf(meta).unwrap();
+}
+
 #[test]
 fn an_accepted_loss_of_the_write_ahead_log_costs_no_old_entry_that_was_moved() {
     let folder = tempfile::tempdir().unwrap();
@@ -302,7 +313,7 @@ fn an_accepted_loss_of_the_write_ahead_log_costs_no_old_entry_that_was_moved() {
     collect(&store, &mut Collector::default());
     assert_eq!(files(folder.path(), "payload"), [folder.path().join("000002.payload")]);
     drop(store);
-    // The new places are in a table, and their references were only in the log.
+    lose_references(folder.path());
     let store = open_without_log(folder.path());
     collect(&store, &mut Collector::default());
     keeps(&store, 5);

@@ -431,6 +431,41 @@ fn the_next_leader_delivers_no_message_that_is_a_dead_letter_already() {
     });
 }
 
+#[test]
+fn a_dead_letter_does_not_overtake_its_cause() {
+    for start_ms in 1..=20 {
+        let store = Arc::<MemStore>::default();
+        run(&store, start_ms, async |rig| {
+            rig.subscribe("s", |spec| {
+                spec.deliveries_max = 1;
+                spec.dead_letter_topic = "default/dead".into();
+            })
+            .await;
+            let (consumer, mut inlet) = rig.open("c", Receives::Messages).await.unwrap();
+            for _ in 0..3 {
+                rig.publish(1, empty).await.unwrap();
+                consumer.update(credit()).await;
+                inlet.recv().await.unwrap().unwrap();
+            }
+
+            // The last failure is written only after the acknowledgement before it.
+            let fail = || Settlement::Nack { delay_ms: Some(0) };
+            let steps = [(fail(), 0, 100), (Settlement::Ack, 1, 1), (fail(), 2, 0)];
+            for (settlement, offset, pause_ms) in steps {
+                let settlements = settlement.of([OffsetRange::one(offset)]);
+                consumer.update(Update { settlements, ..Default::default() }).await;
+                sleep(pause_ms).await;
+            }
+            while rig.records("dead").await.len() < 2 {
+                sleep(1).await;
+            }
+        });
+
+        store.crash(0);
+        run(&store, 60_000, async |rig| assert_eq!(rig.pull_offsets().await, [0u64; 0]));
+    }
+}
+
 /// Returns a store whose next leader accepts a transaction of producer 7.
 fn enlisted() -> Arc<MemStore> {
     let store = Arc::default();

@@ -64,13 +64,13 @@ embedded:
   - one message at a time, p50 µs | 69.2 | 10.7 | 6.47 (5.48 to 7.43)
   - pipelined, messages/s | 559,820 | 1,973,688 | 0.28 (0.26 to 0.69)
 idle:
-  commit: f8dd897e
-  machine: 2 cores, 24 GiB, a disk with 186 µs and 857 MB/s
+  commit: 26062b64
+  machine: 2 cores, 24 GiB, a disk with 183 µs and 389 MB/s
   command: make bench WHAT=idle
   table:
   - measurement | result
-  - memory of a broker, MiB | 114
-  - CPU use of a broker, % of a core | 2
+  - memory of a broker, MiB | 157
+  - CPU use of a broker, % of a core | 1.90
 jms-client:
   commit: 9ac6b7b6
   machine: 2 cores, 24 GiB, a disk with 179 µs and 622 MB/s

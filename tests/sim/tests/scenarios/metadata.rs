@@ -338,7 +338,7 @@ fn a_restarted_broker_decides_nothing_even_if_its_peers_know_no_newer_policies()
     world.run(5_000, Faults::None);
 
     world.isolate_metadata(late, u64::MAX);
-    world.stop(late, 100);
+    world.brokers().into_iter().for_each(|broker| world.stop(broker, 100));
     world.run(3_000, Faults::None);
     assert!(world.taking_part().contains(&late));
     assert_eq!(world.enforced(late), None);

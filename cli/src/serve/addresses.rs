@@ -9,8 +9,6 @@ use backon::{BlockingRetryable as _, ConstantBuilder};
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
-use std::os::linux::net::SocketAddrExt as _;
-use std::os::unix::net::{self as unix, UnixDatagram};
 use std::time::{Duration, Instant};
 use weir_security::settings::ProtocolRow;
 
@@ -37,7 +35,11 @@ pub(super) fn once_free<T>(
 
 /// Binds a port, and reserves it until this process ends. The port is unbound while its broker
 /// starts or restarts, and only the reservation keeps another `weir serve` from choosing it then.
+#[cfg(target_os = "linux")]
 fn bind_reserved(address: SocketAddr) -> std::io::Result<TcpListener> {
+    use std::os::linux::net::SocketAddrExt as _;
+    use std::os::unix::net::{self as unix, UnixDatagram};
+
     // Like a port, an abstract socket belongs to the network namespace and leaves no file behind.
     let name = unix::SocketAddr::from_abstract_name(format!("weir-port-{}", address.port()))?;
     let reservation = UnixDatagram::bind_addr(&name)?;
@@ -45,6 +47,11 @@ fn bind_reserved(address: SocketAddr) -> std::io::Result<TcpListener> {
     let listener = TcpListener::bind(address)?;
     std::mem::forget(reservation);
     Ok(listener)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn bind_reserved(address: SocketAddr) -> std::io::Result<TcpListener> {
+    TcpListener::bind(address)
 }
 
 /// The ports that have been bound.
@@ -140,6 +147,7 @@ pub(super) fn addresses(serve: &Serve, end: Instant) -> anyhow::Result<Vec<Addre
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
     use std::collections::HashSet;

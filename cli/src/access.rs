@@ -167,9 +167,9 @@ async fn suggest(
         others.extend(wanted.add(denial.principal, denial.permission.unwrap_or_default()).err());
     }
     others.iter().for_each(|other| output.note(other));
-    print(&wanted.into_policies("suggested", cluster), output)?;
+    let printed = print(&wanted.into_policies("suggested", cluster), output);
     anyhow::ensure!(gaps.is_empty(), "the policies may be incomplete: {}", gaps.join("; "));
-    Ok(())
+    printed
 }
 
 /// Prints the policy that allows one action.

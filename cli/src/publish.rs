@@ -243,7 +243,8 @@ async fn publish_later(
     let mut ended = None;
     let mut next = None;
     let mut last = None;
-    while ended.is_none() {
+    let mut printed = Ok(());
+    while ended.is_none() && printed.is_ok() {
         let mut list = Vec::new();
         let mut numbers = Vec::new();
         let mut bytes = 0;
@@ -280,21 +281,21 @@ async fn publish_later(
         })?;
         count += scheduled.len() as u64;
         for message in scheduled {
-            if output == Output::Json {
+            if output == Output::Json && printed.is_ok() {
                 let json = serde_json::json!({"partition": message.partition,
                     "offset": message.offset, "topicId": message.topic_id, "scheduled": true});
-                output::line(json).map_err(|error| {
-                    let done = format!("{} scheduled", counted(count, "message"));
-                    output_error(error, &done, matches!(ended, Some(Ok(_))))
-                })?;
+                printed = output::line(json);
             }
             last = Some(message);
         }
     }
-    ended.transpose().with_context(|| format!("{} scheduled", counted(count, "message")))?;
+
+    let done = format!("{} scheduled", counted(count, "message"));
+    let is_complete = ended.transpose().with_context(|| done.clone())?.is_some();
+    printed.map_err(|error| output_error(error, &done, is_complete))?;
     if output == Output::Text {
         let how = last.map_or(String::new(), |last| how_to_cancel(count, &last));
-        output::note(format_args!("{} scheduled for {topic}{how}", counted(count, "message")));
+        output::note(format_args!("{done} for {topic}{how}"));
     }
     Ok(())
 }

@@ -93,7 +93,7 @@ async fn verify(
     let twice = report.count("duplicated");
     let out_of_order = report.count("reordered");
     let longest = seen.longest.as_millis() as u64;
-    if output == Output::Json {
+    let printed = if output == Output::Json {
         let ms = |d: Duration| d.as_millis() as u64;
         let pause = |p: &Pause| serde_json::json!({"at_ms": ms(p.at), "ms": ms(p.length)});
         outln!(
@@ -102,17 +102,17 @@ async fn verify(
                 "failed": seen.failed, "lost": lost, "twice": twice, "out_of_order": out_of_order,
                 "longest_pause_ms": longest,
                 "pauses": seen.pauses.iter().map(pause).collect::<Vec<_>>()})
-        )?;
+        )
     } else {
         outln!(
             "{acknowledged} acknowledged, {stored} stored, {} failed; \
              {lost} lost, {twice} duplicated, {out_of_order} out of order; \
              longest pause {longest} ms",
             seen.failed
-        )?;
-    }
+        )
+    };
     anyhow::ensure!(report.0.is_empty(), "a guarantee was violated: {report}");
-    Ok(())
+    Ok(printed?)
 }
 
 async fn publish(

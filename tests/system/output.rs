@@ -7,7 +7,7 @@ use weir_harness::{Cluster, PATIENCE, Spawned, program};
 
 /// Runs a command whose output is closed, and whose input stays open after one line. Returns the
 /// exit code and standard error.
-fn with_closed_output(cluster: &Cluster, args: &[&str]) -> (i32, String) {
+pub(crate) fn with_closed_output(cluster: &Cluster, args: &[&str]) -> (i32, String) {
     let (input, mut lines) = std::io::pipe().unwrap();
     lines.write_all(b"first\n").unwrap();
     let (_, output) = std::io::pipe().unwrap();

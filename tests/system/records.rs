@@ -365,6 +365,8 @@ async fn batches_that_cannot_be_decoded_are_moved_unchanged_to_the_dead_letter_t
     let (code, _, said) = cluster::run(&cluster, &["subscription", "redrive", "s"], "");
     assert!(code != 0 && said.contains("cannot be decoded"), "{said}");
     assert_eq!(said.matches("not redriven: ").count(), bad.len(), "{said}");
+    let unread = crate::output::with_closed_output(&cluster, &["subscription", "redrive", "s"]);
+    assert!(unread.0 == 1 && unread.1.contains("could not be redriven"), "{unread:?}");
     subscriber.close().await;
 }
 

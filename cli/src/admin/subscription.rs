@@ -108,7 +108,7 @@ pub(crate) async fn subscription(
             let json =
                 json!({"name": client.full_name(&name), "putBack": done.count, "left": done.left});
             let text = format!("{} of {name} redriven", counted(done.count, "dead letter"));
-            output.done(text, json)?;
+            let printed = output.done(text, json);
             if output != Output::Json {
                 if done.of_predecessors > 0 {
                     let letters = counted(done.of_predecessors, "dead letter");
@@ -122,6 +122,7 @@ pub(crate) async fn subscription(
                 "{} of {name} could not be redriven{rest}",
                 counted(done.left.len() as u64, "dead letter")
             );
+            printed?;
         }
     }
     Ok(())

@@ -81,7 +81,8 @@ async fn a_stream_that_confirms_starts_fails_only_started_messages_at_any_broker
             ack_ids.extend(response.messages.into_iter().map(|message| message.ack_id));
         }
         ack_ids.truncate(1);
-        let start = v1::ExtendIdsRequest { subscription, ack_ids, deadline_ms: 600_000 };
+        let start =
+            v1::ExtendIdsRequest { subscription, ack_ids, deadline_ms: 600_000, unstarted: false };
         assert!(stub.extend_ids(start).await.unwrap().into_inner().failures.is_empty());
         drop(stream);
         until_dead(&client, round as usize + 1).await;

@@ -74,6 +74,14 @@ type Acks = Pin<Box<dyn Stream<Item = Result<v1::PublishAck, Status>> + Send>>;
 #[tonic::async_trait]
 impl v1::publisher_server::Publisher for Broker {
     type PublishStreamStream = Acks;
+    type PublishMessagesStream = tokio_stream::Empty<Result<v1::PublishMessagesResponse, Status>>;
+
+    async fn publish_messages(
+        &self,
+        _: Request<Streaming<v1::PublishMessagesRequest>>,
+    ) -> Result<Response<Self::PublishMessagesStream>, Status> {
+        Err(Status::unimplemented("not asked"))
+    }
 
     async fn publish_stream(
         &self,

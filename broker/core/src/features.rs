@@ -64,6 +64,9 @@ pub const LEVEL_QUEUES: FeatureLevel = FeatureLevel(10);
 /// `docs/operations/upgrade.md` lists them.
 pub const LEVEL_SAFEGUARDS: FeatureLevel = FeatureLevel(11);
 
+/// All leaders accept numbered messages, and extend leases without a start.
+pub const LEVEL_SERVICES: FeatureLevel = FeatureLevel(11);
+
 /// The highest level that this program supports.
 pub const LEVEL_MAX: FeatureLevel = FeatureLevel(11);
 

@@ -142,6 +142,9 @@ impl Leader {
                 request.producer = Some(v1::ProducerStamp { id: id as u64, sequence });
             }
             Identity::MessageId(id) => request.message_id = id,
+            Identity::Numbered { publisher, number } => {
+                request.number = Some(v1::MessageNumber { publisher, number });
+            }
             Identity::None => {}
         }
         Ok(body(PublisherClient::new(peer).publish(request).await)?.base_offset)
@@ -284,11 +287,17 @@ fn to_wire(Settle { offset, lease, how }: Settle) -> v1::SettledLease {
     let how = match how {
         Settlement::Ack => How::Ack(true),
         Settlement::LateAck => How::LateAck(true),
-        Settlement::Nack { delay_ms } => How::Nack(v1::Redelivery { delay_ms }),
+        Settlement::Nack { delay_ms } => {
+            How::Nack(v1::Redelivery { delay_ms, error: String::new() })
+        }
+        Settlement::Fail { delay_ms, error } => {
+            How::Nack(v1::Redelivery { delay_ms, error: error.into() })
+        }
         Settlement::Postpone { delay_ms } => How::PostponeMs(delay_ms),
         Settlement::Release => How::Release(true),
         Settlement::Reject { reason } => How::Reject(reason),
         Settlement::Extend { deadline_ms } => How::ExtendMs(deadline_ms),
+        Settlement::Keep { deadline_ms } => How::KeepMs(deadline_ms),
     };
     v1::SettledLease { offset, lease, how: Some(how) }
 }

@@ -13,6 +13,7 @@ use std::time::Duration;
 use weir_engine::TopicRoute;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::{Identity, MESSAGE_ID_BYTES_MAX, Messages};
+use weir_proto::v1::MessageNumber;
 use weir_records::{self as records, Record, Stamp};
 use weir_security::{Action, Session};
 
@@ -30,6 +31,8 @@ pub struct Publish {
     pub stamp: Option<Stamp>,
     /// Id of the whole call. A repetition within the remembered window is stored once.
     pub message_id: Option<String>,
+    /// Identifies a batch that the [`Pipeline`](crate::Pipeline) of another broker passes on.
+    pub number: Option<MessageNumber>,
     /// Whether the messages of a partition are one batch even if that is too large. This is always
     /// so with `stamp` or `message_id`.
     pub is_atomic: bool,
@@ -125,7 +128,15 @@ impl Publish {
                 ErrorKind::PartitionNotSet,
                 "a call with a producer must set its partition, since sequences are per partition",
             ),
-            (None, None, _) => return Ok(Identity::None),
+            (None, None, _) if self.number.is_none() => return Ok(Identity::None),
+            (None, None, false) if self.partition.is_some() => {
+                let MessageNumber { publisher, number } = self.number.take().unwrap_or_default();
+                return Ok(Identity::Numbered { publisher, number });
+            }
+            _ if self.number.is_some() => (
+                ErrorKind::InvalidProducer,
+                "a call with a number must set its partition, and no producer or message id",
+            ),
             (Some(stamp), None, false) => return Ok(Identity::Producer(stamp)),
             // checked here too, because each partition gets a copy
             (_, Some(id), _) if id.len() > MESSAGE_ID_BYTES_MAX => {
@@ -250,6 +261,9 @@ impl Gateway {
             .once_known(|| broker.topic_route(session, Action::Publish, &request.topic))
             .await?;
         to.check(&request.topic, request.topic_id, request.partition)?;
+        if let (Identity::Numbered { publisher, .. }, None) = (&identity, &session.via) {
+            broker.check_publisher(publisher)?;
+        }
         // a forwarded message may be one of several in its call
         if let (Identity::MessageId(id), [Outgoing { record, .. }], None) =
             (&identity, &mut request.messages[..], &session.via)

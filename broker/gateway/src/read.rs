@@ -6,9 +6,11 @@ use crate::links::Caller;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::fmt::{self, Display, Formatter};
+use std::ops::Range;
 use std::str::FromStr;
 use std::time::Duration;
 use tokio::task::JoinSet;
+use weir_engine::TopicRoute;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::facade::fetch::{Offsets, Position, TopicPartition};
 use weir_engine::memory::Reservation;
@@ -36,6 +38,17 @@ pub enum ReadFrom {
     Time(u64),
     /// The position of an earlier reader. Partitions that it lacks are read from offset 0.
     Position(ReadPosition),
+    /// An offset in the only partition that is read.
+    Offset(u64),
+}
+
+/// Restricts a reader. By default it follows all partitions.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ReadScope {
+    /// The only partition to read.
+    pub partition: Option<u32>,
+    /// Whether it ends with the records that exist when it is opened.
+    pub stops_at_end: bool,
 }
 
 /// A position in all partitions of a topic. Its text is `TOPICID-OFFSET.OFFSET.OFFSET`.
@@ -48,6 +61,10 @@ pub struct ReadPosition {
 }
 
 impl ReadPosition {
+    fn offset(&self, partition: u32) -> u64 {
+        self.offsets.get(partition as usize).copied().unwrap_or(0)
+    }
+
     /// Sets the next offset of a partition, which may be new.
     pub fn advance(&mut self, partition: u32, next_offset: u64) {
         self.offsets.resize(self.offsets.len().max(partition as usize + 1), 0);
@@ -97,8 +114,10 @@ pub struct Reader {
     answers: Answers,
     topic: String,
     position: ReadPosition,
-    /// number of partitions that are being read
-    started: u32,
+    /// partitions that it has yet to start, once they exist
+    unstarted: Range<u32>,
+    /// where it stops, unless it follows the topic
+    end: Option<ReadPosition>,
     fetches: JoinSet<Result<Records, Error>>,
     partitions: Reservation,
 }
@@ -111,35 +130,56 @@ impl Reader {
 
     /// Waits for at least one record. The call may be cancelled. An error is final.
     pub async fn next(&mut self) -> Result<Records, Error> {
+        self.next_within().await?.ok_or_else(Error::stopping)
+    }
+
+    /// As [`Self::next`], but returns `None` at the end of its [`ReadScope`].
+    pub async fn next_within(&mut self) -> Result<Option<Records>, Error> {
         loop {
-            // the fetch of the first partition reports a deleted topic
-            while self.started == 0
-                || self.caller.broker().partition_route(&self.topic, self.started).is_some()
-            {
-                self.caller.enlarge(&mut self.partitions, self.started as usize + 1)?;
-                self.start(self.started);
-                self.started += 1;
-            }
+            self.start_new_partitions()?;
             let next = tokio::time::timeout(GROWTH_INTERVAL, self.fetches.join_next()).await;
             let Ok(next) = next else { continue };
-            let next = next.and_then(Result::ok).ok_or_else(Error::stopping)??;
-            self.position.advance(next.partition, next.next_offset);
-            self.start(next.partition);
+            let Some(next) = next else { return Ok(None) };
+            let next = next.map_err(|_| Error::stopping())??;
+
+            let Records { partition, next_offset, .. } = next;
+            let unread = self.position.offset(partition) + 1;
+            self.position.advance(partition, next_offset);
+            let has_more =
+                |end: &ReadPosition| (unread..end.offset(partition)).contains(&next_offset);
+            if self.end.as_ref().is_none_or(has_more) {
+                self.start(partition);
+            }
             if !next.records.is_empty() {
-                return Ok(next);
+                return Ok(Some(next));
             }
         }
     }
 
+    fn start_new_partitions(&mut self) -> Result<(), Error> {
+        for partition in self.unstarted.clone() {
+            // the first fetch reports a deleted topic
+            let exists = self.caller.broker().partition_route(&self.topic, partition).is_some();
+            if !exists && !self.fetches.is_empty() {
+                break;
+            }
+            self.caller.enlarge(&mut self.partitions, self.fetches.len() + 1)?;
+            self.start(partition);
+            self.unstarted.start += 1;
+        }
+        Ok(())
+    }
+
     fn start(&mut self, partition: u32) {
-        let offset = self.position.offsets.get(partition as usize).copied().unwrap_or(0);
+        let wait = if self.end.is_some() { Duration::ZERO } else { WAIT_MAX };
+        let offset = self.position.offset(partition);
         let topic_id = self.position.topic_id;
         let from = Position { topic: self.topic.clone(), topic_id, partition, offset };
         let caller = self.caller.clone();
         let answers = self.answers.clone();
         self.fetches.spawn(async move {
             loop {
-                match fetch(&caller, &from, WAIT_MAX, &answers).await {
+                match fetch(&caller, &from, wait, &answers).await {
                     Err(error) if error.is_transient() => {}
                     Err(Error { kind: ErrorKind::Throttled | ErrorKind::Overloaded, .. }) => {}
                     fetched => return fetched,
@@ -159,37 +199,79 @@ impl Gateway {
         from: ReadFrom,
         answers: &'a Answers,
     ) -> BoxFuture<'a, Result<Reader, Error>> {
+        self.read_within(session, topic, from, ReadScope::default(), answers)
+    }
+
+    /// Opens a reader of a part of a topic.
+    pub fn read_within<'a>(
+        &'a self,
+        session: &'a Session,
+        topic: &'a str,
+        from: ReadFrom,
+        scope: ReadScope,
+        answers: &'a Answers,
+    ) -> BoxFuture<'a, Result<Reader, Error>> {
         Box::pin(async move {
             let route = self
                 .broker()
                 .once_known(|| self.broker().topic_route(session, Action::Read, topic))
                 .await?;
+            route.check(topic, 0, scope.partition)?;
+            let read = scope.partition.map_or(0..route.partitions, |only| only..only + 1);
             let caller = self.admit(session).await?;
-            let partitions = caller.reserve(route.partitions as usize)?;
-            let offsets = if let ReadFrom::Position(ReadPosition { topic_id, offsets }) = from {
-                route.check(topic, topic_id, (offsets.len() as u32).checked_sub(1))?;
-                self.check_retained(session, topic, &offsets).await?;
-                offsets
-            } else {
-                let time_ms = if let ReadFrom::Time(time_ms) = from { Some(time_ms) } else { None };
-                let is_earliest = matches!(from, ReadFrom::Earliest);
-                futures::stream::iter(0..route.partitions)
-                    .map(|partition| self.offsets(session, topic, partition, time_ms))
-                    .buffered(CALLS_MAX)
-                    .map_ok(|offsets| if is_earliest { offsets.start } else { offsets.found })
-                    .try_collect()
-                    .await?
-            };
+            let partitions = caller.reserve(read.len())?;
+
+            let locate = |from| self.locate(session, (topic, route), read.clone(), from);
+            let position = locate(from).await?;
+            let end = if scope.stops_at_end { Some(locate(ReadFrom::Latest).await?) } else { None };
+            let may_grow = scope.partition.is_none() && end.is_none();
             Ok(Reader {
                 caller,
                 answers: answers.clone(),
                 topic: topic.to_owned(),
-                position: ReadPosition { topic_id: route.id, offsets },
-                started: 0,
+                position,
+                unstarted: if may_grow { 0..u32::MAX } else { read },
+                end,
                 fetches: JoinSet::new(),
                 partitions,
             })
         })
+    }
+
+    /// Finds a start in some partitions.
+    async fn locate(
+        &self,
+        session: &Session,
+        (topic, route): (&str, TopicRoute),
+        partitions: Range<u32>,
+        from: ReadFrom,
+    ) -> Result<ReadPosition, Error> {
+        let mut position = ReadPosition { topic_id: route.id, offsets: Vec::new() };
+        match from {
+            ReadFrom::Position(ReadPosition { topic_id, offsets }) => {
+                route.check(topic, topic_id, (offsets.len() as u32).checked_sub(1))?;
+                self.check_retained(session, topic, partitions, &offsets).await?;
+                position.offsets = offsets;
+            }
+            ReadFrom::Offset(_) if partitions.len() > 1 => {
+                let text = format!("{topic} has several partitions; name that of the offset");
+                return Err(Error::new(ErrorKind::PartitionNotSet, text));
+            }
+            ReadFrom::Offset(offset) => position.advance(partitions.start, offset),
+            ReadFrom::Earliest | ReadFrom::Latest | ReadFrom::Time(_) => {
+                let time_ms = if let ReadFrom::Time(time_ms) = from { Some(time_ms) } else { None };
+                let is_earliest = matches!(from, ReadFrom::Earliest);
+                let all: Vec<Offsets> = futures::stream::iter(partitions.clone())
+                    .map(|partition| self.offsets(session, topic, partition, time_ms))
+                    .buffered(CALLS_MAX)
+                    .try_collect()
+                    .await?;
+                for (partition, Offsets { start, found, .. }) in partitions.zip(all) {
+                    position.advance(partition, if is_earliest { start } else { found });
+                }
+            }
+        }
+        Ok(position)
     }
 
     /// Refuses offsets that retention has removed. A reader reports all other failures later.
@@ -197,6 +279,7 @@ impl Gateway {
         &self,
         session: &Session,
         topic: &str,
+        partitions: Range<u32>,
         offsets: &[u64],
     ) -> Result<(), Error> {
         let check = |partition: usize| async move {
@@ -210,7 +293,8 @@ impl Gateway {
                 _ => Ok(()),
             }
         };
-        futures::stream::iter(0..offsets.len()).map(check).buffered(CALLS_MAX).try_collect().await
+        let known = partitions.start as usize..offsets.len().min(partitions.end as usize);
+        futures::stream::iter(known).map(check).buffered(CALLS_MAX).try_collect().await
     }
 
     /// Reads about 256 KiB of one partition. Waits for the first record, at most 30 s.

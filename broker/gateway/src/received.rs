@@ -33,6 +33,8 @@ pub struct ReceivedMessage {
     pub is_redelivered: bool,
     /// Whether an earlier consumer may have processed it without settling it.
     pub is_in_doubt: bool,
+    /// Whether a handler must wait until its start is recorded, if the consumer reports starts.
+    pub needs_confirmed_start: bool,
     /// Time at which the leader appended the message, in ms since the epoch.
     pub append_time_ms: u64,
     /// The message.
@@ -195,6 +197,7 @@ impl Source {
                 delivery_attempt,
                 is_redelivered: message.is_redelivered,
                 is_in_doubt: message.is_in_doubt,
+                needs_confirmed_start: false,
                 append_time_ms,
                 record,
             }

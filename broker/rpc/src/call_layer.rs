@@ -23,7 +23,7 @@ use weir_engine::runtime::calls::OpenCall;
 use weir_security::Session;
 
 /// The methods that publish, in the APIs of Weir, Pub/Sub and RocketMQ.
-const PUBLISHING: [&str; 3] = ["/Publish", "/PublishStream", "/SendMessage"];
+const PUBLISHING: [&str; 4] = ["/Publish", "/PublishStream", "/PublishMessages", "/SendMessage"];
 
 /// A service with this layer.
 #[derive(Clone)]

@@ -284,9 +284,9 @@ type Message struct {
 	// Time of the event, ms since the epoch. Default: the current time.
 	TimestampMs *int64 `protobuf:"varint,4,opt,name=timestamp_ms,json=timestampMs,proto3,oneof" json:"timestamp_ms,omitempty"`
 	// Earliest time of publication, ms since the epoch, at most ten years from now. Default: the
-	// message is published immediately. Only Publish accepts it, and either all messages of a call
-	// have it or none. Until that time, the message is stored in an internal topic and can be
-	// cancelled with CancelScheduled.
+	// message is published immediately. PublishMessages accepts it, and so does Publish if all
+	// messages of the call have it. Until that time, the message is stored in an internal topic and
+	// can be cancelled with CancelScheduled.
 	DeliverAtMs   *uint64 `protobuf:"varint,5,opt,name=deliver_at_ms,json=deliverAtMs,proto3,oneof" json:"deliver_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -427,7 +427,10 @@ type PublishRequest struct {
 	// repetition by the same principal stores nothing and returns the first positions. Each partition
 	// remembers its last 20000 ids. A single message also gets the id as its header `message-id`,
 	// unless it has that header. Excludes `producer`. Requires feature level 4.
-	MessageId     string `protobuf:"bytes,50,opt,name=message_id,json=messageId,proto3" json:"message_id,omitempty"`
+	MessageId string `protobuf:"bytes,50,opt,name=message_id,json=messageId,proto3" json:"message_id,omitempty"`
+	// With it, brokers pass on a part of a PublishMessagesRequest. Requires `partition`, and excludes
+	// `producer` and `message_id`.
+	Number        *MessageNumber `protobuf:"bytes,51,opt,name=number,proto3" json:"number,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -504,6 +507,388 @@ func (x *PublishRequest) GetMessageId() string {
 	return ""
 }
 
+func (x *PublishRequest) GetNumber() *MessageNumber {
+	if x != nil {
+		return x.Number
+	}
+	return nil
+}
+
+// Identifies a message of PublishMessages.
+type MessageNumber struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Publisher     string                 `protobuf:"bytes,1,opt,name=publisher,proto3" json:"publisher,omitempty"`
+	Number        uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MessageNumber) Reset() {
+	*x = MessageNumber{}
+	mi := &file_weir_v1_weir_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MessageNumber) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MessageNumber) ProtoMessage() {}
+
+func (x *MessageNumber) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MessageNumber.ProtoReflect.Descriptor instead.
+func (*MessageNumber) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *MessageNumber) GetPublisher() string {
+	if x != nil {
+		return x.Publisher
+	}
+	return ""
+}
+
+func (x *MessageNumber) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+// The first request of a stream has only `open`. All others have the remaining fields, and need not
+// wait for a response. At most 8 of them may be unanswered.
+type PublishMessagesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Open  *PublishOpen           `protobuf:"bytes,1,opt,name=open,proto3" json:"open,omitempty"`
+	// Number of the first message; the others have the following ones. A publisher counts its
+	// messages from 0, across its streams. It may skip numbers, but never use one for another message.
+	FirstNumber uint64 `protobuf:"varint,2,opt,name=first_number,json=firstNumber,proto3" json:"first_number,omitempty"`
+	// The last route that the publisher had received when it first sent this request.
+	Route *PublishRoute `protobuf:"bytes,3,opt,name=route,proto3" json:"route,omitempty"`
+	// 1 to 10000 messages. Several should have at most `route.request_bytes` together, where each
+	// counts 32 bytes more than its encoding. A larger request is accepted, but its repetition may
+	// fail with the reason SEQUENCE.
+	Messages      []*Message `protobuf:"bytes,4,rep,name=messages,proto3" json:"messages,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PublishMessagesRequest) Reset() {
+	*x = PublishMessagesRequest{}
+	mi := &file_weir_v1_weir_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PublishMessagesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PublishMessagesRequest) ProtoMessage() {}
+
+func (x *PublishMessagesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PublishMessagesRequest.ProtoReflect.Descriptor instead.
+func (*PublishMessagesRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *PublishMessagesRequest) GetOpen() *PublishOpen {
+	if x != nil {
+		return x.Open
+	}
+	return nil
+}
+
+func (x *PublishMessagesRequest) GetFirstNumber() uint64 {
+	if x != nil {
+		return x.FirstNumber
+	}
+	return 0
+}
+
+func (x *PublishMessagesRequest) GetRoute() *PublishRoute {
+	if x != nil {
+		return x.Route
+	}
+	return nil
+}
+
+func (x *PublishMessagesRequest) GetMessages() []*Message {
+	if x != nil {
+		return x.Messages
+	}
+	return nil
+}
+
+type PublishOpen struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Identifies the publisher on all its streams: a random text of 16 to 255 bytes, such as a UUID.
+	Publisher     string `protobuf:"bytes,2,opt,name=publisher,proto3" json:"publisher,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PublishOpen) Reset() {
+	*x = PublishOpen{}
+	mi := &file_weir_v1_weir_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PublishOpen) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PublishOpen) ProtoMessage() {}
+
+func (x *PublishOpen) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PublishOpen.ProtoReflect.Descriptor instead.
+func (*PublishOpen) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *PublishOpen) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *PublishOpen) GetPublisher() string {
+	if x != nil {
+		return x.Publisher
+	}
+	return ""
+}
+
+// How brokers divide a request. It makes each repetition reach the same partitions in the same
+// batches, also if the topic has changed meanwhile.
+type PublishRoute struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	TopicId    uint64                 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Partitions uint32                 `protobuf:"varint,2,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	// Size up to which a publisher should fill its requests.
+	RequestBytes  uint32 `protobuf:"varint,3,opt,name=request_bytes,json=requestBytes,proto3" json:"request_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PublishRoute) Reset() {
+	*x = PublishRoute{}
+	mi := &file_weir_v1_weir_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PublishRoute) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PublishRoute) ProtoMessage() {}
+
+func (x *PublishRoute) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PublishRoute.ProtoReflect.Descriptor instead.
+func (*PublishRoute) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *PublishRoute) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *PublishRoute) GetPartitions() uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return 0
+}
+
+func (x *PublishRoute) GetRequestBytes() uint32 {
+	if x != nil {
+		return x.RequestBytes
+	}
+	return 0
+}
+
+// A response with offsets answers the oldest unanswered request. A stream also receives a response
+// without offsets at its start, and after each second without one. If these stop, the broker has
+// failed.
+type PublishMessagesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Set in the first response, and when the topic has changed.
+	Route *PublishRoute `protobuf:"bytes,1,opt,name=route,proto3" json:"route,omitempty"`
+	// Partition and offset of each message of the request; 0 for one that has failed. Those of a
+	// message with `deliver_at_ms` are the ones that CancelScheduled takes.
+	Partitions []uint32 `protobuf:"varint,2,rep,packed,name=partitions,proto3" json:"partitions,omitempty"`
+	Offsets    []uint64 `protobuf:"varint,3,rep,packed,name=offsets,proto3" json:"offsets,omitempty"`
+	// Messages that were refused. The later ones are published nevertheless.
+	Failures      []*FailedMessages `protobuf:"bytes,4,rep,name=failures,proto3" json:"failures,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PublishMessagesResponse) Reset() {
+	*x = PublishMessagesResponse{}
+	mi := &file_weir_v1_weir_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PublishMessagesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PublishMessagesResponse) ProtoMessage() {}
+
+func (x *PublishMessagesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PublishMessagesResponse.ProtoReflect.Descriptor instead.
+func (*PublishMessagesResponse) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *PublishMessagesResponse) GetRoute() *PublishRoute {
+	if x != nil {
+		return x.Route
+	}
+	return nil
+}
+
+func (x *PublishMessagesResponse) GetPartitions() []uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *PublishMessagesResponse) GetOffsets() []uint64 {
+	if x != nil {
+		return x.Offsets
+	}
+	return nil
+}
+
+func (x *PublishMessagesResponse) GetFailures() []*FailedMessages {
+	if x != nil {
+		return x.Failures
+	}
+	return nil
+}
+
+// Messages that were refused for one reason. If their request was a repetition, its earlier attempt
+// may have stored them.
+type FailedMessages struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Their positions in the request, from 0.
+	Indexes       []uint32 `protobuf:"varint,1,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
+	Error         *Error   `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FailedMessages) Reset() {
+	*x = FailedMessages{}
+	mi := &file_weir_v1_weir_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailedMessages) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailedMessages) ProtoMessage() {}
+
+func (x *FailedMessages) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailedMessages.ProtoReflect.Descriptor instead.
+func (*FailedMessages) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *FailedMessages) GetIndexes() []uint32 {
+	if x != nil {
+		return x.Indexes
+	}
+	return nil
+}
+
+func (x *FailedMessages) GetError() *Error {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
 // Identifies the messages of an idempotent producer. A repeated call carries the same stamp.
 type ProducerStamp struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -517,7 +902,7 @@ type ProducerStamp struct {
 
 func (x *ProducerStamp) Reset() {
 	*x = ProducerStamp{}
-	mi := &file_weir_v1_weir_proto_msgTypes[3]
+	mi := &file_weir_v1_weir_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -529,7 +914,7 @@ func (x *ProducerStamp) String() string {
 func (*ProducerStamp) ProtoMessage() {}
 
 func (x *ProducerStamp) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[3]
+	mi := &file_weir_v1_weir_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -542,7 +927,7 @@ func (x *ProducerStamp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProducerStamp.ProtoReflect.Descriptor instead.
 func (*ProducerStamp) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ProducerStamp) GetId() uint64 {
@@ -580,7 +965,7 @@ type PublishResponse struct {
 
 func (x *PublishResponse) Reset() {
 	*x = PublishResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[4]
+	mi := &file_weir_v1_weir_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -592,7 +977,7 @@ func (x *PublishResponse) String() string {
 func (*PublishResponse) ProtoMessage() {}
 
 func (x *PublishResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[4]
+	mi := &file_weir_v1_weir_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -605,7 +990,7 @@ func (x *PublishResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishResponse.ProtoReflect.Descriptor instead.
 func (*PublishResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PublishResponse) GetPartition() uint32 {
@@ -661,7 +1046,7 @@ type MessagePosition struct {
 
 func (x *MessagePosition) Reset() {
 	*x = MessagePosition{}
-	mi := &file_weir_v1_weir_proto_msgTypes[5]
+	mi := &file_weir_v1_weir_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -673,7 +1058,7 @@ func (x *MessagePosition) String() string {
 func (*MessagePosition) ProtoMessage() {}
 
 func (x *MessagePosition) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[5]
+	mi := &file_weir_v1_weir_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -686,7 +1071,7 @@ func (x *MessagePosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MessagePosition.ProtoReflect.Descriptor instead.
 func (*MessagePosition) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *MessagePosition) GetPartition() uint32 {
@@ -719,7 +1104,7 @@ type CancelScheduledRequest struct {
 
 func (x *CancelScheduledRequest) Reset() {
 	*x = CancelScheduledRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[6]
+	mi := &file_weir_v1_weir_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -731,7 +1116,7 @@ func (x *CancelScheduledRequest) String() string {
 func (*CancelScheduledRequest) ProtoMessage() {}
 
 func (x *CancelScheduledRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[6]
+	mi := &file_weir_v1_weir_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -744,7 +1129,7 @@ func (x *CancelScheduledRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelScheduledRequest.ProtoReflect.Descriptor instead.
 func (*CancelScheduledRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CancelScheduledRequest) GetTopic() string {
@@ -783,7 +1168,7 @@ type CancelScheduledResponse struct {
 
 func (x *CancelScheduledResponse) Reset() {
 	*x = CancelScheduledResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[7]
+	mi := &file_weir_v1_weir_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -795,7 +1180,7 @@ func (x *CancelScheduledResponse) String() string {
 func (*CancelScheduledResponse) ProtoMessage() {}
 
 func (x *CancelScheduledResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[7]
+	mi := &file_weir_v1_weir_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -808,7 +1193,7 @@ func (x *CancelScheduledResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelScheduledResponse.ProtoReflect.Descriptor instead.
 func (*CancelScheduledResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{13}
 }
 
 // A record batch in version 2 of Kafka's format. The broker assigns its base offset.
@@ -828,7 +1213,7 @@ type PublishBatch struct {
 
 func (x *PublishBatch) Reset() {
 	*x = PublishBatch{}
-	mi := &file_weir_v1_weir_proto_msgTypes[8]
+	mi := &file_weir_v1_weir_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -840,7 +1225,7 @@ func (x *PublishBatch) String() string {
 func (*PublishBatch) ProtoMessage() {}
 
 func (x *PublishBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[8]
+	mi := &file_weir_v1_weir_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -853,7 +1238,7 @@ func (x *PublishBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishBatch.ProtoReflect.Descriptor instead.
 func (*PublishBatch) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PublishBatch) GetId() uint64 {
@@ -907,7 +1292,7 @@ type PublishAck struct {
 
 func (x *PublishAck) Reset() {
 	*x = PublishAck{}
-	mi := &file_weir_v1_weir_proto_msgTypes[9]
+	mi := &file_weir_v1_weir_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -919,7 +1304,7 @@ func (x *PublishAck) String() string {
 func (*PublishAck) ProtoMessage() {}
 
 func (x *PublishAck) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[9]
+	mi := &file_weir_v1_weir_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -932,7 +1317,7 @@ func (x *PublishAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishAck.ProtoReflect.Descriptor instead.
 func (*PublishAck) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PublishAck) GetId() uint64 {
@@ -1001,7 +1386,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_weir_v1_weir_proto_msgTypes[10]
+	mi := &file_weir_v1_weir_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1013,7 +1398,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[10]
+	mi := &file_weir_v1_weir_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1026,7 +1411,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Error) GetCode() int32 {
@@ -1067,7 +1452,7 @@ type AllocateProducerIdsRequest struct {
 
 func (x *AllocateProducerIdsRequest) Reset() {
 	*x = AllocateProducerIdsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[11]
+	mi := &file_weir_v1_weir_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1079,7 +1464,7 @@ func (x *AllocateProducerIdsRequest) String() string {
 func (*AllocateProducerIdsRequest) ProtoMessage() {}
 
 func (x *AllocateProducerIdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[11]
+	mi := &file_weir_v1_weir_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1092,7 +1477,7 @@ func (x *AllocateProducerIdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateProducerIdsRequest.ProtoReflect.Descriptor instead.
 func (*AllocateProducerIdsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AllocateProducerIdsRequest) GetCount() uint32 {
@@ -1112,7 +1497,7 @@ type AllocateProducerIdsResponse struct {
 
 func (x *AllocateProducerIdsResponse) Reset() {
 	*x = AllocateProducerIdsResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[12]
+	mi := &file_weir_v1_weir_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1124,7 +1509,7 @@ func (x *AllocateProducerIdsResponse) String() string {
 func (*AllocateProducerIdsResponse) ProtoMessage() {}
 
 func (x *AllocateProducerIdsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[12]
+	mi := &file_weir_v1_weir_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1137,7 +1522,7 @@ func (x *AllocateProducerIdsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateProducerIdsResponse.ProtoReflect.Descriptor instead.
 func (*AllocateProducerIdsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AllocateProducerIdsResponse) GetFirstId() uint64 {
@@ -1145,6 +1530,208 @@ func (x *AllocateProducerIdsResponse) GetFirstId() uint64 {
 		return x.FirstId
 	}
 	return 0
+}
+
+type ReadRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Default: all partitions.
+	Partition *uint32 `protobuf:"varint,2,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	// Default: the oldest retained messages.
+	//
+	// Types that are valid to be assigned to Start:
+	//
+	//	*ReadRequest_Latest
+	//	*ReadRequest_TimeMs
+	//	*ReadRequest_Offset
+	//	*ReadRequest_Position
+	Start isReadRequest_Start `protobuf_oneof:"start"`
+	// Waits for new messages. Otherwise the stream ends once it has returned those that existed when
+	// it began.
+	Follow        bool `protobuf:"varint,7,opt,name=follow,proto3" json:"follow,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadRequest) Reset() {
+	*x = ReadRequest{}
+	mi := &file_weir_v1_weir_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadRequest) ProtoMessage() {}
+
+func (x *ReadRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
+func (*ReadRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *ReadRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *ReadRequest) GetPartition() uint32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
+}
+
+func (x *ReadRequest) GetStart() isReadRequest_Start {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *ReadRequest) GetLatest() bool {
+	if x != nil {
+		if x, ok := x.Start.(*ReadRequest_Latest); ok {
+			return x.Latest
+		}
+	}
+	return false
+}
+
+func (x *ReadRequest) GetTimeMs() uint64 {
+	if x != nil {
+		if x, ok := x.Start.(*ReadRequest_TimeMs); ok {
+			return x.TimeMs
+		}
+	}
+	return 0
+}
+
+func (x *ReadRequest) GetOffset() uint64 {
+	if x != nil {
+		if x, ok := x.Start.(*ReadRequest_Offset); ok {
+			return x.Offset
+		}
+	}
+	return 0
+}
+
+func (x *ReadRequest) GetPosition() string {
+	if x != nil {
+		if x, ok := x.Start.(*ReadRequest_Position); ok {
+			return x.Position
+		}
+	}
+	return ""
+}
+
+func (x *ReadRequest) GetFollow() bool {
+	if x != nil {
+		return x.Follow
+	}
+	return false
+}
+
+type isReadRequest_Start interface {
+	isReadRequest_Start()
+}
+
+type ReadRequest_Latest struct {
+	// The messages that are published from now on.
+	Latest bool `protobuf:"varint,3,opt,name=latest,proto3,oneof"`
+}
+
+type ReadRequest_TimeMs struct {
+	// The first messages that were appended at or after this time.
+	TimeMs uint64 `protobuf:"varint,4,opt,name=time_ms,json=timeMs,proto3,oneof"`
+}
+
+type ReadRequest_Offset struct {
+	// Requires `partition`, unless the topic has only one.
+	Offset uint64 `protobuf:"varint,5,opt,name=offset,proto3,oneof"`
+}
+
+type ReadRequest_Position struct {
+	// Continues after a ReadResponse of a request with the same `partition`.
+	Position string `protobuf:"bytes,6,opt,name=position,proto3,oneof"`
+}
+
+func (*ReadRequest_Latest) isReadRequest_Start() {}
+
+func (*ReadRequest_TimeMs) isReadRequest_Start() {}
+
+func (*ReadRequest_Offset) isReadRequest_Start() {}
+
+func (*ReadRequest_Position) isReadRequest_Start() {}
+
+type ReadResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Messages of one partition, without the fields about deliveries. Empty in the first response,
+	// and after each second without one.
+	Messages []*ReceivedMessage `protobuf:"bytes,1,rep,name=messages,proto3" json:"messages,omitempty"`
+	// The position after these messages.
+	Position      string `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadResponse) Reset() {
+	*x = ReadResponse{}
+	mi := &file_weir_v1_weir_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadResponse) ProtoMessage() {}
+
+func (x *ReadResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
+func (*ReadResponse) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *ReadResponse) GetMessages() []*ReceivedMessage {
+	if x != nil {
+		return x.Messages
+	}
+	return nil
+}
+
+func (x *ReadResponse) GetPosition() string {
+	if x != nil {
+		return x.Position
+	}
+	return ""
 }
 
 type ListPendingRequest struct {
@@ -1165,7 +1752,7 @@ type ListPendingRequest struct {
 
 func (x *ListPendingRequest) Reset() {
 	*x = ListPendingRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[13]
+	mi := &file_weir_v1_weir_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1177,7 +1764,7 @@ func (x *ListPendingRequest) String() string {
 func (*ListPendingRequest) ProtoMessage() {}
 
 func (x *ListPendingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[13]
+	mi := &file_weir_v1_weir_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1190,7 +1777,7 @@ func (x *ListPendingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPendingRequest.ProtoReflect.Descriptor instead.
 func (*ListPendingRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListPendingRequest) GetTopic() string {
@@ -1240,7 +1827,7 @@ type ListPendingResponse struct {
 
 func (x *ListPendingResponse) Reset() {
 	*x = ListPendingResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[14]
+	mi := &file_weir_v1_weir_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1252,7 +1839,7 @@ func (x *ListPendingResponse) String() string {
 func (*ListPendingResponse) ProtoMessage() {}
 
 func (x *ListPendingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[14]
+	mi := &file_weir_v1_weir_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1265,7 +1852,7 @@ func (x *ListPendingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPendingResponse.ProtoReflect.Descriptor instead.
 func (*ListPendingResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListPendingResponse) GetRanges() []*OffsetRange {
@@ -1297,7 +1884,7 @@ type DeleteRecordsRequest struct {
 
 func (x *DeleteRecordsRequest) Reset() {
 	*x = DeleteRecordsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[15]
+	mi := &file_weir_v1_weir_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1309,7 +1896,7 @@ func (x *DeleteRecordsRequest) String() string {
 func (*DeleteRecordsRequest) ProtoMessage() {}
 
 func (x *DeleteRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[15]
+	mi := &file_weir_v1_weir_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1322,7 +1909,7 @@ func (x *DeleteRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRecordsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DeleteRecordsRequest) GetTopic() string {
@@ -1363,7 +1950,7 @@ type DeleteRecordsResponse struct {
 
 func (x *DeleteRecordsResponse) Reset() {
 	*x = DeleteRecordsResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[16]
+	mi := &file_weir_v1_weir_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1375,7 +1962,7 @@ func (x *DeleteRecordsResponse) String() string {
 func (*DeleteRecordsResponse) ProtoMessage() {}
 
 func (x *DeleteRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[16]
+	mi := &file_weir_v1_weir_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1388,7 +1975,7 @@ func (x *DeleteRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRecordsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DeleteRecordsResponse) GetStartOffset() uint64 {
@@ -1419,7 +2006,7 @@ type FetchRequest struct {
 
 func (x *FetchRequest) Reset() {
 	*x = FetchRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[17]
+	mi := &file_weir_v1_weir_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1431,7 +2018,7 @@ func (x *FetchRequest) String() string {
 func (*FetchRequest) ProtoMessage() {}
 
 func (x *FetchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[17]
+	mi := &file_weir_v1_weir_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1444,7 +2031,7 @@ func (x *FetchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchRequest.ProtoReflect.Descriptor instead.
 func (*FetchRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *FetchRequest) GetTopic() string {
@@ -1504,7 +2091,7 @@ type FetchResponse struct {
 
 func (x *FetchResponse) Reset() {
 	*x = FetchResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[18]
+	mi := &file_weir_v1_weir_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1516,7 +2103,7 @@ func (x *FetchResponse) String() string {
 func (*FetchResponse) ProtoMessage() {}
 
 func (x *FetchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[18]
+	mi := &file_weir_v1_weir_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1529,7 +2116,7 @@ func (x *FetchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchResponse.ProtoReflect.Descriptor instead.
 func (*FetchResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *FetchResponse) GetBatches() []*Batch {
@@ -1580,7 +2167,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_weir_v1_weir_proto_msgTypes[19]
+	mi := &file_weir_v1_weir_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1592,7 +2179,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[19]
+	mi := &file_weir_v1_weir_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1605,7 +2192,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Batch) GetBaseOffset() uint64 {
@@ -1659,7 +2246,7 @@ type ListOffsetsRequest struct {
 
 func (x *ListOffsetsRequest) Reset() {
 	*x = ListOffsetsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[20]
+	mi := &file_weir_v1_weir_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1671,7 +2258,7 @@ func (x *ListOffsetsRequest) String() string {
 func (*ListOffsetsRequest) ProtoMessage() {}
 
 func (x *ListOffsetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[20]
+	mi := &file_weir_v1_weir_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1684,7 +2271,7 @@ func (x *ListOffsetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOffsetsRequest.ProtoReflect.Descriptor instead.
 func (*ListOffsetsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ListOffsetsRequest) GetTopic() string {
@@ -1734,7 +2321,7 @@ type ListOffsetsResponse struct {
 
 func (x *ListOffsetsResponse) Reset() {
 	*x = ListOffsetsResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[21]
+	mi := &file_weir_v1_weir_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1746,7 +2333,7 @@ func (x *ListOffsetsResponse) String() string {
 func (*ListOffsetsResponse) ProtoMessage() {}
 
 func (x *ListOffsetsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[21]
+	mi := &file_weir_v1_weir_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1759,7 +2346,7 @@ func (x *ListOffsetsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOffsetsResponse.ProtoReflect.Descriptor instead.
 func (*ListOffsetsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ListOffsetsResponse) GetStartOffset() uint64 {
@@ -1812,7 +2399,7 @@ type GetLatestRequest struct {
 
 func (x *GetLatestRequest) Reset() {
 	*x = GetLatestRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[22]
+	mi := &file_weir_v1_weir_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1824,7 +2411,7 @@ func (x *GetLatestRequest) String() string {
 func (*GetLatestRequest) ProtoMessage() {}
 
 func (x *GetLatestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[22]
+	mi := &file_weir_v1_weir_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1837,7 +2424,7 @@ func (x *GetLatestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLatestRequest.ProtoReflect.Descriptor instead.
 func (*GetLatestRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *GetLatestRequest) GetTopic() string {
@@ -1885,7 +2472,7 @@ type GetLatestResponse struct {
 
 func (x *GetLatestResponse) Reset() {
 	*x = GetLatestResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[23]
+	mi := &file_weir_v1_weir_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1897,7 +2484,7 @@ func (x *GetLatestResponse) String() string {
 func (*GetLatestResponse) ProtoMessage() {}
 
 func (x *GetLatestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[23]
+	mi := &file_weir_v1_weir_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1910,7 +2497,7 @@ func (x *GetLatestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLatestResponse.ProtoReflect.Descriptor instead.
 func (*GetLatestResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GetLatestResponse) GetMessage() *Message {
@@ -1976,7 +2563,7 @@ type PullMessagesRequest struct {
 
 func (x *PullMessagesRequest) Reset() {
 	*x = PullMessagesRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[24]
+	mi := &file_weir_v1_weir_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1988,7 +2575,7 @@ func (x *PullMessagesRequest) String() string {
 func (*PullMessagesRequest) ProtoMessage() {}
 
 func (x *PullMessagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[24]
+	mi := &file_weir_v1_weir_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2001,7 +2588,7 @@ func (x *PullMessagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullMessagesRequest.ProtoReflect.Descriptor instead.
 func (*PullMessagesRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PullMessagesRequest) GetSubscription() string {
@@ -2078,7 +2665,7 @@ type PullMessagesResponse struct {
 
 func (x *PullMessagesResponse) Reset() {
 	*x = PullMessagesResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[25]
+	mi := &file_weir_v1_weir_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2090,7 +2677,7 @@ func (x *PullMessagesResponse) String() string {
 func (*PullMessagesResponse) ProtoMessage() {}
 
 func (x *PullMessagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[25]
+	mi := &file_weir_v1_weir_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2103,7 +2690,7 @@ func (x *PullMessagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullMessagesResponse.ProtoReflect.Descriptor instead.
 func (*PullMessagesResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PullMessagesResponse) GetMessages() []*ReceivedMessage {
@@ -2153,7 +2740,7 @@ type ReceivedMessage struct {
 
 func (x *ReceivedMessage) Reset() {
 	*x = ReceivedMessage{}
-	mi := &file_weir_v1_weir_proto_msgTypes[26]
+	mi := &file_weir_v1_weir_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2165,7 +2752,7 @@ func (x *ReceivedMessage) String() string {
 func (*ReceivedMessage) ProtoMessage() {}
 
 func (x *ReceivedMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[26]
+	mi := &file_weir_v1_weir_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2178,7 +2765,7 @@ func (x *ReceivedMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceivedMessage.ProtoReflect.Descriptor instead.
 func (*ReceivedMessage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ReceivedMessage) GetPartition() uint32 {
@@ -2278,13 +2865,19 @@ type ReceiveRequest struct {
 	// that fails. A message that was not extended does not count as a failed delivery when its lease
 	// expires or the stream ends.
 	ConfirmsStarts bool `protobuf:"varint,5,opt,name=confirms_starts,json=confirmsStarts,proto3" json:"confirms_starts,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Lets `max_outstanding_messages` grow up to this number, at most 100000, while the consumer is
+	// quick enough to settle them within a quarter of a second. Default: it does not grow.
+	OutstandingGrowsTo uint32 `protobuf:"varint,6,opt,name=outstanding_grows_to,json=outstandingGrowsTo,proto3" json:"outstanding_grows_to,omitempty"`
+	// Time without messages after which the stream gets an empty response, 1 s to 15 s. If it is set,
+	// the stream also begins with one. Default: 15 s.
+	KeepAliveMs   *uint32 `protobuf:"varint,7,opt,name=keep_alive_ms,json=keepAliveMs,proto3,oneof" json:"keep_alive_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReceiveRequest) Reset() {
 	*x = ReceiveRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[27]
+	mi := &file_weir_v1_weir_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2296,7 +2889,7 @@ func (x *ReceiveRequest) String() string {
 func (*ReceiveRequest) ProtoMessage() {}
 
 func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[27]
+	mi := &file_weir_v1_weir_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2309,7 +2902,7 @@ func (x *ReceiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveRequest.ProtoReflect.Descriptor instead.
 func (*ReceiveRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReceiveRequest) GetSubscription() string {
@@ -2347,20 +2940,37 @@ func (x *ReceiveRequest) GetConfirmsStarts() bool {
 	return false
 }
 
+func (x *ReceiveRequest) GetOutstandingGrowsTo() uint32 {
+	if x != nil {
+		return x.OutstandingGrowsTo
+	}
+	return 0
+}
+
+func (x *ReceiveRequest) GetKeepAliveMs() uint32 {
+	if x != nil && x.KeepAliveMs != nil {
+		return *x.KeepAliveMs
+	}
+	return 0
+}
+
 type ReceiveResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Empty in the response that is sent after 15 s without messages.
+	// Empty in the response that is sent after `keep_alive_ms` without messages.
 	Messages []*ReceivedMessage `protobuf:"bytes,1,rep,name=messages,proto3" json:"messages,omitempty"`
 	// With confirms_starts: the subscription's acknowledgement deadline, for ExtendIds. It is 0 if the
 	// broker does not know confirms_starts.
 	AckDeadlineMs uint64 `protobuf:"varint,2,opt,name=ack_deadline_ms,json=ackDeadlineMs,proto3" json:"ack_deadline_ms,omitempty"`
+	// With confirms_starts, from feature level 11 on. Where it is absent, confirm each start, and do
+	// not use ExtendIdsRequest.unstarted.
+	Terms         *DeliveryTerms `protobuf:"bytes,3,opt,name=terms,proto3" json:"terms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReceiveResponse) Reset() {
 	*x = ReceiveResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[28]
+	mi := &file_weir_v1_weir_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2372,7 +2982,7 @@ func (x *ReceiveResponse) String() string {
 func (*ReceiveResponse) ProtoMessage() {}
 
 func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[28]
+	mi := &file_weir_v1_weir_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2385,7 +2995,7 @@ func (x *ReceiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiveResponse.ProtoReflect.Descriptor instead.
 func (*ReceiveResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReceiveResponse) GetMessages() []*ReceivedMessage {
@@ -2402,18 +3012,94 @@ func (x *ReceiveResponse) GetAckDeadlineMs() uint64 {
 	return 0
 }
 
+func (x *ReceiveResponse) GetTerms() *DeliveryTerms {
+	if x != nil {
+		return x.Terms
+	}
+	return nil
+}
+
+// What a client needs in order to start with messages at once, and to report their starts in batches
+// afterwards. A message that is settled first needs no report.
+type DeliveryTerms struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One of these messages may have ended a consumer before its start was reported. The handler must
+	// wait for the response to the report of each, or such a message never counts as failed.
+	ConfirmStarts bool `protobuf:"varint,1,opt,name=confirm_starts,json=confirmStarts,proto3" json:"confirm_starts,omitempty"`
+	// When a message is returned, the leases of the later ones of its partition end too (EXCLUSIVE,
+	// FAILOVER), or those of its key (KEY_SHARED). Their copies must be skipped.
+	Mode SubscriptionMode `protobuf:"varint,2,opt,name=mode,proto3,enum=weir.v1.SubscriptionMode" json:"mode,omitempty"`
+	// False if a failed message is redelivered at once, unless NackIds has a delay.
+	HasBackoff    bool `protobuf:"varint,3,opt,name=has_backoff,json=hasBackoff,proto3" json:"has_backoff,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeliveryTerms) Reset() {
+	*x = DeliveryTerms{}
+	mi := &file_weir_v1_weir_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeliveryTerms) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeliveryTerms) ProtoMessage() {}
+
+func (x *DeliveryTerms) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeliveryTerms.ProtoReflect.Descriptor instead.
+func (*DeliveryTerms) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *DeliveryTerms) GetConfirmStarts() bool {
+	if x != nil {
+		return x.ConfirmStarts
+	}
+	return false
+}
+
+func (x *DeliveryTerms) GetMode() SubscriptionMode {
+	if x != nil {
+		return x.Mode
+	}
+	return SubscriptionMode_EXCLUSIVE
+}
+
+func (x *DeliveryTerms) GetHasBackoff() bool {
+	if x != nil {
+		return x.HasBackoff
+	}
+	return false
+}
+
 type AcknowledgeIdsRequest struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Subscription string                 `protobuf:"bytes,1,opt,name=subscription,proto3" json:"subscription,omitempty"`
 	// 1 to 1000 ack ids. The same applies to the requests below.
-	AckIds        []string `protobuf:"bytes,2,rep,name=ack_ids,json=ackIds,proto3" json:"ack_ids,omitempty"`
+	AckIds []string `protobuf:"bytes,2,rep,name=ack_ids,json=ackIds,proto3" json:"ack_ids,omitempty"`
+	// Also accepts an id whose lease has ended, until a failover or a seek.
+	Late          bool `protobuf:"varint,3,opt,name=late,proto3" json:"late,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AcknowledgeIdsRequest) Reset() {
 	*x = AcknowledgeIdsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[29]
+	mi := &file_weir_v1_weir_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2425,7 +3111,7 @@ func (x *AcknowledgeIdsRequest) String() string {
 func (*AcknowledgeIdsRequest) ProtoMessage() {}
 
 func (x *AcknowledgeIdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[29]
+	mi := &file_weir_v1_weir_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2438,7 +3124,7 @@ func (x *AcknowledgeIdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeIdsRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeIdsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AcknowledgeIdsRequest) GetSubscription() string {
@@ -2455,6 +3141,13 @@ func (x *AcknowledgeIdsRequest) GetAckIds() []string {
 	return nil
 }
 
+func (x *AcknowledgeIdsRequest) GetLate() bool {
+	if x != nil {
+		return x.Late
+	}
+	return false
+}
+
 // At most one of `delay_ms`, `uncounted` and `reject` may be set.
 type NackIdsRequest struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
@@ -2465,14 +3158,17 @@ type NackIdsRequest struct {
 	// Releases the messages immediately, without counting a failed delivery.
 	Uncounted bool `protobuf:"varint,4,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
 	// Moves the messages to the dead-letter topic now, with this reason of at most 255 bytes.
-	Reject        *string `protobuf:"bytes,5,opt,name=reject,proto3,oneof" json:"reject,omitempty"`
+	Reject *string `protobuf:"bytes,5,opt,name=reject,proto3,oneof" json:"reject,omitempty"`
+	// Why the delivery has failed. If it was the last one, the first 255 bytes become the header
+	// weir-dead-detail. Ignored with `uncounted` and `reject`.
+	Error         string `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NackIdsRequest) Reset() {
 	*x = NackIdsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[30]
+	mi := &file_weir_v1_weir_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2484,7 +3180,7 @@ func (x *NackIdsRequest) String() string {
 func (*NackIdsRequest) ProtoMessage() {}
 
 func (x *NackIdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[30]
+	mi := &file_weir_v1_weir_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2497,7 +3193,7 @@ func (x *NackIdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NackIdsRequest.ProtoReflect.Descriptor instead.
 func (*NackIdsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *NackIdsRequest) GetSubscription() string {
@@ -2535,19 +3231,28 @@ func (x *NackIdsRequest) GetReject() string {
 	return ""
 }
 
+func (x *NackIdsRequest) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 type ExtendIdsRequest struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Subscription string                 `protobuf:"bytes,1,opt,name=subscription,proto3" json:"subscription,omitempty"`
 	AckIds       []string               `protobuf:"bytes,2,rep,name=ack_ids,json=ackIds,proto3" json:"ack_ids,omitempty"`
 	// New deadline, counted from now: 1 ms to one day.
-	DeadlineMs    uint64 `protobuf:"varint,3,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`
+	DeadlineMs uint64 `protobuf:"varint,3,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`
+	// The messages still wait for a handler, so this reports no start. Requires feature level 11.
+	Unstarted     bool `protobuf:"varint,4,opt,name=unstarted,proto3" json:"unstarted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ExtendIdsRequest) Reset() {
 	*x = ExtendIdsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[31]
+	mi := &file_weir_v1_weir_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2559,7 +3264,7 @@ func (x *ExtendIdsRequest) String() string {
 func (*ExtendIdsRequest) ProtoMessage() {}
 
 func (x *ExtendIdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[31]
+	mi := &file_weir_v1_weir_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2572,7 +3277,7 @@ func (x *ExtendIdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendIdsRequest.ProtoReflect.Descriptor instead.
 func (*ExtendIdsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ExtendIdsRequest) GetSubscription() string {
@@ -2596,6 +3301,13 @@ func (x *ExtendIdsRequest) GetDeadlineMs() uint64 {
 	return 0
 }
 
+func (x *ExtendIdsRequest) GetUnstarted() bool {
+	if x != nil {
+		return x.Unstarted
+	}
+	return false
+}
+
 type SettleIdsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ack ids that were not settled. All others were.
@@ -2606,7 +3318,7 @@ type SettleIdsResponse struct {
 
 func (x *SettleIdsResponse) Reset() {
 	*x = SettleIdsResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[32]
+	mi := &file_weir_v1_weir_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2618,7 +3330,7 @@ func (x *SettleIdsResponse) String() string {
 func (*SettleIdsResponse) ProtoMessage() {}
 
 func (x *SettleIdsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[32]
+	mi := &file_weir_v1_weir_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2631,7 +3343,7 @@ func (x *SettleIdsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleIdsResponse.ProtoReflect.Descriptor instead.
 func (*SettleIdsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SettleIdsResponse) GetFailures() []*FailedAckId {
@@ -2654,7 +3366,7 @@ type FailedAckId struct {
 
 func (x *FailedAckId) Reset() {
 	*x = FailedAckId{}
-	mi := &file_weir_v1_weir_proto_msgTypes[33]
+	mi := &file_weir_v1_weir_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2666,7 +3378,7 @@ func (x *FailedAckId) String() string {
 func (*FailedAckId) ProtoMessage() {}
 
 func (x *FailedAckId) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[33]
+	mi := &file_weir_v1_weir_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2679,7 +3391,7 @@ func (x *FailedAckId) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailedAckId.ProtoReflect.Descriptor instead.
 func (*FailedAckId) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *FailedAckId) GetIndex() uint32 {
@@ -2717,7 +3429,7 @@ type AcknowledgeRequest struct {
 
 func (x *AcknowledgeRequest) Reset() {
 	*x = AcknowledgeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[34]
+	mi := &file_weir_v1_weir_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2729,7 +3441,7 @@ func (x *AcknowledgeRequest) String() string {
 func (*AcknowledgeRequest) ProtoMessage() {}
 
 func (x *AcknowledgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[34]
+	mi := &file_weir_v1_weir_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2742,7 +3454,7 @@ func (x *AcknowledgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AcknowledgeRequest) GetSubscription() string {
@@ -2814,7 +3526,7 @@ type AcknowledgeWithPublishRequest struct {
 
 func (x *AcknowledgeWithPublishRequest) Reset() {
 	*x = AcknowledgeWithPublishRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[35]
+	mi := &file_weir_v1_weir_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2826,7 +3538,7 @@ func (x *AcknowledgeWithPublishRequest) String() string {
 func (*AcknowledgeWithPublishRequest) ProtoMessage() {}
 
 func (x *AcknowledgeWithPublishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[35]
+	mi := &file_weir_v1_weir_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2839,7 +3551,7 @@ func (x *AcknowledgeWithPublishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeWithPublishRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeWithPublishRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AcknowledgeWithPublishRequest) GetSubscription() string {
@@ -2920,7 +3632,7 @@ type AcknowledgeWithPublishResponse struct {
 
 func (x *AcknowledgeWithPublishResponse) Reset() {
 	*x = AcknowledgeWithPublishResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[36]
+	mi := &file_weir_v1_weir_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2932,7 +3644,7 @@ func (x *AcknowledgeWithPublishResponse) String() string {
 func (*AcknowledgeWithPublishResponse) ProtoMessage() {}
 
 func (x *AcknowledgeWithPublishResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[36]
+	mi := &file_weir_v1_weir_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2945,7 +3657,7 @@ func (x *AcknowledgeWithPublishResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeWithPublishResponse.ProtoReflect.Descriptor instead.
 func (*AcknowledgeWithPublishResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AcknowledgeWithPublishResponse) GetPartition() uint32 {
@@ -2980,7 +3692,7 @@ type AcknowledgeResponse struct {
 
 func (x *AcknowledgeResponse) Reset() {
 	*x = AcknowledgeResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[37]
+	mi := &file_weir_v1_weir_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2992,7 +3704,7 @@ func (x *AcknowledgeResponse) String() string {
 func (*AcknowledgeResponse) ProtoMessage() {}
 
 func (x *AcknowledgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[37]
+	mi := &file_weir_v1_weir_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3005,7 +3717,7 @@ func (x *AcknowledgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeResponse.ProtoReflect.Descriptor instead.
 func (*AcknowledgeResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *AcknowledgeResponse) GetAcknowledged() uint64 {
@@ -3030,7 +3742,7 @@ type NackRequest struct {
 
 func (x *NackRequest) Reset() {
 	*x = NackRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[38]
+	mi := &file_weir_v1_weir_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3042,7 +3754,7 @@ func (x *NackRequest) String() string {
 func (*NackRequest) ProtoMessage() {}
 
 func (x *NackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[38]
+	mi := &file_weir_v1_weir_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3055,7 +3767,7 @@ func (x *NackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NackRequest.ProtoReflect.Descriptor instead.
 func (*NackRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *NackRequest) GetSubscription() string {
@@ -3108,7 +3820,7 @@ type NackResponse struct {
 
 func (x *NackResponse) Reset() {
 	*x = NackResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[39]
+	mi := &file_weir_v1_weir_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3120,7 +3832,7 @@ func (x *NackResponse) String() string {
 func (*NackResponse) ProtoMessage() {}
 
 func (x *NackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[39]
+	mi := &file_weir_v1_weir_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3133,7 +3845,7 @@ func (x *NackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NackResponse.ProtoReflect.Descriptor instead.
 func (*NackResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{48}
 }
 
 type ExtendDeadlineRequest struct {
@@ -3151,7 +3863,7 @@ type ExtendDeadlineRequest struct {
 
 func (x *ExtendDeadlineRequest) Reset() {
 	*x = ExtendDeadlineRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[40]
+	mi := &file_weir_v1_weir_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3163,7 +3875,7 @@ func (x *ExtendDeadlineRequest) String() string {
 func (*ExtendDeadlineRequest) ProtoMessage() {}
 
 func (x *ExtendDeadlineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[40]
+	mi := &file_weir_v1_weir_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3176,7 +3888,7 @@ func (x *ExtendDeadlineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendDeadlineRequest.ProtoReflect.Descriptor instead.
 func (*ExtendDeadlineRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ExtendDeadlineRequest) GetSubscription() string {
@@ -3229,7 +3941,7 @@ type ExtendDeadlineResponse struct {
 
 func (x *ExtendDeadlineResponse) Reset() {
 	*x = ExtendDeadlineResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[41]
+	mi := &file_weir_v1_weir_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3241,7 +3953,7 @@ func (x *ExtendDeadlineResponse) String() string {
 func (*ExtendDeadlineResponse) ProtoMessage() {}
 
 func (x *ExtendDeadlineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[41]
+	mi := &file_weir_v1_weir_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3254,7 +3966,7 @@ func (x *ExtendDeadlineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendDeadlineResponse.ProtoReflect.Descriptor instead.
 func (*ExtendDeadlineResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{50}
 }
 
 type SettleRequest struct {
@@ -3273,7 +3985,7 @@ type SettleRequest struct {
 
 func (x *SettleRequest) Reset() {
 	*x = SettleRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[42]
+	mi := &file_weir_v1_weir_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3285,7 +3997,7 @@ func (x *SettleRequest) String() string {
 func (*SettleRequest) ProtoMessage() {}
 
 func (x *SettleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[42]
+	mi := &file_weir_v1_weir_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3298,7 +4010,7 @@ func (x *SettleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleRequest.ProtoReflect.Descriptor instead.
 func (*SettleRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SettleRequest) GetSubscription() string {
@@ -3360,6 +4072,7 @@ type SettledLease struct {
 	//	*SettledLease_ExtendMs
 	//	*SettledLease_PostponeMs
 	//	*SettledLease_LateAck
+	//	*SettledLease_KeepMs
 	How           isSettledLease_How `protobuf_oneof:"how"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3367,7 +4080,7 @@ type SettledLease struct {
 
 func (x *SettledLease) Reset() {
 	*x = SettledLease{}
-	mi := &file_weir_v1_weir_proto_msgTypes[43]
+	mi := &file_weir_v1_weir_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3379,7 +4092,7 @@ func (x *SettledLease) String() string {
 func (*SettledLease) ProtoMessage() {}
 
 func (x *SettledLease) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[43]
+	mi := &file_weir_v1_weir_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3392,7 +4105,7 @@ func (x *SettledLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledLease.ProtoReflect.Descriptor instead.
 func (*SettledLease) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SettledLease) GetOffset() uint64 {
@@ -3479,6 +4192,15 @@ func (x *SettledLease) GetLateAck() bool {
 	return false
 }
 
+func (x *SettledLease) GetKeepMs() uint64 {
+	if x != nil {
+		if x, ok := x.How.(*SettledLease_KeepMs); ok {
+			return x.KeepMs
+		}
+	}
+	return 0
+}
+
 type isSettledLease_How interface {
 	isSettledLease_How()
 }
@@ -3517,6 +4239,11 @@ type SettledLease_LateAck struct {
 	LateAck bool `protobuf:"varint,9,opt,name=late_ack,json=lateAck,proto3,oneof"`
 }
 
+type SettledLease_KeepMs struct {
+	// As extend_ms, but it reports no start.
+	KeepMs uint64 `protobuf:"varint,10,opt,name=keep_ms,json=keepMs,proto3,oneof"`
+}
+
 func (*SettledLease_Ack) isSettledLease_How() {}
 
 func (*SettledLease_Nack) isSettledLease_How() {}
@@ -3531,17 +4258,21 @@ func (*SettledLease_PostponeMs) isSettledLease_How() {}
 
 func (*SettledLease_LateAck) isSettledLease_How() {}
 
+func (*SettledLease_KeepMs) isSettledLease_How() {}
+
 type Redelivery struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// At most one day. Default: the subscription's backoff.
-	DelayMs       *uint64 `protobuf:"varint,1,opt,name=delay_ms,json=delayMs,proto3,oneof" json:"delay_ms,omitempty"`
+	DelayMs *uint64 `protobuf:"varint,1,opt,name=delay_ms,json=delayMs,proto3,oneof" json:"delay_ms,omitempty"`
+	// As NackIdsRequest.error.
+	Error         string `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Redelivery) Reset() {
 	*x = Redelivery{}
-	mi := &file_weir_v1_weir_proto_msgTypes[44]
+	mi := &file_weir_v1_weir_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3553,7 +4284,7 @@ func (x *Redelivery) String() string {
 func (*Redelivery) ProtoMessage() {}
 
 func (x *Redelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[44]
+	mi := &file_weir_v1_weir_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3566,7 +4297,7 @@ func (x *Redelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redelivery.ProtoReflect.Descriptor instead.
 func (*Redelivery) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{44}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Redelivery) GetDelayMs() uint64 {
@@ -3574,6 +4305,13 @@ func (x *Redelivery) GetDelayMs() uint64 {
 		return *x.DelayMs
 	}
 	return 0
+}
+
+func (x *Redelivery) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
 }
 
 type SettleResponse struct {
@@ -3586,7 +4324,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[45]
+	mi := &file_weir_v1_weir_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3598,7 +4336,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[45]
+	mi := &file_weir_v1_weir_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3611,7 +4349,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{45}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SettleResponse) GetRefused() []*RefusedLease {
@@ -3632,7 +4370,7 @@ type RefusedLease struct {
 
 func (x *RefusedLease) Reset() {
 	*x = RefusedLease{}
-	mi := &file_weir_v1_weir_proto_msgTypes[46]
+	mi := &file_weir_v1_weir_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3644,7 +4382,7 @@ func (x *RefusedLease) String() string {
 func (*RefusedLease) ProtoMessage() {}
 
 func (x *RefusedLease) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[46]
+	mi := &file_weir_v1_weir_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3657,7 +4395,7 @@ func (x *RefusedLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedLease.ProtoReflect.Descriptor instead.
 func (*RefusedLease) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{46}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RefusedLease) GetIndex() uint32 {
@@ -3697,7 +4435,7 @@ type Nacked struct {
 
 func (x *Nacked) Reset() {
 	*x = Nacked{}
-	mi := &file_weir_v1_weir_proto_msgTypes[47]
+	mi := &file_weir_v1_weir_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3709,7 +4447,7 @@ func (x *Nacked) String() string {
 func (*Nacked) ProtoMessage() {}
 
 func (x *Nacked) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[47]
+	mi := &file_weir_v1_weir_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3722,7 +4460,7 @@ func (x *Nacked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Nacked.ProtoReflect.Descriptor instead.
 func (*Nacked) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{47}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Nacked) GetStart() uint64 {
@@ -3775,7 +4513,7 @@ type Extension struct {
 
 func (x *Extension) Reset() {
 	*x = Extension{}
-	mi := &file_weir_v1_weir_proto_msgTypes[48]
+	mi := &file_weir_v1_weir_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3787,7 +4525,7 @@ func (x *Extension) String() string {
 func (*Extension) ProtoMessage() {}
 
 func (x *Extension) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[48]
+	mi := &file_weir_v1_weir_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3800,7 +4538,7 @@ func (x *Extension) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extension.ProtoReflect.Descriptor instead.
 func (*Extension) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{48}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Extension) GetStart() uint64 {
@@ -3877,7 +4615,7 @@ type PullRequest struct {
 
 func (x *PullRequest) Reset() {
 	*x = PullRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[49]
+	mi := &file_weir_v1_weir_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3889,7 +4627,7 @@ func (x *PullRequest) String() string {
 func (*PullRequest) ProtoMessage() {}
 
 func (x *PullRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[49]
+	mi := &file_weir_v1_weir_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3902,7 +4640,7 @@ func (x *PullRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullRequest.ProtoReflect.Descriptor instead.
 func (*PullRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{49}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *PullRequest) GetOpen() *PullOpen {
@@ -4044,7 +4782,7 @@ type Outstanding struct {
 
 func (x *Outstanding) Reset() {
 	*x = Outstanding{}
-	mi := &file_weir_v1_weir_proto_msgTypes[50]
+	mi := &file_weir_v1_weir_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4056,7 +4794,7 @@ func (x *Outstanding) String() string {
 func (*Outstanding) ProtoMessage() {}
 
 func (x *Outstanding) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[50]
+	mi := &file_weir_v1_weir_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4069,7 +4807,7 @@ func (x *Outstanding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outstanding.ProtoReflect.Descriptor instead.
 func (*Outstanding) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{50}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Outstanding) GetMessages() uint64 {
@@ -4114,7 +4852,7 @@ type LeaseDuration struct {
 
 func (x *LeaseDuration) Reset() {
 	*x = LeaseDuration{}
-	mi := &file_weir_v1_weir_proto_msgTypes[51]
+	mi := &file_weir_v1_weir_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4126,7 +4864,7 @@ func (x *LeaseDuration) String() string {
 func (*LeaseDuration) ProtoMessage() {}
 
 func (x *LeaseDuration) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[51]
+	mi := &file_weir_v1_weir_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4139,7 +4877,7 @@ func (x *LeaseDuration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseDuration.ProtoReflect.Descriptor instead.
 func (*LeaseDuration) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{51}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *LeaseDuration) GetKind() isLeaseDuration_Kind {
@@ -4212,7 +4950,7 @@ type WhileAttached struct {
 
 func (x *WhileAttached) Reset() {
 	*x = WhileAttached{}
-	mi := &file_weir_v1_weir_proto_msgTypes[52]
+	mi := &file_weir_v1_weir_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4224,7 +4962,7 @@ func (x *WhileAttached) String() string {
 func (*WhileAttached) ProtoMessage() {}
 
 func (x *WhileAttached) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[52]
+	mi := &file_weir_v1_weir_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4237,7 +4975,7 @@ func (x *WhileAttached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhileAttached.ProtoReflect.Descriptor instead.
 func (*WhileAttached) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{52}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *WhileAttached) GetMaxMs() uint64 {
@@ -4276,7 +5014,7 @@ type PullOpen struct {
 
 func (x *PullOpen) Reset() {
 	*x = PullOpen{}
-	mi := &file_weir_v1_weir_proto_msgTypes[53]
+	mi := &file_weir_v1_weir_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4288,7 +5026,7 @@ func (x *PullOpen) String() string {
 func (*PullOpen) ProtoMessage() {}
 
 func (x *PullOpen) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[53]
+	mi := &file_weir_v1_weir_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4301,7 +5039,7 @@ func (x *PullOpen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullOpen.ProtoReflect.Descriptor instead.
 func (*PullOpen) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{53}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *PullOpen) GetSubscription() string {
@@ -4387,7 +5125,7 @@ type OffsetRange struct {
 
 func (x *OffsetRange) Reset() {
 	*x = OffsetRange{}
-	mi := &file_weir_v1_weir_proto_msgTypes[54]
+	mi := &file_weir_v1_weir_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4399,7 +5137,7 @@ func (x *OffsetRange) String() string {
 func (*OffsetRange) ProtoMessage() {}
 
 func (x *OffsetRange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[54]
+	mi := &file_weir_v1_weir_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4412,7 +5150,7 @@ func (x *OffsetRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetRange.ProtoReflect.Descriptor instead.
 func (*OffsetRange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{54}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *OffsetRange) GetStart() uint64 {
@@ -4460,7 +5198,7 @@ type PullResponse struct {
 
 func (x *PullResponse) Reset() {
 	*x = PullResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[55]
+	mi := &file_weir_v1_weir_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4472,7 +5210,7 @@ func (x *PullResponse) String() string {
 func (*PullResponse) ProtoMessage() {}
 
 func (x *PullResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[55]
+	mi := &file_weir_v1_weir_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4485,7 +5223,7 @@ func (x *PullResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullResponse.ProtoReflect.Descriptor instead.
 func (*PullResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{55}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *PullResponse) GetBatches() []*Batch {
@@ -4579,7 +5317,7 @@ type PullQuestion struct {
 
 func (x *PullQuestion) Reset() {
 	*x = PullQuestion{}
-	mi := &file_weir_v1_weir_proto_msgTypes[56]
+	mi := &file_weir_v1_weir_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4591,7 +5329,7 @@ func (x *PullQuestion) String() string {
 func (*PullQuestion) ProtoMessage() {}
 
 func (x *PullQuestion) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[56]
+	mi := &file_weir_v1_weir_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4604,7 +5342,7 @@ func (x *PullQuestion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullQuestion.ProtoReflect.Descriptor instead.
 func (*PullQuestion) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{56}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *PullQuestion) GetNumber() uint64 {
@@ -4661,7 +5399,7 @@ type PullAnswer struct {
 
 func (x *PullAnswer) Reset() {
 	*x = PullAnswer{}
-	mi := &file_weir_v1_weir_proto_msgTypes[57]
+	mi := &file_weir_v1_weir_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4673,7 +5411,7 @@ func (x *PullAnswer) String() string {
 func (*PullAnswer) ProtoMessage() {}
 
 func (x *PullAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[57]
+	mi := &file_weir_v1_weir_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4686,7 +5424,7 @@ func (x *PullAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PullAnswer.ProtoReflect.Descriptor instead.
 func (*PullAnswer) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{57}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *PullAnswer) GetNumber() uint64 {
@@ -4739,7 +5477,7 @@ type LeaseReport struct {
 
 func (x *LeaseReport) Reset() {
 	*x = LeaseReport{}
-	mi := &file_weir_v1_weir_proto_msgTypes[58]
+	mi := &file_weir_v1_weir_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4751,7 +5489,7 @@ func (x *LeaseReport) String() string {
 func (*LeaseReport) ProtoMessage() {}
 
 func (x *LeaseReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[58]
+	mi := &file_weir_v1_weir_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4764,7 +5502,7 @@ func (x *LeaseReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseReport.ProtoReflect.Descriptor instead.
 func (*LeaseReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{58}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *LeaseReport) GetNumber() uint64 {
@@ -4807,7 +5545,7 @@ type PassedOver struct {
 
 func (x *PassedOver) Reset() {
 	*x = PassedOver{}
-	mi := &file_weir_v1_weir_proto_msgTypes[59]
+	mi := &file_weir_v1_weir_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4819,7 +5557,7 @@ func (x *PassedOver) String() string {
 func (*PassedOver) ProtoMessage() {}
 
 func (x *PassedOver) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[59]
+	mi := &file_weir_v1_weir_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4832,7 +5570,7 @@ func (x *PassedOver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PassedOver.ProtoReflect.Descriptor instead.
 func (*PassedOver) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{59}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *PassedOver) GetOffsets() *OffsetRange {
@@ -4861,7 +5599,7 @@ type Redelivered struct {
 
 func (x *Redelivered) Reset() {
 	*x = Redelivered{}
-	mi := &file_weir_v1_weir_proto_msgTypes[60]
+	mi := &file_weir_v1_weir_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4873,7 +5611,7 @@ func (x *Redelivered) String() string {
 func (*Redelivered) ProtoMessage() {}
 
 func (x *Redelivered) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[60]
+	mi := &file_weir_v1_weir_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4886,7 +5624,7 @@ func (x *Redelivered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Redelivered.ProtoReflect.Descriptor instead.
 func (*Redelivered) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{60}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Redelivered) GetOffset() uint64 {
@@ -4916,7 +5654,7 @@ type GetPositionRequest struct {
 
 func (x *GetPositionRequest) Reset() {
 	*x = GetPositionRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[61]
+	mi := &file_weir_v1_weir_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4928,7 +5666,7 @@ func (x *GetPositionRequest) String() string {
 func (*GetPositionRequest) ProtoMessage() {}
 
 func (x *GetPositionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[61]
+	mi := &file_weir_v1_weir_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4941,7 +5679,7 @@ func (x *GetPositionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPositionRequest.ProtoReflect.Descriptor instead.
 func (*GetPositionRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{61}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *GetPositionRequest) GetSubscription() string {
@@ -4975,7 +5713,7 @@ type GetPositionResponse struct {
 
 func (x *GetPositionResponse) Reset() {
 	*x = GetPositionResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[62]
+	mi := &file_weir_v1_weir_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4987,7 +5725,7 @@ func (x *GetPositionResponse) String() string {
 func (*GetPositionResponse) ProtoMessage() {}
 
 func (x *GetPositionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[62]
+	mi := &file_weir_v1_weir_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5000,7 +5738,7 @@ func (x *GetPositionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPositionResponse.ProtoReflect.Descriptor instead.
 func (*GetPositionResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{62}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *GetPositionResponse) GetOffset() uint64 {
@@ -5035,7 +5773,7 @@ type SeekRequest struct {
 
 func (x *SeekRequest) Reset() {
 	*x = SeekRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[63]
+	mi := &file_weir_v1_weir_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5047,7 +5785,7 @@ func (x *SeekRequest) String() string {
 func (*SeekRequest) ProtoMessage() {}
 
 func (x *SeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[63]
+	mi := &file_weir_v1_weir_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5060,7 +5798,7 @@ func (x *SeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekRequest.ProtoReflect.Descriptor instead.
 func (*SeekRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{63}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *SeekRequest) GetSubscription() string {
@@ -5197,7 +5935,7 @@ type SeekResponse struct {
 
 func (x *SeekResponse) Reset() {
 	*x = SeekResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[64]
+	mi := &file_weir_v1_weir_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5209,7 +5947,7 @@ func (x *SeekResponse) String() string {
 func (*SeekResponse) ProtoMessage() {}
 
 func (x *SeekResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[64]
+	mi := &file_weir_v1_weir_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5222,7 +5960,7 @@ func (x *SeekResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekResponse.ProtoReflect.Descriptor instead.
 func (*SeekResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{64}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *SeekResponse) GetOffset() uint64 {
@@ -5244,7 +5982,7 @@ type DescribeRequest struct {
 
 func (x *DescribeRequest) Reset() {
 	*x = DescribeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[65]
+	mi := &file_weir_v1_weir_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5256,7 +5994,7 @@ func (x *DescribeRequest) String() string {
 func (*DescribeRequest) ProtoMessage() {}
 
 func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[65]
+	mi := &file_weir_v1_weir_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5269,7 +6007,7 @@ func (x *DescribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeRequest.ProtoReflect.Descriptor instead.
 func (*DescribeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{65}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *DescribeRequest) GetTopics() []string {
@@ -5302,7 +6040,7 @@ type DescribeResponse struct {
 
 func (x *DescribeResponse) Reset() {
 	*x = DescribeResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[66]
+	mi := &file_weir_v1_weir_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5314,7 +6052,7 @@ func (x *DescribeResponse) String() string {
 func (*DescribeResponse) ProtoMessage() {}
 
 func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[66]
+	mi := &file_weir_v1_weir_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5327,7 +6065,7 @@ func (x *DescribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeResponse.ProtoReflect.Descriptor instead.
 func (*DescribeResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{66}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *DescribeResponse) GetBroker() uint64 {
@@ -5382,7 +6120,7 @@ type PartitionStatus struct {
 
 func (x *PartitionStatus) Reset() {
 	*x = PartitionStatus{}
-	mi := &file_weir_v1_weir_proto_msgTypes[67]
+	mi := &file_weir_v1_weir_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5394,7 +6132,7 @@ func (x *PartitionStatus) String() string {
 func (*PartitionStatus) ProtoMessage() {}
 
 func (x *PartitionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[67]
+	mi := &file_weir_v1_weir_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5407,7 +6145,7 @@ func (x *PartitionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionStatus.ProtoReflect.Descriptor instead.
 func (*PartitionStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{67}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *PartitionStatus) GetTopic() string {
@@ -5511,7 +6249,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_weir_v1_weir_proto_msgTypes[68]
+	mi := &file_weir_v1_weir_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5523,7 +6261,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[68]
+	mi := &file_weir_v1_weir_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5536,7 +6274,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{68}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ReplicaStatus) GetBroker() uint64 {
@@ -5635,7 +6373,7 @@ type SubscriptionStatus struct {
 
 func (x *SubscriptionStatus) Reset() {
 	*x = SubscriptionStatus{}
-	mi := &file_weir_v1_weir_proto_msgTypes[69]
+	mi := &file_weir_v1_weir_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5647,7 +6385,7 @@ func (x *SubscriptionStatus) String() string {
 func (*SubscriptionStatus) ProtoMessage() {}
 
 func (x *SubscriptionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[69]
+	mi := &file_weir_v1_weir_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5660,7 +6398,7 @@ func (x *SubscriptionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscriptionStatus.ProtoReflect.Descriptor instead.
 func (*SubscriptionStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{69}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *SubscriptionStatus) GetSubscription() string {
@@ -5829,7 +6567,7 @@ type GetMetadataRequest struct {
 
 func (x *GetMetadataRequest) Reset() {
 	*x = GetMetadataRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[70]
+	mi := &file_weir_v1_weir_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5841,7 +6579,7 @@ func (x *GetMetadataRequest) String() string {
 func (*GetMetadataRequest) ProtoMessage() {}
 
 func (x *GetMetadataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[70]
+	mi := &file_weir_v1_weir_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5854,7 +6592,7 @@ func (x *GetMetadataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMetadataRequest.ProtoReflect.Descriptor instead.
 func (*GetMetadataRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{70}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *GetMetadataRequest) GetTopics() []string {
@@ -5907,7 +6645,7 @@ type GetMetadataResponse struct {
 
 func (x *GetMetadataResponse) Reset() {
 	*x = GetMetadataResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[71]
+	mi := &file_weir_v1_weir_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5919,7 +6657,7 @@ func (x *GetMetadataResponse) String() string {
 func (*GetMetadataResponse) ProtoMessage() {}
 
 func (x *GetMetadataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[71]
+	mi := &file_weir_v1_weir_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5932,7 +6670,7 @@ func (x *GetMetadataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMetadataResponse.ProtoReflect.Descriptor instead.
 func (*GetMetadataResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{71}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *GetMetadataResponse) GetClusterId() string {
@@ -6057,7 +6795,7 @@ type Broker struct {
 
 func (x *Broker) Reset() {
 	*x = Broker{}
-	mi := &file_weir_v1_weir_proto_msgTypes[72]
+	mi := &file_weir_v1_weir_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6069,7 +6807,7 @@ func (x *Broker) String() string {
 func (*Broker) ProtoMessage() {}
 
 func (x *Broker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[72]
+	mi := &file_weir_v1_weir_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6082,7 +6820,7 @@ func (x *Broker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Broker.ProtoReflect.Descriptor instead.
 func (*Broker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{72}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Broker) GetId() uint64 {
@@ -6170,7 +6908,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_weir_v1_weir_proto_msgTypes[73]
+	mi := &file_weir_v1_weir_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6182,7 +6920,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[73]
+	mi := &file_weir_v1_weir_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6195,7 +6933,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{73}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Topic) GetName() string {
@@ -6281,7 +7019,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_weir_v1_weir_proto_msgTypes[74]
+	mi := &file_weir_v1_weir_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6293,7 +7031,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[74]
+	mi := &file_weir_v1_weir_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6306,7 +7044,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{74}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Partition) GetPartition() uint32 {
@@ -6386,7 +7124,7 @@ type TopicSpec struct {
 
 func (x *TopicSpec) Reset() {
 	*x = TopicSpec{}
-	mi := &file_weir_v1_weir_proto_msgTypes[75]
+	mi := &file_weir_v1_weir_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6398,7 +7136,7 @@ func (x *TopicSpec) String() string {
 func (*TopicSpec) ProtoMessage() {}
 
 func (x *TopicSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[75]
+	mi := &file_weir_v1_weir_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6411,7 +7149,7 @@ func (x *TopicSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSpec.ProtoReflect.Descriptor instead.
 func (*TopicSpec) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{75}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *TopicSpec) GetPartitions() uint32 {
@@ -6512,7 +7250,7 @@ type Cleanup struct {
 
 func (x *Cleanup) Reset() {
 	*x = Cleanup{}
-	mi := &file_weir_v1_weir_proto_msgTypes[76]
+	mi := &file_weir_v1_weir_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6524,7 +7262,7 @@ func (x *Cleanup) String() string {
 func (*Cleanup) ProtoMessage() {}
 
 func (x *Cleanup) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[76]
+	mi := &file_weir_v1_weir_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6537,7 +7275,7 @@ func (x *Cleanup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cleanup.ProtoReflect.Descriptor instead.
 func (*Cleanup) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{76}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Cleanup) GetPolicy() CleanupPolicy {
@@ -6606,7 +7344,7 @@ type Subscription struct {
 
 func (x *Subscription) Reset() {
 	*x = Subscription{}
-	mi := &file_weir_v1_weir_proto_msgTypes[77]
+	mi := &file_weir_v1_weir_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6618,7 +7356,7 @@ func (x *Subscription) String() string {
 func (*Subscription) ProtoMessage() {}
 
 func (x *Subscription) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[77]
+	mi := &file_weir_v1_weir_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6631,7 +7369,7 @@ func (x *Subscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscription.ProtoReflect.Descriptor instead.
 func (*Subscription) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{77}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Subscription) GetName() string {
@@ -6748,7 +7486,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_weir_v1_weir_proto_msgTypes[78]
+	mi := &file_weir_v1_weir_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6760,7 +7498,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[78]
+	mi := &file_weir_v1_weir_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6773,7 +7511,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{78}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Queue) GetArguments() map[string]string {
@@ -6838,7 +7576,7 @@ type DeadLetterExchange struct {
 
 func (x *DeadLetterExchange) Reset() {
 	*x = DeadLetterExchange{}
-	mi := &file_weir_v1_weir_proto_msgTypes[79]
+	mi := &file_weir_v1_weir_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6850,7 +7588,7 @@ func (x *DeadLetterExchange) String() string {
 func (*DeadLetterExchange) ProtoMessage() {}
 
 func (x *DeadLetterExchange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[79]
+	mi := &file_weir_v1_weir_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6863,7 +7601,7 @@ func (x *DeadLetterExchange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterExchange.ProtoReflect.Descriptor instead.
 func (*DeadLetterExchange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{79}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *DeadLetterExchange) GetExchange() string {
@@ -6906,9 +7644,9 @@ type SubscriptionSpec struct {
 	// weir-dead-subscription, weir-dead-topic, weir-dead-partition, weir-dead-offset and
 	// weir-dead-deliveries describe the reason and the origin.
 	DeadLetterTopic string `protobuf:"bytes,9,opt,name=dead_letter_topic,json=deadLetterTopic,proto3" json:"dead_letter_topic,omitempty"`
-	// CEL expression over `key` (string), `headers` (map of strings), `timestamp` and `size` (bytes
-	// of the value). Messages for which it is not true are skipped. Empty: all messages are
-	// delivered.
+	// CEL expression over `key` (string), `headers` (map of strings), `timestamp`, `size` (bytes of
+	// the value) and, from feature level 11 on, `value` (as JSON). Messages for which it is not true
+	// are skipped. Empty: all messages are delivered.
 	Filter string `protobuf:"bytes,10,opt,name=filter,proto3" json:"filter,omitempty"`
 	// SQL-92 condition over the headers, such as `region = 'eu' AND amount > 100`, of at most 8192
 	// bytes. Messages for which it is not true are skipped. It cannot be combined with `filter`.
@@ -6957,7 +7695,7 @@ type SubscriptionSpec struct {
 
 func (x *SubscriptionSpec) Reset() {
 	*x = SubscriptionSpec{}
-	mi := &file_weir_v1_weir_proto_msgTypes[80]
+	mi := &file_weir_v1_weir_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6969,7 +7707,7 @@ func (x *SubscriptionSpec) String() string {
 func (*SubscriptionSpec) ProtoMessage() {}
 
 func (x *SubscriptionSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[80]
+	mi := &file_weir_v1_weir_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6982,7 +7720,7 @@ func (x *SubscriptionSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscriptionSpec.ProtoReflect.Descriptor instead.
 func (*SubscriptionSpec) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{80}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SubscriptionSpec) GetTopic() string {
@@ -7176,7 +7914,7 @@ type BacklogQuota struct {
 
 func (x *BacklogQuota) Reset() {
 	*x = BacklogQuota{}
-	mi := &file_weir_v1_weir_proto_msgTypes[81]
+	mi := &file_weir_v1_weir_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7188,7 +7926,7 @@ func (x *BacklogQuota) String() string {
 func (*BacklogQuota) ProtoMessage() {}
 
 func (x *BacklogQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[81]
+	mi := &file_weir_v1_weir_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7201,7 +7939,7 @@ func (x *BacklogQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BacklogQuota.ProtoReflect.Descriptor instead.
 func (*BacklogQuota) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{81}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *BacklogQuota) GetMessages() uint64 {
@@ -7244,7 +7982,7 @@ type Push struct {
 
 func (x *Push) Reset() {
 	*x = Push{}
-	mi := &file_weir_v1_weir_proto_msgTypes[82]
+	mi := &file_weir_v1_weir_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7256,7 +7994,7 @@ func (x *Push) String() string {
 func (*Push) ProtoMessage() {}
 
 func (x *Push) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[82]
+	mi := &file_weir_v1_weir_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7269,7 +8007,7 @@ func (x *Push) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Push.ProtoReflect.Descriptor instead.
 func (*Push) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{82}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Push) GetEndpoint() string {
@@ -7312,7 +8050,7 @@ type PushHeader struct {
 
 func (x *PushHeader) Reset() {
 	*x = PushHeader{}
-	mi := &file_weir_v1_weir_proto_msgTypes[83]
+	mi := &file_weir_v1_weir_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7324,7 +8062,7 @@ func (x *PushHeader) String() string {
 func (*PushHeader) ProtoMessage() {}
 
 func (x *PushHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[83]
+	mi := &file_weir_v1_weir_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7337,7 +8075,7 @@ func (x *PushHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushHeader.ProtoReflect.Descriptor instead.
 func (*PushHeader) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{83}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *PushHeader) GetName() string {
@@ -7372,7 +8110,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_weir_v1_weir_proto_msgTypes[84]
+	mi := &file_weir_v1_weir_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7384,7 +8122,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[84]
+	mi := &file_weir_v1_weir_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7397,7 +8135,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{84}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Group) GetName() string {
@@ -7445,7 +8183,7 @@ type GroupTopic struct {
 
 func (x *GroupTopic) Reset() {
 	*x = GroupTopic{}
-	mi := &file_weir_v1_weir_proto_msgTypes[85]
+	mi := &file_weir_v1_weir_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7457,7 +8195,7 @@ func (x *GroupTopic) String() string {
 func (*GroupTopic) ProtoMessage() {}
 
 func (x *GroupTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[85]
+	mi := &file_weir_v1_weir_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7470,7 +8208,7 @@ func (x *GroupTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupTopic.ProtoReflect.Descriptor instead.
 func (*GroupTopic) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{85}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *GroupTopic) GetName() string {
@@ -7498,7 +8236,7 @@ type GroupOffset struct {
 
 func (x *GroupOffset) Reset() {
 	*x = GroupOffset{}
-	mi := &file_weir_v1_weir_proto_msgTypes[86]
+	mi := &file_weir_v1_weir_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7510,7 +8248,7 @@ func (x *GroupOffset) String() string {
 func (*GroupOffset) ProtoMessage() {}
 
 func (x *GroupOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[86]
+	mi := &file_weir_v1_weir_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7523,7 +8261,7 @@ func (x *GroupOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupOffset.ProtoReflect.Descriptor instead.
 func (*GroupOffset) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{86}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *GroupOffset) GetPartition() uint32 {
@@ -7555,7 +8293,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_weir_v1_weir_proto_msgTypes[87]
+	mi := &file_weir_v1_weir_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7567,7 +8305,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[87]
+	mi := &file_weir_v1_weir_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7580,7 +8318,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{87}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *GroupMember) GetId() string {
@@ -7629,7 +8367,7 @@ type GroupAssignment struct {
 
 func (x *GroupAssignment) Reset() {
 	*x = GroupAssignment{}
-	mi := &file_weir_v1_weir_proto_msgTypes[88]
+	mi := &file_weir_v1_weir_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7641,7 +8379,7 @@ func (x *GroupAssignment) String() string {
 func (*GroupAssignment) ProtoMessage() {}
 
 func (x *GroupAssignment) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[88]
+	mi := &file_weir_v1_weir_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7654,7 +8392,7 @@ func (x *GroupAssignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupAssignment.ProtoReflect.Descriptor instead.
 func (*GroupAssignment) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{88}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *GroupAssignment) GetTopic() string {
@@ -7683,7 +8421,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[89]
+	mi := &file_weir_v1_weir_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7695,7 +8433,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[89]
+	mi := &file_weir_v1_weir_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7708,7 +8446,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{89}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ListGroupsRequest) GetCoordinator() uint32 {
@@ -7738,7 +8476,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[90]
+	mi := &file_weir_v1_weir_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7750,7 +8488,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[90]
+	mi := &file_weir_v1_weir_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7763,7 +8501,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{90}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*Group {
@@ -7796,7 +8534,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[91]
+	mi := &file_weir_v1_weir_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7808,7 +8546,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[91]
+	mi := &file_weir_v1_weir_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7821,7 +8559,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{91}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *DescribeGroupRequest) GetName() string {
@@ -7845,7 +8583,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[92]
+	mi := &file_weir_v1_weir_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7857,7 +8595,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[92]
+	mi := &file_weir_v1_weir_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7870,7 +8608,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{92}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *DescribeGroupResponse) GetGroup() *Group {
@@ -7912,7 +8650,7 @@ type ResetGroupRequest struct {
 
 func (x *ResetGroupRequest) Reset() {
 	*x = ResetGroupRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[93]
+	mi := &file_weir_v1_weir_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7924,7 +8662,7 @@ func (x *ResetGroupRequest) String() string {
 func (*ResetGroupRequest) ProtoMessage() {}
 
 func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[93]
+	mi := &file_weir_v1_weir_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7937,7 +8675,7 @@ func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{93}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ResetGroupRequest) GetName() string {
@@ -7962,7 +8700,7 @@ type ResetGroupResponse struct {
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[94]
+	mi := &file_weir_v1_weir_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7974,7 +8712,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[94]
+	mi := &file_weir_v1_weir_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7987,7 +8725,7 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{94}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{103}
 }
 
 type DeleteGroupRequest struct {
@@ -7999,7 +8737,7 @@ type DeleteGroupRequest struct {
 
 func (x *DeleteGroupRequest) Reset() {
 	*x = DeleteGroupRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[95]
+	mi := &file_weir_v1_weir_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8011,7 +8749,7 @@ func (x *DeleteGroupRequest) String() string {
 func (*DeleteGroupRequest) ProtoMessage() {}
 
 func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[95]
+	mi := &file_weir_v1_weir_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8024,7 +8762,7 @@ func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupRequest.ProtoReflect.Descriptor instead.
 func (*DeleteGroupRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{95}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *DeleteGroupRequest) GetName() string {
@@ -8042,7 +8780,7 @@ type DeleteGroupResponse struct {
 
 func (x *DeleteGroupResponse) Reset() {
 	*x = DeleteGroupResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[96]
+	mi := &file_weir_v1_weir_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8054,7 +8792,7 @@ func (x *DeleteGroupResponse) String() string {
 func (*DeleteGroupResponse) ProtoMessage() {}
 
 func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[96]
+	mi := &file_weir_v1_weir_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8067,7 +8805,7 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{96}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{105}
 }
 
 type InboxRequest struct {
@@ -8078,7 +8816,7 @@ type InboxRequest struct {
 
 func (x *InboxRequest) Reset() {
 	*x = InboxRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[97]
+	mi := &file_weir_v1_weir_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8090,7 +8828,7 @@ func (x *InboxRequest) String() string {
 func (*InboxRequest) ProtoMessage() {}
 
 func (x *InboxRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[97]
+	mi := &file_weir_v1_weir_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8103,7 +8841,7 @@ func (x *InboxRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxRequest.ProtoReflect.Descriptor instead.
 func (*InboxRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{97}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{106}
 }
 
 type InboxMessage struct {
@@ -8117,7 +8855,7 @@ type InboxMessage struct {
 
 func (x *InboxMessage) Reset() {
 	*x = InboxMessage{}
-	mi := &file_weir_v1_weir_proto_msgTypes[98]
+	mi := &file_weir_v1_weir_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8129,7 +8867,7 @@ func (x *InboxMessage) String() string {
 func (*InboxMessage) ProtoMessage() {}
 
 func (x *InboxMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[98]
+	mi := &file_weir_v1_weir_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8142,7 +8880,7 @@ func (x *InboxMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxMessage.ProtoReflect.Descriptor instead.
 func (*InboxMessage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{98}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *InboxMessage) GetAddress() string {
@@ -8170,7 +8908,7 @@ type ReplyRequest struct {
 
 func (x *ReplyRequest) Reset() {
 	*x = ReplyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[99]
+	mi := &file_weir_v1_weir_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8182,7 +8920,7 @@ func (x *ReplyRequest) String() string {
 func (*ReplyRequest) ProtoMessage() {}
 
 func (x *ReplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[99]
+	mi := &file_weir_v1_weir_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8195,7 +8933,7 @@ func (x *ReplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplyRequest.ProtoReflect.Descriptor instead.
 func (*ReplyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{99}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ReplyRequest) GetAddress() string {
@@ -8220,7 +8958,7 @@ type ReplyResponse struct {
 
 func (x *ReplyResponse) Reset() {
 	*x = ReplyResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[100]
+	mi := &file_weir_v1_weir_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8232,7 +8970,7 @@ func (x *ReplyResponse) String() string {
 func (*ReplyResponse) ProtoMessage() {}
 
 func (x *ReplyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[100]
+	mi := &file_weir_v1_weir_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8245,7 +8983,7 @@ func (x *ReplyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplyResponse.ProtoReflect.Descriptor instead.
 func (*ReplyResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{100}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{109}
 }
 
 type ApplyTopicRequest struct {
@@ -8262,7 +9000,7 @@ type ApplyTopicRequest struct {
 
 func (x *ApplyTopicRequest) Reset() {
 	*x = ApplyTopicRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[101]
+	mi := &file_weir_v1_weir_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8274,7 +9012,7 @@ func (x *ApplyTopicRequest) String() string {
 func (*ApplyTopicRequest) ProtoMessage() {}
 
 func (x *ApplyTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[101]
+	mi := &file_weir_v1_weir_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8287,7 +9025,7 @@ func (x *ApplyTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyTopicRequest.ProtoReflect.Descriptor instead.
 func (*ApplyTopicRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{101}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ApplyTopicRequest) GetName() string {
@@ -8332,7 +9070,7 @@ type ApplySubscriptionRequest struct {
 
 func (x *ApplySubscriptionRequest) Reset() {
 	*x = ApplySubscriptionRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[102]
+	mi := &file_weir_v1_weir_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8344,7 +9082,7 @@ func (x *ApplySubscriptionRequest) String() string {
 func (*ApplySubscriptionRequest) ProtoMessage() {}
 
 func (x *ApplySubscriptionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[102]
+	mi := &file_weir_v1_weir_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8357,7 +9095,7 @@ func (x *ApplySubscriptionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplySubscriptionRequest.ProtoReflect.Descriptor instead.
 func (*ApplySubscriptionRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{102}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ApplySubscriptionRequest) GetName() string {
@@ -8404,7 +9142,7 @@ type ChangeTopicRequest struct {
 
 func (x *ChangeTopicRequest) Reset() {
 	*x = ChangeTopicRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[103]
+	mi := &file_weir_v1_weir_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8416,7 +9154,7 @@ func (x *ChangeTopicRequest) String() string {
 func (*ChangeTopicRequest) ProtoMessage() {}
 
 func (x *ChangeTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[103]
+	mi := &file_weir_v1_weir_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8429,7 +9167,7 @@ func (x *ChangeTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeTopicRequest.ProtoReflect.Descriptor instead.
 func (*ChangeTopicRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{103}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ChangeTopicRequest) GetName() string {
@@ -8482,7 +9220,7 @@ type ChangeSubscriptionRequest struct {
 
 func (x *ChangeSubscriptionRequest) Reset() {
 	*x = ChangeSubscriptionRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[104]
+	mi := &file_weir_v1_weir_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8494,7 +9232,7 @@ func (x *ChangeSubscriptionRequest) String() string {
 func (*ChangeSubscriptionRequest) ProtoMessage() {}
 
 func (x *ChangeSubscriptionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[104]
+	mi := &file_weir_v1_weir_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8507,7 +9245,7 @@ func (x *ChangeSubscriptionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeSubscriptionRequest.ProtoReflect.Descriptor instead.
 func (*ChangeSubscriptionRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{104}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ChangeSubscriptionRequest) GetName() string {
@@ -8556,7 +9294,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[105]
+	mi := &file_weir_v1_weir_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8568,7 +9306,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[105]
+	mi := &file_weir_v1_weir_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8581,7 +9319,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{105}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *SnapshotRequest) GetSubscription() string {
@@ -8607,7 +9345,7 @@ type OpenRedriveRequest struct {
 
 func (x *OpenRedriveRequest) Reset() {
 	*x = OpenRedriveRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[106]
+	mi := &file_weir_v1_weir_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8619,7 +9357,7 @@ func (x *OpenRedriveRequest) String() string {
 func (*OpenRedriveRequest) ProtoMessage() {}
 
 func (x *OpenRedriveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[106]
+	mi := &file_weir_v1_weir_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8632,7 +9370,7 @@ func (x *OpenRedriveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRedriveRequest.ProtoReflect.Descriptor instead.
 func (*OpenRedriveRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{106}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *OpenRedriveRequest) GetSubscription() string {
@@ -8653,7 +9391,7 @@ type OpenRedriveResponse struct {
 
 func (x *OpenRedriveResponse) Reset() {
 	*x = OpenRedriveResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[107]
+	mi := &file_weir_v1_weir_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8665,7 +9403,7 @@ func (x *OpenRedriveResponse) String() string {
 func (*OpenRedriveResponse) ProtoMessage() {}
 
 func (x *OpenRedriveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[107]
+	mi := &file_weir_v1_weir_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8678,7 +9416,7 @@ func (x *OpenRedriveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRedriveResponse.ProtoReflect.Descriptor instead.
 func (*OpenRedriveResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{107}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *OpenRedriveResponse) GetPositions() []string {
@@ -8701,7 +9439,7 @@ type DeleteRequest struct {
 
 func (x *DeleteRequest) Reset() {
 	*x = DeleteRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[108]
+	mi := &file_weir_v1_weir_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8713,7 +9451,7 @@ func (x *DeleteRequest) String() string {
 func (*DeleteRequest) ProtoMessage() {}
 
 func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[108]
+	mi := &file_weir_v1_weir_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8726,7 +9464,7 @@ func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{108}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *DeleteRequest) GetName() string {
@@ -8759,7 +9497,7 @@ type AddBrokerRequest struct {
 
 func (x *AddBrokerRequest) Reset() {
 	*x = AddBrokerRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[109]
+	mi := &file_weir_v1_weir_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8771,7 +9509,7 @@ func (x *AddBrokerRequest) String() string {
 func (*AddBrokerRequest) ProtoMessage() {}
 
 func (x *AddBrokerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[109]
+	mi := &file_weir_v1_weir_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8784,7 +9522,7 @@ func (x *AddBrokerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddBrokerRequest.ProtoReflect.Descriptor instead.
 func (*AddBrokerRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{109}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *AddBrokerRequest) GetName() string {
@@ -8803,7 +9541,7 @@ type AddBrokerResponse struct {
 
 func (x *AddBrokerResponse) Reset() {
 	*x = AddBrokerResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[110]
+	mi := &file_weir_v1_weir_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8815,7 +9553,7 @@ func (x *AddBrokerResponse) String() string {
 func (*AddBrokerResponse) ProtoMessage() {}
 
 func (x *AddBrokerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[110]
+	mi := &file_weir_v1_weir_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8828,7 +9566,7 @@ func (x *AddBrokerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddBrokerResponse.ProtoReflect.Descriptor instead.
 func (*AddBrokerResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{110}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *AddBrokerResponse) GetId() uint64 {
@@ -8850,7 +9588,7 @@ type DrainBrokerRequest struct {
 
 func (x *DrainBrokerRequest) Reset() {
 	*x = DrainBrokerRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[111]
+	mi := &file_weir_v1_weir_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8862,7 +9600,7 @@ func (x *DrainBrokerRequest) String() string {
 func (*DrainBrokerRequest) ProtoMessage() {}
 
 func (x *DrainBrokerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[111]
+	mi := &file_weir_v1_weir_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8875,7 +9613,7 @@ func (x *DrainBrokerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainBrokerRequest.ProtoReflect.Descriptor instead.
 func (*DrainBrokerRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{111}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *DrainBrokerRequest) GetId() uint64 {
@@ -8903,7 +9641,7 @@ type SetBrokerRackRequest struct {
 
 func (x *SetBrokerRackRequest) Reset() {
 	*x = SetBrokerRackRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[112]
+	mi := &file_weir_v1_weir_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8915,7 +9653,7 @@ func (x *SetBrokerRackRequest) String() string {
 func (*SetBrokerRackRequest) ProtoMessage() {}
 
 func (x *SetBrokerRackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[112]
+	mi := &file_weir_v1_weir_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8928,7 +9666,7 @@ func (x *SetBrokerRackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBrokerRackRequest.ProtoReflect.Descriptor instead.
 func (*SetBrokerRackRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{112}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *SetBrokerRackRequest) GetId() uint64 {
@@ -8953,7 +9691,7 @@ type FinalizeUpgradeRequest struct {
 
 func (x *FinalizeUpgradeRequest) Reset() {
 	*x = FinalizeUpgradeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[113]
+	mi := &file_weir_v1_weir_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8965,7 +9703,7 @@ func (x *FinalizeUpgradeRequest) String() string {
 func (*FinalizeUpgradeRequest) ProtoMessage() {}
 
 func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[113]
+	mi := &file_weir_v1_weir_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8978,7 +9716,7 @@ func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{113}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{122}
 }
 
 type FinalizeUpgradeResponse struct {
@@ -8991,7 +9729,7 @@ type FinalizeUpgradeResponse struct {
 
 func (x *FinalizeUpgradeResponse) Reset() {
 	*x = FinalizeUpgradeResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[114]
+	mi := &file_weir_v1_weir_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9003,7 +9741,7 @@ func (x *FinalizeUpgradeResponse) String() string {
 func (*FinalizeUpgradeResponse) ProtoMessage() {}
 
 func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[114]
+	mi := &file_weir_v1_weir_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9016,7 +9754,7 @@ func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{114}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *FinalizeUpgradeResponse) GetFeatureLevel() uint32 {
@@ -9036,7 +9774,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[115]
+	mi := &file_weir_v1_weir_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9048,7 +9786,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[115]
+	mi := &file_weir_v1_weir_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9061,7 +9799,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{115}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *SetLogLevelRequest) GetFilter() string {
@@ -9081,7 +9819,7 @@ type ApplyResponse struct {
 
 func (x *ApplyResponse) Reset() {
 	*x = ApplyResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[116]
+	mi := &file_weir_v1_weir_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9093,7 +9831,7 @@ func (x *ApplyResponse) String() string {
 func (*ApplyResponse) ProtoMessage() {}
 
 func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[116]
+	mi := &file_weir_v1_weir_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9106,7 +9844,7 @@ func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyResponse.ProtoReflect.Descriptor instead.
 func (*ApplyResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{116}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ApplyResponse) GetVersion() uint64 {
@@ -9136,7 +9874,7 @@ type ExchangeSpec struct {
 
 func (x *ExchangeSpec) Reset() {
 	*x = ExchangeSpec{}
-	mi := &file_weir_v1_weir_proto_msgTypes[117]
+	mi := &file_weir_v1_weir_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9148,7 +9886,7 @@ func (x *ExchangeSpec) String() string {
 func (*ExchangeSpec) ProtoMessage() {}
 
 func (x *ExchangeSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[117]
+	mi := &file_weir_v1_weir_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9161,7 +9899,7 @@ func (x *ExchangeSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeSpec.ProtoReflect.Descriptor instead.
 func (*ExchangeSpec) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{117}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ExchangeSpec) GetType() ExchangeType {
@@ -9225,7 +9963,7 @@ type Exchange struct {
 
 func (x *Exchange) Reset() {
 	*x = Exchange{}
-	mi := &file_weir_v1_weir_proto_msgTypes[118]
+	mi := &file_weir_v1_weir_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9237,7 +9975,7 @@ func (x *Exchange) String() string {
 func (*Exchange) ProtoMessage() {}
 
 func (x *Exchange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[118]
+	mi := &file_weir_v1_weir_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9250,7 +9988,7 @@ func (x *Exchange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exchange.ProtoReflect.Descriptor instead.
 func (*Exchange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{118}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *Exchange) GetName() string {
@@ -9316,7 +10054,7 @@ type Binding struct {
 
 func (x *Binding) Reset() {
 	*x = Binding{}
-	mi := &file_weir_v1_weir_proto_msgTypes[119]
+	mi := &file_weir_v1_weir_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9328,7 +10066,7 @@ func (x *Binding) String() string {
 func (*Binding) ProtoMessage() {}
 
 func (x *Binding) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[119]
+	mi := &file_weir_v1_weir_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9341,7 +10079,7 @@ func (x *Binding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Binding.ProtoReflect.Descriptor instead.
 func (*Binding) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{119}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *Binding) GetSource() string {
@@ -9396,7 +10134,7 @@ type ApplyExchangeRequest struct {
 
 func (x *ApplyExchangeRequest) Reset() {
 	*x = ApplyExchangeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[120]
+	mi := &file_weir_v1_weir_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9408,7 +10146,7 @@ func (x *ApplyExchangeRequest) String() string {
 func (*ApplyExchangeRequest) ProtoMessage() {}
 
 func (x *ApplyExchangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[120]
+	mi := &file_weir_v1_weir_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9421,7 +10159,7 @@ func (x *ApplyExchangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyExchangeRequest.ProtoReflect.Descriptor instead.
 func (*ApplyExchangeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{120}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ApplyExchangeRequest) GetName() string {
@@ -9468,7 +10206,7 @@ type GetExchangeRequest struct {
 
 func (x *GetExchangeRequest) Reset() {
 	*x = GetExchangeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[121]
+	mi := &file_weir_v1_weir_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9480,7 +10218,7 @@ func (x *GetExchangeRequest) String() string {
 func (*GetExchangeRequest) ProtoMessage() {}
 
 func (x *GetExchangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[121]
+	mi := &file_weir_v1_weir_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9493,7 +10231,7 @@ func (x *GetExchangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetExchangeRequest.ProtoReflect.Descriptor instead.
 func (*GetExchangeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{121}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *GetExchangeRequest) GetName() string {
@@ -9513,7 +10251,7 @@ type ListExchangesRequest struct {
 
 func (x *ListExchangesRequest) Reset() {
 	*x = ListExchangesRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[122]
+	mi := &file_weir_v1_weir_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9525,7 +10263,7 @@ func (x *ListExchangesRequest) String() string {
 func (*ListExchangesRequest) ProtoMessage() {}
 
 func (x *ListExchangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[122]
+	mi := &file_weir_v1_weir_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9538,7 +10276,7 @@ func (x *ListExchangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExchangesRequest.ProtoReflect.Descriptor instead.
 func (*ListExchangesRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{122}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *ListExchangesRequest) GetPageToken() string {
@@ -9559,7 +10297,7 @@ type ListExchangesResponse struct {
 
 func (x *ListExchangesResponse) Reset() {
 	*x = ListExchangesResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[123]
+	mi := &file_weir_v1_weir_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9571,7 +10309,7 @@ func (x *ListExchangesResponse) String() string {
 func (*ListExchangesResponse) ProtoMessage() {}
 
 func (x *ListExchangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[123]
+	mi := &file_weir_v1_weir_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9584,7 +10322,7 @@ func (x *ListExchangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExchangesResponse.ProtoReflect.Descriptor instead.
 func (*ListExchangesResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{123}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *ListExchangesResponse) GetExchanges() []*Exchange {
@@ -9612,7 +10350,7 @@ type ListBindingsRequest struct {
 
 func (x *ListBindingsRequest) Reset() {
 	*x = ListBindingsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[124]
+	mi := &file_weir_v1_weir_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9624,7 +10362,7 @@ func (x *ListBindingsRequest) String() string {
 func (*ListBindingsRequest) ProtoMessage() {}
 
 func (x *ListBindingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[124]
+	mi := &file_weir_v1_weir_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9637,7 +10375,7 @@ func (x *ListBindingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBindingsRequest.ProtoReflect.Descriptor instead.
 func (*ListBindingsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{124}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *ListBindingsRequest) GetExchange() string {
@@ -9665,7 +10403,7 @@ type ListBindingsResponse struct {
 
 func (x *ListBindingsResponse) Reset() {
 	*x = ListBindingsResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[125]
+	mi := &file_weir_v1_weir_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9677,7 +10415,7 @@ func (x *ListBindingsResponse) String() string {
 func (*ListBindingsResponse) ProtoMessage() {}
 
 func (x *ListBindingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[125]
+	mi := &file_weir_v1_weir_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9690,7 +10428,7 @@ func (x *ListBindingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBindingsResponse.ProtoReflect.Descriptor instead.
 func (*ListBindingsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{125}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *ListBindingsResponse) GetBindings() []*BindingStatus {
@@ -9718,7 +10456,7 @@ type BindingStatus struct {
 
 func (x *BindingStatus) Reset() {
 	*x = BindingStatus{}
-	mi := &file_weir_v1_weir_proto_msgTypes[126]
+	mi := &file_weir_v1_weir_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9730,7 +10468,7 @@ func (x *BindingStatus) String() string {
 func (*BindingStatus) ProtoMessage() {}
 
 func (x *BindingStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[126]
+	mi := &file_weir_v1_weir_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9743,7 +10481,7 @@ func (x *BindingStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindingStatus.ProtoReflect.Descriptor instead.
 func (*BindingStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{126}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *BindingStatus) GetBinding() *Binding {
@@ -9785,7 +10523,7 @@ type ForwardedSession struct {
 
 func (x *ForwardedSession) Reset() {
 	*x = ForwardedSession{}
-	mi := &file_weir_v1_weir_proto_msgTypes[127]
+	mi := &file_weir_v1_weir_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9797,7 +10535,7 @@ func (x *ForwardedSession) String() string {
 func (*ForwardedSession) ProtoMessage() {}
 
 func (x *ForwardedSession) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[127]
+	mi := &file_weir_v1_weir_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9810,7 +10548,7 @@ func (x *ForwardedSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardedSession.ProtoReflect.Descriptor instead.
 func (*ForwardedSession) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{127}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *ForwardedSession) GetHello() *PeerHello {
@@ -9887,7 +10625,7 @@ type PassReplyRequest struct {
 
 func (x *PassReplyRequest) Reset() {
 	*x = PassReplyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[128]
+	mi := &file_weir_v1_weir_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9899,7 +10637,7 @@ func (x *PassReplyRequest) String() string {
 func (*PassReplyRequest) ProtoMessage() {}
 
 func (x *PassReplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[128]
+	mi := &file_weir_v1_weir_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9912,7 +10650,7 @@ func (x *PassReplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PassReplyRequest.ProtoReflect.Descriptor instead.
 func (*PassReplyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{128}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *PassReplyRequest) GetHello() *PeerHello {
@@ -9945,7 +10683,7 @@ type CommittedRequest struct {
 
 func (x *CommittedRequest) Reset() {
 	*x = CommittedRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[129]
+	mi := &file_weir_v1_weir_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9957,7 +10695,7 @@ func (x *CommittedRequest) String() string {
 func (*CommittedRequest) ProtoMessage() {}
 
 func (x *CommittedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[129]
+	mi := &file_weir_v1_weir_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9970,7 +10708,7 @@ func (x *CommittedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedRequest.ProtoReflect.Descriptor instead.
 func (*CommittedRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{129}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *CommittedRequest) GetHello() *PeerHello {
@@ -9989,7 +10727,7 @@ type CommittedResponse struct {
 
 func (x *CommittedResponse) Reset() {
 	*x = CommittedResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[130]
+	mi := &file_weir_v1_weir_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10001,7 +10739,7 @@ func (x *CommittedResponse) String() string {
 func (*CommittedResponse) ProtoMessage() {}
 
 func (x *CommittedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[130]
+	mi := &file_weir_v1_weir_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10014,7 +10752,7 @@ func (x *CommittedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedResponse.ProtoReflect.Descriptor instead.
 func (*CommittedResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{130}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *CommittedResponse) GetGroups() []*CommittedGroup {
@@ -10036,7 +10774,7 @@ type CommittedGroup struct {
 
 func (x *CommittedGroup) Reset() {
 	*x = CommittedGroup{}
-	mi := &file_weir_v1_weir_proto_msgTypes[131]
+	mi := &file_weir_v1_weir_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10048,7 +10786,7 @@ func (x *CommittedGroup) String() string {
 func (*CommittedGroup) ProtoMessage() {}
 
 func (x *CommittedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[131]
+	mi := &file_weir_v1_weir_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10061,7 +10799,7 @@ func (x *CommittedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedGroup.ProtoReflect.Descriptor instead.
 func (*CommittedGroup) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{131}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *CommittedGroup) GetGroup() uint64 {
@@ -10088,7 +10826,7 @@ type ReportDemandRequest struct {
 
 func (x *ReportDemandRequest) Reset() {
 	*x = ReportDemandRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[132]
+	mi := &file_weir_v1_weir_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10100,7 +10838,7 @@ func (x *ReportDemandRequest) String() string {
 func (*ReportDemandRequest) ProtoMessage() {}
 
 func (x *ReportDemandRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[132]
+	mi := &file_weir_v1_weir_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10113,7 +10851,7 @@ func (x *ReportDemandRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDemandRequest.ProtoReflect.Descriptor instead.
 func (*ReportDemandRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{132}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *ReportDemandRequest) GetHello() *PeerHello {
@@ -10143,7 +10881,7 @@ type QuotaDemand struct {
 
 func (x *QuotaDemand) Reset() {
 	*x = QuotaDemand{}
-	mi := &file_weir_v1_weir_proto_msgTypes[133]
+	mi := &file_weir_v1_weir_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10155,7 +10893,7 @@ func (x *QuotaDemand) String() string {
 func (*QuotaDemand) ProtoMessage() {}
 
 func (x *QuotaDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[133]
+	mi := &file_weir_v1_weir_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10168,7 +10906,7 @@ func (x *QuotaDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaDemand.ProtoReflect.Descriptor instead.
 func (*QuotaDemand) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{133}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *QuotaDemand) GetQuota() uint64 {
@@ -10193,7 +10931,7 @@ type ReportDemandResponse struct {
 
 func (x *ReportDemandResponse) Reset() {
 	*x = ReportDemandResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[134]
+	mi := &file_weir_v1_weir_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10205,7 +10943,7 @@ func (x *ReportDemandResponse) String() string {
 func (*ReportDemandResponse) ProtoMessage() {}
 
 func (x *ReportDemandResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[134]
+	mi := &file_weir_v1_weir_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10218,7 +10956,7 @@ func (x *ReportDemandResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDemandResponse.ProtoReflect.Descriptor instead.
 func (*ReportDemandResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{134}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{143}
 }
 
 type PositionedRequest struct {
@@ -10232,7 +10970,7 @@ type PositionedRequest struct {
 
 func (x *PositionedRequest) Reset() {
 	*x = PositionedRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[135]
+	mi := &file_weir_v1_weir_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10244,7 +10982,7 @@ func (x *PositionedRequest) String() string {
 func (*PositionedRequest) ProtoMessage() {}
 
 func (x *PositionedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[135]
+	mi := &file_weir_v1_weir_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10257,7 +10995,7 @@ func (x *PositionedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PositionedRequest.ProtoReflect.Descriptor instead.
 func (*PositionedRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{135}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *PositionedRequest) GetHello() *PeerHello {
@@ -10284,7 +11022,7 @@ type PositionedResponse struct {
 
 func (x *PositionedResponse) Reset() {
 	*x = PositionedResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[136]
+	mi := &file_weir_v1_weir_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10296,7 +11034,7 @@ func (x *PositionedResponse) String() string {
 func (*PositionedResponse) ProtoMessage() {}
 
 func (x *PositionedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[136]
+	mi := &file_weir_v1_weir_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10309,7 +11047,7 @@ func (x *PositionedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PositionedResponse.ProtoReflect.Descriptor instead.
 func (*PositionedResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{136}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *PositionedResponse) GetGroups() []uint64 {
@@ -10330,7 +11068,7 @@ type AwaitVersionRequest struct {
 
 func (x *AwaitVersionRequest) Reset() {
 	*x = AwaitVersionRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[137]
+	mi := &file_weir_v1_weir_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10342,7 +11080,7 @@ func (x *AwaitVersionRequest) String() string {
 func (*AwaitVersionRequest) ProtoMessage() {}
 
 func (x *AwaitVersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[137]
+	mi := &file_weir_v1_weir_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10355,7 +11093,7 @@ func (x *AwaitVersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitVersionRequest.ProtoReflect.Descriptor instead.
 func (*AwaitVersionRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{137}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *AwaitVersionRequest) GetHello() *PeerHello {
@@ -10383,7 +11121,7 @@ type AwaitVersionResponse struct {
 
 func (x *AwaitVersionResponse) Reset() {
 	*x = AwaitVersionResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[138]
+	mi := &file_weir_v1_weir_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10395,7 +11133,7 @@ func (x *AwaitVersionResponse) String() string {
 func (*AwaitVersionResponse) ProtoMessage() {}
 
 func (x *AwaitVersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[138]
+	mi := &file_weir_v1_weir_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10408,7 +11146,7 @@ func (x *AwaitVersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitVersionResponse.ProtoReflect.Descriptor instead.
 func (*AwaitVersionResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{138}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *AwaitVersionResponse) GetVersion() uint64 {
@@ -10429,7 +11167,7 @@ type GroupPositionsRequest struct {
 
 func (x *GroupPositionsRequest) Reset() {
 	*x = GroupPositionsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[139]
+	mi := &file_weir_v1_weir_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10441,7 +11179,7 @@ func (x *GroupPositionsRequest) String() string {
 func (*GroupPositionsRequest) ProtoMessage() {}
 
 func (x *GroupPositionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[139]
+	mi := &file_weir_v1_weir_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10454,7 +11192,7 @@ func (x *GroupPositionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPositionsRequest.ProtoReflect.Descriptor instead.
 func (*GroupPositionsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{139}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *GroupPositionsRequest) GetHello() *PeerHello {
@@ -10480,7 +11218,7 @@ type GroupPositionsResponse struct {
 
 func (x *GroupPositionsResponse) Reset() {
 	*x = GroupPositionsResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[140]
+	mi := &file_weir_v1_weir_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10492,7 +11230,7 @@ func (x *GroupPositionsResponse) String() string {
 func (*GroupPositionsResponse) ProtoMessage() {}
 
 func (x *GroupPositionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[140]
+	mi := &file_weir_v1_weir_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10505,7 +11243,7 @@ func (x *GroupPositionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPositionsResponse.ProtoReflect.Descriptor instead.
 func (*GroupPositionsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{140}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *GroupPositionsResponse) GetGroups() []*GroupPositions {
@@ -10529,7 +11267,7 @@ type GroupPositions struct {
 
 func (x *GroupPositions) Reset() {
 	*x = GroupPositions{}
-	mi := &file_weir_v1_weir_proto_msgTypes[141]
+	mi := &file_weir_v1_weir_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10541,7 +11279,7 @@ func (x *GroupPositions) String() string {
 func (*GroupPositions) ProtoMessage() {}
 
 func (x *GroupPositions) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[141]
+	mi := &file_weir_v1_weir_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10554,7 +11292,7 @@ func (x *GroupPositions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPositions.ProtoReflect.Descriptor instead.
 func (*GroupPositions) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{141}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *GroupPositions) GetName() string {
@@ -10589,7 +11327,7 @@ type TransactRequest struct {
 
 func (x *TransactRequest) Reset() {
 	*x = TransactRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[142]
+	mi := &file_weir_v1_weir_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10601,7 +11339,7 @@ func (x *TransactRequest) String() string {
 func (*TransactRequest) ProtoMessage() {}
 
 func (x *TransactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[142]
+	mi := &file_weir_v1_weir_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10614,7 +11352,7 @@ func (x *TransactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactRequest.ProtoReflect.Descriptor instead.
 func (*TransactRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{142}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *TransactRequest) GetHello() *PeerHello {
@@ -10641,7 +11379,7 @@ type TransactResponse struct {
 
 func (x *TransactResponse) Reset() {
 	*x = TransactResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[143]
+	mi := &file_weir_v1_weir_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10653,7 +11391,7 @@ func (x *TransactResponse) String() string {
 func (*TransactResponse) ProtoMessage() {}
 
 func (x *TransactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[143]
+	mi := &file_weir_v1_weir_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10666,7 +11404,7 @@ func (x *TransactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactResponse.ProtoReflect.Descriptor instead.
 func (*TransactResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{143}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *TransactResponse) GetAnswer() []byte {
@@ -10691,7 +11429,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[144]
+	mi := &file_weir_v1_weir_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10703,7 +11441,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[144]
+	mi := &file_weir_v1_weir_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10716,7 +11454,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{144}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *ForwardRequest) GetHello() *PeerHello {
@@ -10763,7 +11501,7 @@ type ForwardResponse struct {
 
 func (x *ForwardResponse) Reset() {
 	*x = ForwardResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[145]
+	mi := &file_weir_v1_weir_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10775,7 +11513,7 @@ func (x *ForwardResponse) String() string {
 func (*ForwardResponse) ProtoMessage() {}
 
 func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[145]
+	mi := &file_weir_v1_weir_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10788,7 +11526,7 @@ func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardResponse.ProtoReflect.Descriptor instead.
 func (*ForwardResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{145}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *ForwardResponse) GetBaseOffset() uint64 {
@@ -10808,7 +11546,7 @@ type HelloRequest struct {
 
 func (x *HelloRequest) Reset() {
 	*x = HelloRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[146]
+	mi := &file_weir_v1_weir_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10820,7 +11558,7 @@ func (x *HelloRequest) String() string {
 func (*HelloRequest) ProtoMessage() {}
 
 func (x *HelloRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[146]
+	mi := &file_weir_v1_weir_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10833,7 +11571,7 @@ func (x *HelloRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloRequest.ProtoReflect.Descriptor instead.
 func (*HelloRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{146}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *HelloRequest) GetName() string {
@@ -10873,7 +11611,7 @@ type HelloResponse struct {
 
 func (x *HelloResponse) Reset() {
 	*x = HelloResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[147]
+	mi := &file_weir_v1_weir_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10885,7 +11623,7 @@ func (x *HelloResponse) String() string {
 func (*HelloResponse) ProtoMessage() {}
 
 func (x *HelloResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[147]
+	mi := &file_weir_v1_weir_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10898,7 +11636,7 @@ func (x *HelloResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloResponse.ProtoReflect.Descriptor instead.
 func (*HelloResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{147}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *HelloResponse) GetName() string {
@@ -10967,7 +11705,7 @@ type PeerMember struct {
 
 func (x *PeerMember) Reset() {
 	*x = PeerMember{}
-	mi := &file_weir_v1_weir_proto_msgTypes[148]
+	mi := &file_weir_v1_weir_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10979,7 +11717,7 @@ func (x *PeerMember) String() string {
 func (*PeerMember) ProtoMessage() {}
 
 func (x *PeerMember) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[148]
+	mi := &file_weir_v1_weir_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10992,7 +11730,7 @@ func (x *PeerMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerMember.ProtoReflect.Descriptor instead.
 func (*PeerMember) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{148}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *PeerMember) GetBrokerId() uint64 {
@@ -11020,7 +11758,7 @@ type FormRequest struct {
 
 func (x *FormRequest) Reset() {
 	*x = FormRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[149]
+	mi := &file_weir_v1_weir_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11032,7 +11770,7 @@ func (x *FormRequest) String() string {
 func (*FormRequest) ProtoMessage() {}
 
 func (x *FormRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[149]
+	mi := &file_weir_v1_weir_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11045,7 +11783,7 @@ func (x *FormRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormRequest.ProtoReflect.Descriptor instead.
 func (*FormRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{149}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *FormRequest) GetClusterId() string {
@@ -11070,7 +11808,7 @@ type FormResponse struct {
 
 func (x *FormResponse) Reset() {
 	*x = FormResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[150]
+	mi := &file_weir_v1_weir_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11082,7 +11820,7 @@ func (x *FormResponse) String() string {
 func (*FormResponse) ProtoMessage() {}
 
 func (x *FormResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[150]
+	mi := &file_weir_v1_weir_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11095,7 +11833,7 @@ func (x *FormResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormResponse.ProtoReflect.Descriptor instead.
 func (*FormResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{150}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{159}
 }
 
 type JoinRequest struct {
@@ -11122,7 +11860,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[151]
+	mi := &file_weir_v1_weir_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11134,7 +11872,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[151]
+	mi := &file_weir_v1_weir_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11147,7 +11885,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{151}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *JoinRequest) GetName() string {
@@ -11230,7 +11968,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[152]
+	mi := &file_weir_v1_weir_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11242,7 +11980,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[152]
+	mi := &file_weir_v1_weir_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11255,7 +11993,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{152}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -11283,7 +12021,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[153]
+	mi := &file_weir_v1_weir_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11295,7 +12033,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[153]
+	mi := &file_weir_v1_weir_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11308,7 +12046,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{153}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *ProposeRequest) GetCommand() []byte {
@@ -11337,7 +12075,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[154]
+	mi := &file_weir_v1_weir_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11349,7 +12087,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[154]
+	mi := &file_weir_v1_weir_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11362,7 +12100,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{154}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *ProposeResponse) GetNumber() uint64 {
@@ -11412,7 +12150,7 @@ type PeerFrame struct {
 
 func (x *PeerFrame) Reset() {
 	*x = PeerFrame{}
-	mi := &file_weir_v1_weir_proto_msgTypes[155]
+	mi := &file_weir_v1_weir_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11424,7 +12162,7 @@ func (x *PeerFrame) String() string {
 func (*PeerFrame) ProtoMessage() {}
 
 func (x *PeerFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[155]
+	mi := &file_weir_v1_weir_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11437,7 +12175,7 @@ func (x *PeerFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerFrame.ProtoReflect.Descriptor instead.
 func (*PeerFrame) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{155}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *PeerFrame) GetHello() *PeerHello {
@@ -11543,7 +12281,7 @@ type CleanedReplica struct {
 
 func (x *CleanedReplica) Reset() {
 	*x = CleanedReplica{}
-	mi := &file_weir_v1_weir_proto_msgTypes[156]
+	mi := &file_weir_v1_weir_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11555,7 +12293,7 @@ func (x *CleanedReplica) String() string {
 func (*CleanedReplica) ProtoMessage() {}
 
 func (x *CleanedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[156]
+	mi := &file_weir_v1_weir_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11568,7 +12306,7 @@ func (x *CleanedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanedReplica.ProtoReflect.Descriptor instead.
 func (*CleanedReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{156}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *CleanedReplica) GetGroup() uint64 {
@@ -11611,7 +12349,7 @@ type BrokerPulse struct {
 
 func (x *BrokerPulse) Reset() {
 	*x = BrokerPulse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[157]
+	mi := &file_weir_v1_weir_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11623,7 +12361,7 @@ func (x *BrokerPulse) String() string {
 func (*BrokerPulse) ProtoMessage() {}
 
 func (x *BrokerPulse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[157]
+	mi := &file_weir_v1_weir_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11636,7 +12374,7 @@ func (x *BrokerPulse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerPulse.ProtoReflect.Descriptor instead.
 func (*BrokerPulse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{157}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *BrokerPulse) GetIncarnation() uint64 {
@@ -11688,7 +12426,7 @@ type IncarnationQuery struct {
 
 func (x *IncarnationQuery) Reset() {
 	*x = IncarnationQuery{}
-	mi := &file_weir_v1_weir_proto_msgTypes[158]
+	mi := &file_weir_v1_weir_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11700,7 +12438,7 @@ func (x *IncarnationQuery) String() string {
 func (*IncarnationQuery) ProtoMessage() {}
 
 func (x *IncarnationQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[158]
+	mi := &file_weir_v1_weir_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11713,7 +12451,7 @@ func (x *IncarnationQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncarnationQuery.ProtoReflect.Descriptor instead.
 func (*IncarnationQuery) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{158}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *IncarnationQuery) GetIncarnation() uint64 {
@@ -11754,7 +12492,7 @@ type IncarnationAnswer struct {
 
 func (x *IncarnationAnswer) Reset() {
 	*x = IncarnationAnswer{}
-	mi := &file_weir_v1_weir_proto_msgTypes[159]
+	mi := &file_weir_v1_weir_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11766,7 +12504,7 @@ func (x *IncarnationAnswer) String() string {
 func (*IncarnationAnswer) ProtoMessage() {}
 
 func (x *IncarnationAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[159]
+	mi := &file_weir_v1_weir_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11779,7 +12517,7 @@ func (x *IncarnationAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncarnationAnswer.ProtoReflect.Descriptor instead.
 func (*IncarnationAnswer) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{159}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *IncarnationAnswer) GetNonce() uint64 {
@@ -11853,7 +12591,7 @@ type Asleep struct {
 
 func (x *Asleep) Reset() {
 	*x = Asleep{}
-	mi := &file_weir_v1_weir_proto_msgTypes[160]
+	mi := &file_weir_v1_weir_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11865,7 +12603,7 @@ func (x *Asleep) String() string {
 func (*Asleep) ProtoMessage() {}
 
 func (x *Asleep) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[160]
+	mi := &file_weir_v1_weir_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11878,7 +12616,7 @@ func (x *Asleep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Asleep.ProtoReflect.Descriptor instead.
 func (*Asleep) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{160}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *Asleep) GetGroup() uint64 {
@@ -11918,7 +12656,7 @@ type PeerHello struct {
 
 func (x *PeerHello) Reset() {
 	*x = PeerHello{}
-	mi := &file_weir_v1_weir_proto_msgTypes[161]
+	mi := &file_weir_v1_weir_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11930,7 +12668,7 @@ func (x *PeerHello) String() string {
 func (*PeerHello) ProtoMessage() {}
 
 func (x *PeerHello) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[161]
+	mi := &file_weir_v1_weir_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11943,7 +12681,7 @@ func (x *PeerHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerHello.ProtoReflect.Descriptor instead.
 func (*PeerHello) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{161}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *PeerHello) GetClusterId() string {
@@ -11989,7 +12727,7 @@ type LeaderAnnouncement struct {
 
 func (x *LeaderAnnouncement) Reset() {
 	*x = LeaderAnnouncement{}
-	mi := &file_weir_v1_weir_proto_msgTypes[162]
+	mi := &file_weir_v1_weir_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12001,7 +12739,7 @@ func (x *LeaderAnnouncement) String() string {
 func (*LeaderAnnouncement) ProtoMessage() {}
 
 func (x *LeaderAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[162]
+	mi := &file_weir_v1_weir_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12014,7 +12752,7 @@ func (x *LeaderAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderAnnouncement.ProtoReflect.Descriptor instead.
 func (*LeaderAnnouncement) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{162}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *LeaderAnnouncement) GetGroup() uint64 {
@@ -12058,7 +12796,7 @@ type DamagedReplica struct {
 
 func (x *DamagedReplica) Reset() {
 	*x = DamagedReplica{}
-	mi := &file_weir_v1_weir_proto_msgTypes[163]
+	mi := &file_weir_v1_weir_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12070,7 +12808,7 @@ func (x *DamagedReplica) String() string {
 func (*DamagedReplica) ProtoMessage() {}
 
 func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[163]
+	mi := &file_weir_v1_weir_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12083,7 +12821,7 @@ func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedReplica.ProtoReflect.Descriptor instead.
 func (*DamagedReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{163}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *DamagedReplica) GetGroup() uint64 {
@@ -12126,7 +12864,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_weir_v1_weir_proto_msgTypes[164]
+	mi := &file_weir_v1_weir_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12138,7 +12876,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[164]
+	mi := &file_weir_v1_weir_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12151,7 +12889,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{164}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *RaftMessage) GetGroup() uint64 {
@@ -12279,7 +13017,7 @@ type RaftEntry struct {
 
 func (x *RaftEntry) Reset() {
 	*x = RaftEntry{}
-	mi := &file_weir_v1_weir_proto_msgTypes[165]
+	mi := &file_weir_v1_weir_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12291,7 +13029,7 @@ func (x *RaftEntry) String() string {
 func (*RaftEntry) ProtoMessage() {}
 
 func (x *RaftEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[165]
+	mi := &file_weir_v1_weir_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12304,7 +13042,7 @@ func (x *RaftEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftEntry.ProtoReflect.Descriptor instead.
 func (*RaftEntry) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{165}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *RaftEntry) GetKind() uint32 {
@@ -12350,7 +13088,7 @@ type PeerDone struct {
 
 func (x *PeerDone) Reset() {
 	*x = PeerDone{}
-	mi := &file_weir_v1_weir_proto_msgTypes[166]
+	mi := &file_weir_v1_weir_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12362,7 +13100,7 @@ func (x *PeerDone) String() string {
 func (*PeerDone) ProtoMessage() {}
 
 func (x *PeerDone) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[166]
+	mi := &file_weir_v1_weir_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12375,7 +13113,7 @@ func (x *PeerDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerDone.ProtoReflect.Descriptor instead.
 func (*PeerDone) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{166}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{175}
 }
 
 var File_weir_v1_weir_proto protoreflect.FileDescriptor
@@ -12396,7 +13134,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x06Header\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\fH\x00R\x05value\x88\x01\x01B\b\n" +
-	"\x06_value\"\xf3\x01\n" +
+	"\x06_value\"\xa3\x02\n" +
 	"\x0ePublishRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
 	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01\x12,\n" +
@@ -12404,9 +13142,37 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\bproducer\x18\x04 \x01(\v2\x16.weir.v1.ProducerStampR\bproducer\x12\x19\n" +
 	"\btopic_id\x18\x05 \x01(\x04R\atopicId\x12\x1d\n" +
 	"\n" +
-	"message_id\x182 \x01(\tR\tmessageIdB\f\n" +
+	"message_id\x182 \x01(\tR\tmessageId\x12.\n" +
+	"\x06number\x183 \x01(\v2\x16.weir.v1.MessageNumberR\x06numberB\f\n" +
 	"\n" +
-	"_partition\";\n" +
+	"_partition\"E\n" +
+	"\rMessageNumber\x12\x1c\n" +
+	"\tpublisher\x18\x01 \x01(\tR\tpublisher\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\"\xc0\x01\n" +
+	"\x16PublishMessagesRequest\x12(\n" +
+	"\x04open\x18\x01 \x01(\v2\x14.weir.v1.PublishOpenR\x04open\x12!\n" +
+	"\ffirst_number\x18\x02 \x01(\x04R\vfirstNumber\x12+\n" +
+	"\x05route\x18\x03 \x01(\v2\x15.weir.v1.PublishRouteR\x05route\x12,\n" +
+	"\bmessages\x18\x04 \x03(\v2\x10.weir.v1.MessageR\bmessages\"A\n" +
+	"\vPublishOpen\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
+	"\tpublisher\x18\x02 \x01(\tR\tpublisher\"n\n" +
+	"\fPublishRoute\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x02 \x01(\rR\n" +
+	"partitions\x12#\n" +
+	"\rrequest_bytes\x18\x03 \x01(\rR\frequestBytes\"\xb5\x01\n" +
+	"\x17PublishMessagesResponse\x12+\n" +
+	"\x05route\x18\x01 \x01(\v2\x15.weir.v1.PublishRouteR\x05route\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x02 \x03(\rR\n" +
+	"partitions\x12\x18\n" +
+	"\aoffsets\x18\x03 \x03(\x04R\aoffsets\x123\n" +
+	"\bfailures\x18\x04 \x03(\v2\x17.weir.v1.FailedMessagesR\bfailures\"P\n" +
+	"\x0eFailedMessages\x12\x18\n" +
+	"\aindexes\x18\x01 \x03(\rR\aindexes\x12$\n" +
+	"\x05error\x18\x02 \x01(\v2\x0e.weir.v1.ErrorR\x05error\";\n" +
 	"\rProducerStamp\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x05R\bsequence\"\xe2\x01\n" +
@@ -12454,7 +13220,21 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x1aAllocateProducerIdsRequest\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\"8\n" +
 	"\x1bAllocateProducerIdsResponse\x12\x19\n" +
-	"\bfirst_id\x18\x01 \x01(\x04R\afirstId\"\xb2\x01\n" +
+	"\bfirst_id\x18\x01 \x01(\x04R\afirstId\"\xe2\x01\n" +
+	"\vReadRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
+	"\tpartition\x18\x02 \x01(\rH\x01R\tpartition\x88\x01\x01\x12\x18\n" +
+	"\x06latest\x18\x03 \x01(\bH\x00R\x06latest\x12\x19\n" +
+	"\atime_ms\x18\x04 \x01(\x04H\x00R\x06timeMs\x12\x18\n" +
+	"\x06offset\x18\x05 \x01(\x04H\x00R\x06offset\x12\x1c\n" +
+	"\bposition\x18\x06 \x01(\tH\x00R\bposition\x12\x16\n" +
+	"\x06follow\x18\a \x01(\bR\x06followB\a\n" +
+	"\x05startB\f\n" +
+	"\n" +
+	"_partition\"`\n" +
+	"\fReadResponse\x124\n" +
+	"\bmessages\x18\x01 \x03(\v2\x18.weir.v1.ReceivedMessageR\bmessages\x12\x1a\n" +
+	"\bposition\x18\x02 \x01(\tR\bposition\"\xb2\x01\n" +
 	"\x12ListPendingRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
 	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01\x12\"\n" +
@@ -12555,34 +13335,46 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x05lease\x18\t \x01(\x06R\x05lease\x12\x15\n" +
 	"\x06ack_id\x182 \x01(\tR\x05ackId\x12 \n" +
 	"\vredelivered\x18F \x01(\bR\vredelivered\x12\x19\n" +
-	"\bin_doubt\x18G \x01(\bR\ainDoubt\"\xa8\x02\n" +
+	"\bin_doubt\x18G \x01(\bR\ainDoubt\"\x95\x03\n" +
 	"\x0eReceiveRequest\x12\"\n" +
 	"\fsubscription\x18\x01 \x01(\tR\fsubscription\x12\x1a\n" +
 	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12=\n" +
 	"\x18max_outstanding_messages\x18\x03 \x01(\rH\x00R\x16maxOutstandingMessages\x88\x01\x01\x127\n" +
 	"\x15max_outstanding_bytes\x18\x04 \x01(\x04H\x01R\x13maxOutstandingBytes\x88\x01\x01\x12'\n" +
-	"\x0fconfirms_starts\x18\x05 \x01(\bR\x0econfirmsStartsB\x1b\n" +
+	"\x0fconfirms_starts\x18\x05 \x01(\bR\x0econfirmsStarts\x120\n" +
+	"\x14outstanding_grows_to\x18\x06 \x01(\rR\x12outstandingGrowsTo\x12'\n" +
+	"\rkeep_alive_ms\x18\a \x01(\rH\x02R\vkeepAliveMs\x88\x01\x01B\x1b\n" +
 	"\x19_max_outstanding_messagesB\x18\n" +
-	"\x16_max_outstanding_bytes\"o\n" +
+	"\x16_max_outstanding_bytesB\x10\n" +
+	"\x0e_keep_alive_ms\"\x9d\x01\n" +
 	"\x0fReceiveResponse\x124\n" +
 	"\bmessages\x18\x01 \x03(\v2\x18.weir.v1.ReceivedMessageR\bmessages\x12&\n" +
-	"\x0fack_deadline_ms\x18\x02 \x01(\x04R\rackDeadlineMs\"T\n" +
+	"\x0fack_deadline_ms\x18\x02 \x01(\x04R\rackDeadlineMs\x12,\n" +
+	"\x05terms\x18\x03 \x01(\v2\x16.weir.v1.DeliveryTermsR\x05terms\"\x86\x01\n" +
+	"\rDeliveryTerms\x12%\n" +
+	"\x0econfirm_starts\x18\x01 \x01(\bR\rconfirmStarts\x12-\n" +
+	"\x04mode\x18\x02 \x01(\x0e2\x19.weir.v1.SubscriptionModeR\x04mode\x12\x1f\n" +
+	"\vhas_backoff\x18\x03 \x01(\bR\n" +
+	"hasBackoff\"h\n" +
 	"\x15AcknowledgeIdsRequest\x12\"\n" +
 	"\fsubscription\x18\x01 \x01(\tR\fsubscription\x12\x17\n" +
-	"\aack_ids\x18\x02 \x03(\tR\x06ackIds\"\xc0\x01\n" +
+	"\aack_ids\x18\x02 \x03(\tR\x06ackIds\x12\x12\n" +
+	"\x04late\x18\x03 \x01(\bR\x04late\"\xd6\x01\n" +
 	"\x0eNackIdsRequest\x12\"\n" +
 	"\fsubscription\x18\x01 \x01(\tR\fsubscription\x12\x17\n" +
 	"\aack_ids\x18\x02 \x03(\tR\x06ackIds\x12\x1e\n" +
 	"\bdelay_ms\x18\x03 \x01(\x04H\x00R\adelayMs\x88\x01\x01\x12\x1c\n" +
 	"\tuncounted\x18\x04 \x01(\bR\tuncounted\x12\x1b\n" +
-	"\x06reject\x18\x05 \x01(\tH\x01R\x06reject\x88\x01\x01B\v\n" +
+	"\x06reject\x18\x05 \x01(\tH\x01R\x06reject\x88\x01\x01\x12\x14\n" +
+	"\x05error\x18\x06 \x01(\tR\x05errorB\v\n" +
 	"\t_delay_msB\t\n" +
-	"\a_reject\"p\n" +
+	"\a_reject\"\x8e\x01\n" +
 	"\x10ExtendIdsRequest\x12\"\n" +
 	"\fsubscription\x18\x01 \x01(\tR\fsubscription\x12\x17\n" +
 	"\aack_ids\x18\x02 \x03(\tR\x06ackIds\x12\x1f\n" +
 	"\vdeadline_ms\x18\x03 \x01(\x04R\n" +
-	"deadlineMs\"E\n" +
+	"deadlineMs\x12\x1c\n" +
+	"\tunstarted\x18\x04 \x01(\bR\tunstarted\"E\n" +
 	"\x11SettleIdsResponse\x120\n" +
 	"\bfailures\x18\x01 \x03(\v2\x14.weir.v1.FailedAckIdR\bfailures\"I\n" +
 	"\vFailedAckId\x12\x14\n" +
@@ -12645,7 +13437,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\btopic_id\x18\x05 \x01(\x04R\atopicId\x12'\n" +
 	"\x0fsubscription_id\x18\x06 \x01(\x04R\x0esubscriptionIdB\f\n" +
 	"\n" +
-	"_partition\"\x97\x02\n" +
+	"_partition\"\xb2\x02\n" +
 	"\fSettledLease\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x14\n" +
 	"\x05lease\x18\x02 \x01(\x06R\x05lease\x12\x12\n" +
@@ -12656,11 +13448,14 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\textend_ms\x18\a \x01(\x04H\x00R\bextendMs\x12!\n" +
 	"\vpostpone_ms\x18\b \x01(\x04H\x00R\n" +
 	"postponeMs\x12\x1b\n" +
-	"\blate_ack\x18\t \x01(\bH\x00R\alateAckB\x05\n" +
-	"\x03how\"9\n" +
+	"\blate_ack\x18\t \x01(\bH\x00R\alateAck\x12\x19\n" +
+	"\akeep_ms\x18\n" +
+	" \x01(\x04H\x00R\x06keepMsB\x05\n" +
+	"\x03how\"O\n" +
 	"\n" +
 	"Redelivery\x12\x1e\n" +
-	"\bdelay_ms\x18\x01 \x01(\x04H\x00R\adelayMs\x88\x01\x01B\v\n" +
+	"\bdelay_ms\x18\x01 \x01(\x04H\x00R\adelayMs\x88\x01\x01\x12\x14\n" +
+	"\x05error\x18\x02 \x01(\tR\x05errorB\v\n" +
 	"\t_delay_ms\"A\n" +
 	"\x0eSettleResponse\x12/\n" +
 	"\arefused\x18\x01 \x03(\v2\x15.weir.v1.RefusedLeaseR\arefused\"J\n" +
@@ -13438,15 +14233,17 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\tDiskState\x12\x1a\n" +
 	"\x16DISK_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14DISK_STATE_AVAILABLE\x10\x01\x12\x13\n" +
-	"\x0fDISK_STATE_FULL\x10\x022\xc2\x02\n" +
+	"\x0fDISK_STATE_FULL\x10\x022\x9c\x03\n" +
 	"\tPublisher\x12<\n" +
 	"\aPublish\x12\x17.weir.v1.PublishRequest\x1a\x18.weir.v1.PublishResponse\x12?\n" +
-	"\rPublishStream\x12\x15.weir.v1.PublishBatch\x1a\x13.weir.v1.PublishAck(\x010\x01\x12T\n" +
+	"\rPublishStream\x12\x15.weir.v1.PublishBatch\x1a\x13.weir.v1.PublishAck(\x010\x01\x12X\n" +
+	"\x0fPublishMessages\x12\x1f.weir.v1.PublishMessagesRequest\x1a .weir.v1.PublishMessagesResponse(\x010\x01\x12T\n" +
 	"\x0fCancelScheduled\x12\x1f.weir.v1.CancelScheduledRequest\x1a .weir.v1.CancelScheduledResponse\x12`\n" +
-	"\x13AllocateProducerIds\x12#.weir.v1.AllocateProducerIdsRequest\x1a$.weir.v1.AllocateProducerIdsResponse2\xa5\x03\n" +
+	"\x13AllocateProducerIds\x12#.weir.v1.AllocateProducerIdsRequest\x1a$.weir.v1.AllocateProducerIdsResponse2\xdc\x03\n" +
 	"\x03Log\x126\n" +
 	"\x05Fetch\x12\x15.weir.v1.FetchRequest\x1a\x16.weir.v1.FetchResponse\x12>\n" +
-	"\vFetchStream\x12\x15.weir.v1.FetchRequest\x1a\x16.weir.v1.FetchResponse0\x01\x12H\n" +
+	"\vFetchStream\x12\x15.weir.v1.FetchRequest\x1a\x16.weir.v1.FetchResponse0\x01\x125\n" +
+	"\x04Read\x12\x14.weir.v1.ReadRequest\x1a\x15.weir.v1.ReadResponse0\x01\x12H\n" +
 	"\vListOffsets\x12\x1b.weir.v1.ListOffsetsRequest\x1a\x1c.weir.v1.ListOffsetsResponse\x12B\n" +
 	"\tGetLatest\x12\x19.weir.v1.GetLatestRequest\x1a\x1a.weir.v1.GetLatestResponse\x12H\n" +
 	"\vListPending\x12\x1b.weir.v1.ListPendingRequest\x1a\x1c.weir.v1.ListPendingResponse\x12N\n" +
@@ -13533,7 +14330,7 @@ func file_weir_v1_weir_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_weir_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_weir_v1_weir_proto_msgTypes = make([]protoimpl.MessageInfo, 169)
+var file_weir_v1_weir_proto_msgTypes = make([]protoimpl.MessageInfo, 178)
 var file_weir_v1_weir_proto_goTypes = []any{
 	(CleanupPolicy)(0),                     // 0: weir.v1.CleanupPolicy
 	(SubscriptionMode)(0),                  // 1: weir.v1.SubscriptionMode
@@ -13542,422 +14339,445 @@ var file_weir_v1_weir_proto_goTypes = []any{
 	(*Message)(nil),                        // 4: weir.v1.Message
 	(*Header)(nil),                         // 5: weir.v1.Header
 	(*PublishRequest)(nil),                 // 6: weir.v1.PublishRequest
-	(*ProducerStamp)(nil),                  // 7: weir.v1.ProducerStamp
-	(*PublishResponse)(nil),                // 8: weir.v1.PublishResponse
-	(*MessagePosition)(nil),                // 9: weir.v1.MessagePosition
-	(*CancelScheduledRequest)(nil),         // 10: weir.v1.CancelScheduledRequest
-	(*CancelScheduledResponse)(nil),        // 11: weir.v1.CancelScheduledResponse
-	(*PublishBatch)(nil),                   // 12: weir.v1.PublishBatch
-	(*PublishAck)(nil),                     // 13: weir.v1.PublishAck
-	(*Error)(nil),                          // 14: weir.v1.Error
-	(*AllocateProducerIdsRequest)(nil),     // 15: weir.v1.AllocateProducerIdsRequest
-	(*AllocateProducerIdsResponse)(nil),    // 16: weir.v1.AllocateProducerIdsResponse
-	(*ListPendingRequest)(nil),             // 17: weir.v1.ListPendingRequest
-	(*ListPendingResponse)(nil),            // 18: weir.v1.ListPendingResponse
-	(*DeleteRecordsRequest)(nil),           // 19: weir.v1.DeleteRecordsRequest
-	(*DeleteRecordsResponse)(nil),          // 20: weir.v1.DeleteRecordsResponse
-	(*FetchRequest)(nil),                   // 21: weir.v1.FetchRequest
-	(*FetchResponse)(nil),                  // 22: weir.v1.FetchResponse
-	(*Batch)(nil),                          // 23: weir.v1.Batch
-	(*ListOffsetsRequest)(nil),             // 24: weir.v1.ListOffsetsRequest
-	(*ListOffsetsResponse)(nil),            // 25: weir.v1.ListOffsetsResponse
-	(*GetLatestRequest)(nil),               // 26: weir.v1.GetLatestRequest
-	(*GetLatestResponse)(nil),              // 27: weir.v1.GetLatestResponse
-	(*PullMessagesRequest)(nil),            // 28: weir.v1.PullMessagesRequest
-	(*PullMessagesResponse)(nil),           // 29: weir.v1.PullMessagesResponse
-	(*ReceivedMessage)(nil),                // 30: weir.v1.ReceivedMessage
-	(*ReceiveRequest)(nil),                 // 31: weir.v1.ReceiveRequest
-	(*ReceiveResponse)(nil),                // 32: weir.v1.ReceiveResponse
-	(*AcknowledgeIdsRequest)(nil),          // 33: weir.v1.AcknowledgeIdsRequest
-	(*NackIdsRequest)(nil),                 // 34: weir.v1.NackIdsRequest
-	(*ExtendIdsRequest)(nil),               // 35: weir.v1.ExtendIdsRequest
-	(*SettleIdsResponse)(nil),              // 36: weir.v1.SettleIdsResponse
-	(*FailedAckId)(nil),                    // 37: weir.v1.FailedAckId
-	(*AcknowledgeRequest)(nil),             // 38: weir.v1.AcknowledgeRequest
-	(*AcknowledgeWithPublishRequest)(nil),  // 39: weir.v1.AcknowledgeWithPublishRequest
-	(*AcknowledgeWithPublishResponse)(nil), // 40: weir.v1.AcknowledgeWithPublishResponse
-	(*AcknowledgeResponse)(nil),            // 41: weir.v1.AcknowledgeResponse
-	(*NackRequest)(nil),                    // 42: weir.v1.NackRequest
-	(*NackResponse)(nil),                   // 43: weir.v1.NackResponse
-	(*ExtendDeadlineRequest)(nil),          // 44: weir.v1.ExtendDeadlineRequest
-	(*ExtendDeadlineResponse)(nil),         // 45: weir.v1.ExtendDeadlineResponse
-	(*SettleRequest)(nil),                  // 46: weir.v1.SettleRequest
-	(*SettledLease)(nil),                   // 47: weir.v1.SettledLease
-	(*Redelivery)(nil),                     // 48: weir.v1.Redelivery
-	(*SettleResponse)(nil),                 // 49: weir.v1.SettleResponse
-	(*RefusedLease)(nil),                   // 50: weir.v1.RefusedLease
-	(*Nacked)(nil),                         // 51: weir.v1.Nacked
-	(*Extension)(nil),                      // 52: weir.v1.Extension
-	(*PullRequest)(nil),                    // 53: weir.v1.PullRequest
-	(*Outstanding)(nil),                    // 54: weir.v1.Outstanding
-	(*LeaseDuration)(nil),                  // 55: weir.v1.LeaseDuration
-	(*WhileAttached)(nil),                  // 56: weir.v1.WhileAttached
-	(*PullOpen)(nil),                       // 57: weir.v1.PullOpen
-	(*OffsetRange)(nil),                    // 58: weir.v1.OffsetRange
-	(*PullResponse)(nil),                   // 59: weir.v1.PullResponse
-	(*PullQuestion)(nil),                   // 60: weir.v1.PullQuestion
-	(*PullAnswer)(nil),                     // 61: weir.v1.PullAnswer
-	(*LeaseReport)(nil),                    // 62: weir.v1.LeaseReport
-	(*PassedOver)(nil),                     // 63: weir.v1.PassedOver
-	(*Redelivered)(nil),                    // 64: weir.v1.Redelivered
-	(*GetPositionRequest)(nil),             // 65: weir.v1.GetPositionRequest
-	(*GetPositionResponse)(nil),            // 66: weir.v1.GetPositionResponse
-	(*SeekRequest)(nil),                    // 67: weir.v1.SeekRequest
-	(*SeekResponse)(nil),                   // 68: weir.v1.SeekResponse
-	(*DescribeRequest)(nil),                // 69: weir.v1.DescribeRequest
-	(*DescribeResponse)(nil),               // 70: weir.v1.DescribeResponse
-	(*PartitionStatus)(nil),                // 71: weir.v1.PartitionStatus
-	(*ReplicaStatus)(nil),                  // 72: weir.v1.ReplicaStatus
-	(*SubscriptionStatus)(nil),             // 73: weir.v1.SubscriptionStatus
-	(*GetMetadataRequest)(nil),             // 74: weir.v1.GetMetadataRequest
-	(*GetMetadataResponse)(nil),            // 75: weir.v1.GetMetadataResponse
-	(*Broker)(nil),                         // 76: weir.v1.Broker
-	(*Topic)(nil),                          // 77: weir.v1.Topic
-	(*Partition)(nil),                      // 78: weir.v1.Partition
-	(*TopicSpec)(nil),                      // 79: weir.v1.TopicSpec
-	(*Cleanup)(nil),                        // 80: weir.v1.Cleanup
-	(*Subscription)(nil),                   // 81: weir.v1.Subscription
-	(*Queue)(nil),                          // 82: weir.v1.Queue
-	(*DeadLetterExchange)(nil),             // 83: weir.v1.DeadLetterExchange
-	(*SubscriptionSpec)(nil),               // 84: weir.v1.SubscriptionSpec
-	(*BacklogQuota)(nil),                   // 85: weir.v1.BacklogQuota
-	(*Push)(nil),                           // 86: weir.v1.Push
-	(*PushHeader)(nil),                     // 87: weir.v1.PushHeader
-	(*Group)(nil),                          // 88: weir.v1.Group
-	(*GroupTopic)(nil),                     // 89: weir.v1.GroupTopic
-	(*GroupOffset)(nil),                    // 90: weir.v1.GroupOffset
-	(*GroupMember)(nil),                    // 91: weir.v1.GroupMember
-	(*GroupAssignment)(nil),                // 92: weir.v1.GroupAssignment
-	(*ListGroupsRequest)(nil),              // 93: weir.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),             // 94: weir.v1.ListGroupsResponse
-	(*DescribeGroupRequest)(nil),           // 95: weir.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),          // 96: weir.v1.DescribeGroupResponse
-	(*ResetGroupRequest)(nil),              // 97: weir.v1.ResetGroupRequest
-	(*ResetGroupResponse)(nil),             // 98: weir.v1.ResetGroupResponse
-	(*DeleteGroupRequest)(nil),             // 99: weir.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),            // 100: weir.v1.DeleteGroupResponse
-	(*InboxRequest)(nil),                   // 101: weir.v1.InboxRequest
-	(*InboxMessage)(nil),                   // 102: weir.v1.InboxMessage
-	(*ReplyRequest)(nil),                   // 103: weir.v1.ReplyRequest
-	(*ReplyResponse)(nil),                  // 104: weir.v1.ReplyResponse
-	(*ApplyTopicRequest)(nil),              // 105: weir.v1.ApplyTopicRequest
-	(*ApplySubscriptionRequest)(nil),       // 106: weir.v1.ApplySubscriptionRequest
-	(*ChangeTopicRequest)(nil),             // 107: weir.v1.ChangeTopicRequest
-	(*ChangeSubscriptionRequest)(nil),      // 108: weir.v1.ChangeSubscriptionRequest
-	(*SnapshotRequest)(nil),                // 109: weir.v1.SnapshotRequest
-	(*OpenRedriveRequest)(nil),             // 110: weir.v1.OpenRedriveRequest
-	(*OpenRedriveResponse)(nil),            // 111: weir.v1.OpenRedriveResponse
-	(*DeleteRequest)(nil),                  // 112: weir.v1.DeleteRequest
-	(*AddBrokerRequest)(nil),               // 113: weir.v1.AddBrokerRequest
-	(*AddBrokerResponse)(nil),              // 114: weir.v1.AddBrokerResponse
-	(*DrainBrokerRequest)(nil),             // 115: weir.v1.DrainBrokerRequest
-	(*SetBrokerRackRequest)(nil),           // 116: weir.v1.SetBrokerRackRequest
-	(*FinalizeUpgradeRequest)(nil),         // 117: weir.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),        // 118: weir.v1.FinalizeUpgradeResponse
-	(*SetLogLevelRequest)(nil),             // 119: weir.v1.SetLogLevelRequest
-	(*ApplyResponse)(nil),                  // 120: weir.v1.ApplyResponse
-	(*ExchangeSpec)(nil),                   // 121: weir.v1.ExchangeSpec
-	(*Exchange)(nil),                       // 122: weir.v1.Exchange
-	(*Binding)(nil),                        // 123: weir.v1.Binding
-	(*ApplyExchangeRequest)(nil),           // 124: weir.v1.ApplyExchangeRequest
-	(*GetExchangeRequest)(nil),             // 125: weir.v1.GetExchangeRequest
-	(*ListExchangesRequest)(nil),           // 126: weir.v1.ListExchangesRequest
-	(*ListExchangesResponse)(nil),          // 127: weir.v1.ListExchangesResponse
-	(*ListBindingsRequest)(nil),            // 128: weir.v1.ListBindingsRequest
-	(*ListBindingsResponse)(nil),           // 129: weir.v1.ListBindingsResponse
-	(*BindingStatus)(nil),                  // 130: weir.v1.BindingStatus
-	(*ForwardedSession)(nil),               // 131: weir.v1.ForwardedSession
-	(*PassReplyRequest)(nil),               // 132: weir.v1.PassReplyRequest
-	(*CommittedRequest)(nil),               // 133: weir.v1.CommittedRequest
-	(*CommittedResponse)(nil),              // 134: weir.v1.CommittedResponse
-	(*CommittedGroup)(nil),                 // 135: weir.v1.CommittedGroup
-	(*ReportDemandRequest)(nil),            // 136: weir.v1.ReportDemandRequest
-	(*QuotaDemand)(nil),                    // 137: weir.v1.QuotaDemand
-	(*ReportDemandResponse)(nil),           // 138: weir.v1.ReportDemandResponse
-	(*PositionedRequest)(nil),              // 139: weir.v1.PositionedRequest
-	(*PositionedResponse)(nil),             // 140: weir.v1.PositionedResponse
-	(*AwaitVersionRequest)(nil),            // 141: weir.v1.AwaitVersionRequest
-	(*AwaitVersionResponse)(nil),           // 142: weir.v1.AwaitVersionResponse
-	(*GroupPositionsRequest)(nil),          // 143: weir.v1.GroupPositionsRequest
-	(*GroupPositionsResponse)(nil),         // 144: weir.v1.GroupPositionsResponse
-	(*GroupPositions)(nil),                 // 145: weir.v1.GroupPositions
-	(*TransactRequest)(nil),                // 146: weir.v1.TransactRequest
-	(*TransactResponse)(nil),               // 147: weir.v1.TransactResponse
-	(*ForwardRequest)(nil),                 // 148: weir.v1.ForwardRequest
-	(*ForwardResponse)(nil),                // 149: weir.v1.ForwardResponse
-	(*HelloRequest)(nil),                   // 150: weir.v1.HelloRequest
-	(*HelloResponse)(nil),                  // 151: weir.v1.HelloResponse
-	(*PeerMember)(nil),                     // 152: weir.v1.PeerMember
-	(*FormRequest)(nil),                    // 153: weir.v1.FormRequest
-	(*FormResponse)(nil),                   // 154: weir.v1.FormResponse
-	(*JoinRequest)(nil),                    // 155: weir.v1.JoinRequest
-	(*JoinResponse)(nil),                   // 156: weir.v1.JoinResponse
-	(*ProposeRequest)(nil),                 // 157: weir.v1.ProposeRequest
-	(*ProposeResponse)(nil),                // 158: weir.v1.ProposeResponse
-	(*PeerFrame)(nil),                      // 159: weir.v1.PeerFrame
-	(*CleanedReplica)(nil),                 // 160: weir.v1.CleanedReplica
-	(*BrokerPulse)(nil),                    // 161: weir.v1.BrokerPulse
-	(*IncarnationQuery)(nil),               // 162: weir.v1.IncarnationQuery
-	(*IncarnationAnswer)(nil),              // 163: weir.v1.IncarnationAnswer
-	(*Asleep)(nil),                         // 164: weir.v1.Asleep
-	(*PeerHello)(nil),                      // 165: weir.v1.PeerHello
-	(*LeaderAnnouncement)(nil),             // 166: weir.v1.LeaderAnnouncement
-	(*DamagedReplica)(nil),                 // 167: weir.v1.DamagedReplica
-	(*RaftMessage)(nil),                    // 168: weir.v1.RaftMessage
-	(*RaftEntry)(nil),                      // 169: weir.v1.RaftEntry
-	(*PeerDone)(nil),                       // 170: weir.v1.PeerDone
-	nil,                                    // 171: weir.v1.Queue.ArgumentsEntry
-	nil,                                    // 172: weir.v1.GroupPositions.OffsetsEntry
+	(*MessageNumber)(nil),                  // 7: weir.v1.MessageNumber
+	(*PublishMessagesRequest)(nil),         // 8: weir.v1.PublishMessagesRequest
+	(*PublishOpen)(nil),                    // 9: weir.v1.PublishOpen
+	(*PublishRoute)(nil),                   // 10: weir.v1.PublishRoute
+	(*PublishMessagesResponse)(nil),        // 11: weir.v1.PublishMessagesResponse
+	(*FailedMessages)(nil),                 // 12: weir.v1.FailedMessages
+	(*ProducerStamp)(nil),                  // 13: weir.v1.ProducerStamp
+	(*PublishResponse)(nil),                // 14: weir.v1.PublishResponse
+	(*MessagePosition)(nil),                // 15: weir.v1.MessagePosition
+	(*CancelScheduledRequest)(nil),         // 16: weir.v1.CancelScheduledRequest
+	(*CancelScheduledResponse)(nil),        // 17: weir.v1.CancelScheduledResponse
+	(*PublishBatch)(nil),                   // 18: weir.v1.PublishBatch
+	(*PublishAck)(nil),                     // 19: weir.v1.PublishAck
+	(*Error)(nil),                          // 20: weir.v1.Error
+	(*AllocateProducerIdsRequest)(nil),     // 21: weir.v1.AllocateProducerIdsRequest
+	(*AllocateProducerIdsResponse)(nil),    // 22: weir.v1.AllocateProducerIdsResponse
+	(*ReadRequest)(nil),                    // 23: weir.v1.ReadRequest
+	(*ReadResponse)(nil),                   // 24: weir.v1.ReadResponse
+	(*ListPendingRequest)(nil),             // 25: weir.v1.ListPendingRequest
+	(*ListPendingResponse)(nil),            // 26: weir.v1.ListPendingResponse
+	(*DeleteRecordsRequest)(nil),           // 27: weir.v1.DeleteRecordsRequest
+	(*DeleteRecordsResponse)(nil),          // 28: weir.v1.DeleteRecordsResponse
+	(*FetchRequest)(nil),                   // 29: weir.v1.FetchRequest
+	(*FetchResponse)(nil),                  // 30: weir.v1.FetchResponse
+	(*Batch)(nil),                          // 31: weir.v1.Batch
+	(*ListOffsetsRequest)(nil),             // 32: weir.v1.ListOffsetsRequest
+	(*ListOffsetsResponse)(nil),            // 33: weir.v1.ListOffsetsResponse
+	(*GetLatestRequest)(nil),               // 34: weir.v1.GetLatestRequest
+	(*GetLatestResponse)(nil),              // 35: weir.v1.GetLatestResponse
+	(*PullMessagesRequest)(nil),            // 36: weir.v1.PullMessagesRequest
+	(*PullMessagesResponse)(nil),           // 37: weir.v1.PullMessagesResponse
+	(*ReceivedMessage)(nil),                // 38: weir.v1.ReceivedMessage
+	(*ReceiveRequest)(nil),                 // 39: weir.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),                // 40: weir.v1.ReceiveResponse
+	(*DeliveryTerms)(nil),                  // 41: weir.v1.DeliveryTerms
+	(*AcknowledgeIdsRequest)(nil),          // 42: weir.v1.AcknowledgeIdsRequest
+	(*NackIdsRequest)(nil),                 // 43: weir.v1.NackIdsRequest
+	(*ExtendIdsRequest)(nil),               // 44: weir.v1.ExtendIdsRequest
+	(*SettleIdsResponse)(nil),              // 45: weir.v1.SettleIdsResponse
+	(*FailedAckId)(nil),                    // 46: weir.v1.FailedAckId
+	(*AcknowledgeRequest)(nil),             // 47: weir.v1.AcknowledgeRequest
+	(*AcknowledgeWithPublishRequest)(nil),  // 48: weir.v1.AcknowledgeWithPublishRequest
+	(*AcknowledgeWithPublishResponse)(nil), // 49: weir.v1.AcknowledgeWithPublishResponse
+	(*AcknowledgeResponse)(nil),            // 50: weir.v1.AcknowledgeResponse
+	(*NackRequest)(nil),                    // 51: weir.v1.NackRequest
+	(*NackResponse)(nil),                   // 52: weir.v1.NackResponse
+	(*ExtendDeadlineRequest)(nil),          // 53: weir.v1.ExtendDeadlineRequest
+	(*ExtendDeadlineResponse)(nil),         // 54: weir.v1.ExtendDeadlineResponse
+	(*SettleRequest)(nil),                  // 55: weir.v1.SettleRequest
+	(*SettledLease)(nil),                   // 56: weir.v1.SettledLease
+	(*Redelivery)(nil),                     // 57: weir.v1.Redelivery
+	(*SettleResponse)(nil),                 // 58: weir.v1.SettleResponse
+	(*RefusedLease)(nil),                   // 59: weir.v1.RefusedLease
+	(*Nacked)(nil),                         // 60: weir.v1.Nacked
+	(*Extension)(nil),                      // 61: weir.v1.Extension
+	(*PullRequest)(nil),                    // 62: weir.v1.PullRequest
+	(*Outstanding)(nil),                    // 63: weir.v1.Outstanding
+	(*LeaseDuration)(nil),                  // 64: weir.v1.LeaseDuration
+	(*WhileAttached)(nil),                  // 65: weir.v1.WhileAttached
+	(*PullOpen)(nil),                       // 66: weir.v1.PullOpen
+	(*OffsetRange)(nil),                    // 67: weir.v1.OffsetRange
+	(*PullResponse)(nil),                   // 68: weir.v1.PullResponse
+	(*PullQuestion)(nil),                   // 69: weir.v1.PullQuestion
+	(*PullAnswer)(nil),                     // 70: weir.v1.PullAnswer
+	(*LeaseReport)(nil),                    // 71: weir.v1.LeaseReport
+	(*PassedOver)(nil),                     // 72: weir.v1.PassedOver
+	(*Redelivered)(nil),                    // 73: weir.v1.Redelivered
+	(*GetPositionRequest)(nil),             // 74: weir.v1.GetPositionRequest
+	(*GetPositionResponse)(nil),            // 75: weir.v1.GetPositionResponse
+	(*SeekRequest)(nil),                    // 76: weir.v1.SeekRequest
+	(*SeekResponse)(nil),                   // 77: weir.v1.SeekResponse
+	(*DescribeRequest)(nil),                // 78: weir.v1.DescribeRequest
+	(*DescribeResponse)(nil),               // 79: weir.v1.DescribeResponse
+	(*PartitionStatus)(nil),                // 80: weir.v1.PartitionStatus
+	(*ReplicaStatus)(nil),                  // 81: weir.v1.ReplicaStatus
+	(*SubscriptionStatus)(nil),             // 82: weir.v1.SubscriptionStatus
+	(*GetMetadataRequest)(nil),             // 83: weir.v1.GetMetadataRequest
+	(*GetMetadataResponse)(nil),            // 84: weir.v1.GetMetadataResponse
+	(*Broker)(nil),                         // 85: weir.v1.Broker
+	(*Topic)(nil),                          // 86: weir.v1.Topic
+	(*Partition)(nil),                      // 87: weir.v1.Partition
+	(*TopicSpec)(nil),                      // 88: weir.v1.TopicSpec
+	(*Cleanup)(nil),                        // 89: weir.v1.Cleanup
+	(*Subscription)(nil),                   // 90: weir.v1.Subscription
+	(*Queue)(nil),                          // 91: weir.v1.Queue
+	(*DeadLetterExchange)(nil),             // 92: weir.v1.DeadLetterExchange
+	(*SubscriptionSpec)(nil),               // 93: weir.v1.SubscriptionSpec
+	(*BacklogQuota)(nil),                   // 94: weir.v1.BacklogQuota
+	(*Push)(nil),                           // 95: weir.v1.Push
+	(*PushHeader)(nil),                     // 96: weir.v1.PushHeader
+	(*Group)(nil),                          // 97: weir.v1.Group
+	(*GroupTopic)(nil),                     // 98: weir.v1.GroupTopic
+	(*GroupOffset)(nil),                    // 99: weir.v1.GroupOffset
+	(*GroupMember)(nil),                    // 100: weir.v1.GroupMember
+	(*GroupAssignment)(nil),                // 101: weir.v1.GroupAssignment
+	(*ListGroupsRequest)(nil),              // 102: weir.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),             // 103: weir.v1.ListGroupsResponse
+	(*DescribeGroupRequest)(nil),           // 104: weir.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),          // 105: weir.v1.DescribeGroupResponse
+	(*ResetGroupRequest)(nil),              // 106: weir.v1.ResetGroupRequest
+	(*ResetGroupResponse)(nil),             // 107: weir.v1.ResetGroupResponse
+	(*DeleteGroupRequest)(nil),             // 108: weir.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),            // 109: weir.v1.DeleteGroupResponse
+	(*InboxRequest)(nil),                   // 110: weir.v1.InboxRequest
+	(*InboxMessage)(nil),                   // 111: weir.v1.InboxMessage
+	(*ReplyRequest)(nil),                   // 112: weir.v1.ReplyRequest
+	(*ReplyResponse)(nil),                  // 113: weir.v1.ReplyResponse
+	(*ApplyTopicRequest)(nil),              // 114: weir.v1.ApplyTopicRequest
+	(*ApplySubscriptionRequest)(nil),       // 115: weir.v1.ApplySubscriptionRequest
+	(*ChangeTopicRequest)(nil),             // 116: weir.v1.ChangeTopicRequest
+	(*ChangeSubscriptionRequest)(nil),      // 117: weir.v1.ChangeSubscriptionRequest
+	(*SnapshotRequest)(nil),                // 118: weir.v1.SnapshotRequest
+	(*OpenRedriveRequest)(nil),             // 119: weir.v1.OpenRedriveRequest
+	(*OpenRedriveResponse)(nil),            // 120: weir.v1.OpenRedriveResponse
+	(*DeleteRequest)(nil),                  // 121: weir.v1.DeleteRequest
+	(*AddBrokerRequest)(nil),               // 122: weir.v1.AddBrokerRequest
+	(*AddBrokerResponse)(nil),              // 123: weir.v1.AddBrokerResponse
+	(*DrainBrokerRequest)(nil),             // 124: weir.v1.DrainBrokerRequest
+	(*SetBrokerRackRequest)(nil),           // 125: weir.v1.SetBrokerRackRequest
+	(*FinalizeUpgradeRequest)(nil),         // 126: weir.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),        // 127: weir.v1.FinalizeUpgradeResponse
+	(*SetLogLevelRequest)(nil),             // 128: weir.v1.SetLogLevelRequest
+	(*ApplyResponse)(nil),                  // 129: weir.v1.ApplyResponse
+	(*ExchangeSpec)(nil),                   // 130: weir.v1.ExchangeSpec
+	(*Exchange)(nil),                       // 131: weir.v1.Exchange
+	(*Binding)(nil),                        // 132: weir.v1.Binding
+	(*ApplyExchangeRequest)(nil),           // 133: weir.v1.ApplyExchangeRequest
+	(*GetExchangeRequest)(nil),             // 134: weir.v1.GetExchangeRequest
+	(*ListExchangesRequest)(nil),           // 135: weir.v1.ListExchangesRequest
+	(*ListExchangesResponse)(nil),          // 136: weir.v1.ListExchangesResponse
+	(*ListBindingsRequest)(nil),            // 137: weir.v1.ListBindingsRequest
+	(*ListBindingsResponse)(nil),           // 138: weir.v1.ListBindingsResponse
+	(*BindingStatus)(nil),                  // 139: weir.v1.BindingStatus
+	(*ForwardedSession)(nil),               // 140: weir.v1.ForwardedSession
+	(*PassReplyRequest)(nil),               // 141: weir.v1.PassReplyRequest
+	(*CommittedRequest)(nil),               // 142: weir.v1.CommittedRequest
+	(*CommittedResponse)(nil),              // 143: weir.v1.CommittedResponse
+	(*CommittedGroup)(nil),                 // 144: weir.v1.CommittedGroup
+	(*ReportDemandRequest)(nil),            // 145: weir.v1.ReportDemandRequest
+	(*QuotaDemand)(nil),                    // 146: weir.v1.QuotaDemand
+	(*ReportDemandResponse)(nil),           // 147: weir.v1.ReportDemandResponse
+	(*PositionedRequest)(nil),              // 148: weir.v1.PositionedRequest
+	(*PositionedResponse)(nil),             // 149: weir.v1.PositionedResponse
+	(*AwaitVersionRequest)(nil),            // 150: weir.v1.AwaitVersionRequest
+	(*AwaitVersionResponse)(nil),           // 151: weir.v1.AwaitVersionResponse
+	(*GroupPositionsRequest)(nil),          // 152: weir.v1.GroupPositionsRequest
+	(*GroupPositionsResponse)(nil),         // 153: weir.v1.GroupPositionsResponse
+	(*GroupPositions)(nil),                 // 154: weir.v1.GroupPositions
+	(*TransactRequest)(nil),                // 155: weir.v1.TransactRequest
+	(*TransactResponse)(nil),               // 156: weir.v1.TransactResponse
+	(*ForwardRequest)(nil),                 // 157: weir.v1.ForwardRequest
+	(*ForwardResponse)(nil),                // 158: weir.v1.ForwardResponse
+	(*HelloRequest)(nil),                   // 159: weir.v1.HelloRequest
+	(*HelloResponse)(nil),                  // 160: weir.v1.HelloResponse
+	(*PeerMember)(nil),                     // 161: weir.v1.PeerMember
+	(*FormRequest)(nil),                    // 162: weir.v1.FormRequest
+	(*FormResponse)(nil),                   // 163: weir.v1.FormResponse
+	(*JoinRequest)(nil),                    // 164: weir.v1.JoinRequest
+	(*JoinResponse)(nil),                   // 165: weir.v1.JoinResponse
+	(*ProposeRequest)(nil),                 // 166: weir.v1.ProposeRequest
+	(*ProposeResponse)(nil),                // 167: weir.v1.ProposeResponse
+	(*PeerFrame)(nil),                      // 168: weir.v1.PeerFrame
+	(*CleanedReplica)(nil),                 // 169: weir.v1.CleanedReplica
+	(*BrokerPulse)(nil),                    // 170: weir.v1.BrokerPulse
+	(*IncarnationQuery)(nil),               // 171: weir.v1.IncarnationQuery
+	(*IncarnationAnswer)(nil),              // 172: weir.v1.IncarnationAnswer
+	(*Asleep)(nil),                         // 173: weir.v1.Asleep
+	(*PeerHello)(nil),                      // 174: weir.v1.PeerHello
+	(*LeaderAnnouncement)(nil),             // 175: weir.v1.LeaderAnnouncement
+	(*DamagedReplica)(nil),                 // 176: weir.v1.DamagedReplica
+	(*RaftMessage)(nil),                    // 177: weir.v1.RaftMessage
+	(*RaftEntry)(nil),                      // 178: weir.v1.RaftEntry
+	(*PeerDone)(nil),                       // 179: weir.v1.PeerDone
+	nil,                                    // 180: weir.v1.Queue.ArgumentsEntry
+	nil,                                    // 181: weir.v1.GroupPositions.OffsetsEntry
 }
 var file_weir_v1_weir_proto_depIdxs = []int32{
 	5,   // 0: weir.v1.Message.headers:type_name -> weir.v1.Header
 	4,   // 1: weir.v1.PublishRequest.messages:type_name -> weir.v1.Message
-	7,   // 2: weir.v1.PublishRequest.producer:type_name -> weir.v1.ProducerStamp
-	9,   // 3: weir.v1.PublishResponse.positions:type_name -> weir.v1.MessagePosition
-	14,  // 4: weir.v1.PublishAck.error:type_name -> weir.v1.Error
-	58,  // 5: weir.v1.ListPendingResponse.ranges:type_name -> weir.v1.OffsetRange
-	23,  // 6: weir.v1.FetchResponse.batches:type_name -> weir.v1.Batch
-	4,   // 7: weir.v1.GetLatestResponse.message:type_name -> weir.v1.Message
-	30,  // 8: weir.v1.PullMessagesResponse.messages:type_name -> weir.v1.ReceivedMessage
-	4,   // 9: weir.v1.ReceivedMessage.message:type_name -> weir.v1.Message
-	30,  // 10: weir.v1.ReceiveResponse.messages:type_name -> weir.v1.ReceivedMessage
-	37,  // 11: weir.v1.SettleIdsResponse.failures:type_name -> weir.v1.FailedAckId
-	14,  // 12: weir.v1.FailedAckId.error:type_name -> weir.v1.Error
-	58,  // 13: weir.v1.AcknowledgeRequest.offsets:type_name -> weir.v1.OffsetRange
-	4,   // 14: weir.v1.AcknowledgeWithPublishRequest.messages:type_name -> weir.v1.Message
-	51,  // 15: weir.v1.NackRequest.offsets:type_name -> weir.v1.Nacked
-	52,  // 16: weir.v1.ExtendDeadlineRequest.offsets:type_name -> weir.v1.Extension
-	47,  // 17: weir.v1.SettleRequest.leases:type_name -> weir.v1.SettledLease
-	48,  // 18: weir.v1.SettledLease.nack:type_name -> weir.v1.Redelivery
-	50,  // 19: weir.v1.SettleResponse.refused:type_name -> weir.v1.RefusedLease
-	14,  // 20: weir.v1.RefusedLease.error:type_name -> weir.v1.Error
-	57,  // 21: weir.v1.PullRequest.open:type_name -> weir.v1.PullOpen
-	58,  // 22: weir.v1.PullRequest.acks:type_name -> weir.v1.OffsetRange
-	51,  // 23: weir.v1.PullRequest.nacks:type_name -> weir.v1.Nacked
-	52,  // 24: weir.v1.PullRequest.extensions:type_name -> weir.v1.Extension
-	58,  // 25: weir.v1.PullRequest.unreadable:type_name -> weir.v1.OffsetRange
-	54,  // 26: weir.v1.PullRequest.outstanding:type_name -> weir.v1.Outstanding
-	55,  // 27: weir.v1.PullRequest.lease:type_name -> weir.v1.LeaseDuration
-	58,  // 28: weir.v1.PullRequest.started:type_name -> weir.v1.OffsetRange
-	58,  // 29: weir.v1.PullRequest.reclaims:type_name -> weir.v1.OffsetRange
-	60,  // 30: weir.v1.PullRequest.question:type_name -> weir.v1.PullQuestion
-	56,  // 31: weir.v1.LeaseDuration.while_attached:type_name -> weir.v1.WhileAttached
-	23,  // 32: weir.v1.PullResponse.batches:type_name -> weir.v1.Batch
-	30,  // 33: weir.v1.PullResponse.messages:type_name -> weir.v1.ReceivedMessage
-	64,  // 34: weir.v1.PullResponse.redelivered:type_name -> weir.v1.Redelivered
-	63,  // 35: weir.v1.PullResponse.passed_over:type_name -> weir.v1.PassedOver
-	62,  // 36: weir.v1.PullResponse.report:type_name -> weir.v1.LeaseReport
-	61,  // 37: weir.v1.PullResponse.answer:type_name -> weir.v1.PullAnswer
-	58,  // 38: weir.v1.PullAnswer.pending:type_name -> weir.v1.OffsetRange
-	58,  // 39: weir.v1.PassedOver.offsets:type_name -> weir.v1.OffsetRange
-	71,  // 40: weir.v1.DescribeResponse.partitions:type_name -> weir.v1.PartitionStatus
-	72,  // 41: weir.v1.PartitionStatus.replicas:type_name -> weir.v1.ReplicaStatus
-	73,  // 42: weir.v1.PartitionStatus.subscriptions:type_name -> weir.v1.SubscriptionStatus
-	76,  // 43: weir.v1.GetMetadataResponse.brokers:type_name -> weir.v1.Broker
-	77,  // 44: weir.v1.GetMetadataResponse.topics:type_name -> weir.v1.Topic
-	81,  // 45: weir.v1.GetMetadataResponse.subscriptions:type_name -> weir.v1.Subscription
-	78,  // 46: weir.v1.GetMetadataResponse.metadata_group:type_name -> weir.v1.Partition
-	79,  // 47: weir.v1.Topic.spec:type_name -> weir.v1.TopicSpec
-	78,  // 48: weir.v1.Topic.partitions:type_name -> weir.v1.Partition
-	80,  // 49: weir.v1.TopicSpec.cleanup:type_name -> weir.v1.Cleanup
-	0,   // 50: weir.v1.Cleanup.policy:type_name -> weir.v1.CleanupPolicy
-	84,  // 51: weir.v1.Subscription.spec:type_name -> weir.v1.SubscriptionSpec
-	82,  // 52: weir.v1.Subscription.queue:type_name -> weir.v1.Queue
-	171, // 53: weir.v1.Queue.arguments:type_name -> weir.v1.Queue.ArgumentsEntry
-	83,  // 54: weir.v1.Queue.dead_letters:type_name -> weir.v1.DeadLetterExchange
-	1,   // 55: weir.v1.SubscriptionSpec.mode:type_name -> weir.v1.SubscriptionMode
-	86,  // 56: weir.v1.SubscriptionSpec.push:type_name -> weir.v1.Push
-	85,  // 57: weir.v1.SubscriptionSpec.backlog_quota:type_name -> weir.v1.BacklogQuota
-	87,  // 58: weir.v1.Push.headers:type_name -> weir.v1.PushHeader
-	89,  // 59: weir.v1.Group.topics:type_name -> weir.v1.GroupTopic
-	90,  // 60: weir.v1.GroupTopic.offsets:type_name -> weir.v1.GroupOffset
-	92,  // 61: weir.v1.GroupMember.assignment:type_name -> weir.v1.GroupAssignment
-	88,  // 62: weir.v1.ListGroupsResponse.groups:type_name -> weir.v1.Group
-	88,  // 63: weir.v1.DescribeGroupResponse.group:type_name -> weir.v1.Group
-	91,  // 64: weir.v1.DescribeGroupResponse.members:type_name -> weir.v1.GroupMember
-	89,  // 65: weir.v1.ResetGroupRequest.topics:type_name -> weir.v1.GroupTopic
-	4,   // 66: weir.v1.InboxMessage.message:type_name -> weir.v1.Message
-	4,   // 67: weir.v1.ReplyRequest.message:type_name -> weir.v1.Message
-	79,  // 68: weir.v1.ApplyTopicRequest.spec:type_name -> weir.v1.TopicSpec
-	84,  // 69: weir.v1.ApplySubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
-	79,  // 70: weir.v1.ChangeTopicRequest.spec:type_name -> weir.v1.TopicSpec
-	79,  // 71: weir.v1.ChangeTopicRequest.expected_spec:type_name -> weir.v1.TopicSpec
-	84,  // 72: weir.v1.ChangeSubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
-	84,  // 73: weir.v1.ChangeSubscriptionRequest.expected_spec:type_name -> weir.v1.SubscriptionSpec
-	2,   // 74: weir.v1.ExchangeSpec.type:type_name -> weir.v1.ExchangeType
-	121, // 75: weir.v1.Exchange.spec:type_name -> weir.v1.ExchangeSpec
-	5,   // 76: weir.v1.Binding.arguments:type_name -> weir.v1.Header
-	121, // 77: weir.v1.ApplyExchangeRequest.spec:type_name -> weir.v1.ExchangeSpec
-	123, // 78: weir.v1.ApplyExchangeRequest.bindings:type_name -> weir.v1.Binding
-	122, // 79: weir.v1.ListExchangesResponse.exchanges:type_name -> weir.v1.Exchange
-	123, // 80: weir.v1.ListBindingsRequest.after:type_name -> weir.v1.Binding
-	130, // 81: weir.v1.ListBindingsResponse.bindings:type_name -> weir.v1.BindingStatus
-	123, // 82: weir.v1.BindingStatus.binding:type_name -> weir.v1.Binding
-	165, // 83: weir.v1.ForwardedSession.hello:type_name -> weir.v1.PeerHello
-	165, // 84: weir.v1.PassReplyRequest.hello:type_name -> weir.v1.PeerHello
-	4,   // 85: weir.v1.PassReplyRequest.message:type_name -> weir.v1.Message
-	165, // 86: weir.v1.CommittedRequest.hello:type_name -> weir.v1.PeerHello
-	135, // 87: weir.v1.CommittedResponse.groups:type_name -> weir.v1.CommittedGroup
-	165, // 88: weir.v1.ReportDemandRequest.hello:type_name -> weir.v1.PeerHello
-	137, // 89: weir.v1.ReportDemandRequest.demands:type_name -> weir.v1.QuotaDemand
-	165, // 90: weir.v1.PositionedRequest.hello:type_name -> weir.v1.PeerHello
-	165, // 91: weir.v1.AwaitVersionRequest.hello:type_name -> weir.v1.PeerHello
-	165, // 92: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
-	145, // 93: weir.v1.GroupPositionsResponse.groups:type_name -> weir.v1.GroupPositions
-	172, // 94: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
-	165, // 95: weir.v1.TransactRequest.hello:type_name -> weir.v1.PeerHello
-	165, // 96: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
-	152, // 97: weir.v1.HelloResponse.members:type_name -> weir.v1.PeerMember
-	165, // 98: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
-	165, // 99: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
-	165, // 100: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
-	168, // 101: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
-	166, // 102: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
-	3,   // 103: weir.v1.PeerFrame.disk:type_name -> weir.v1.DiskState
-	164, // 104: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
-	161, // 105: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
-	162, // 106: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
-	163, // 107: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
-	167, // 108: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
-	160, // 109: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
-	169, // 110: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
-	6,   // 111: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
-	12,  // 112: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
-	10,  // 113: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
-	15,  // 114: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
-	21,  // 115: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
-	21,  // 116: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
-	24,  // 117: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
-	26,  // 118: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
-	17,  // 119: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
-	19,  // 120: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
-	53,  // 121: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
-	28,  // 122: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
-	31,  // 123: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
-	33,  // 124: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
-	34,  // 125: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
-	35,  // 126: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
-	38,  // 127: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
-	42,  // 128: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
-	39,  // 129: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
-	44,  // 130: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
-	46,  // 131: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
-	67,  // 132: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
-	65,  // 133: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
-	74,  // 134: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
-	69,  // 135: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
-	93,  // 136: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
-	95,  // 137: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
-	97,  // 138: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
-	99,  // 139: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
-	101, // 140: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
-	103, // 141: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
-	105, // 142: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
-	107, // 143: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
-	112, // 144: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
-	106, // 145: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
-	108, // 146: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
-	112, // 147: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
-	109, // 148: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
-	109, // 149: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
-	110, // 150: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
-	113, // 151: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
-	115, // 152: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
-	116, // 153: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
-	117, // 154: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
-	119, // 155: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
-	124, // 156: weir.v1.Exchanges.ApplyExchange:input_type -> weir.v1.ApplyExchangeRequest
-	112, // 157: weir.v1.Exchanges.DeleteExchange:input_type -> weir.v1.DeleteRequest
-	123, // 158: weir.v1.Exchanges.Bind:input_type -> weir.v1.Binding
-	123, // 159: weir.v1.Exchanges.Unbind:input_type -> weir.v1.Binding
-	125, // 160: weir.v1.Exchanges.GetExchange:input_type -> weir.v1.GetExchangeRequest
-	126, // 161: weir.v1.Exchanges.ListExchanges:input_type -> weir.v1.ListExchangesRequest
-	128, // 162: weir.v1.Exchanges.ListBindings:input_type -> weir.v1.ListBindingsRequest
-	150, // 163: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
-	153, // 164: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
-	153, // 165: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
-	155, // 166: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
-	157, // 167: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
-	159, // 168: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
-	148, // 169: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
-	132, // 170: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
-	133, // 171: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
-	139, // 172: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
-	143, // 173: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
-	136, // 174: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
-	146, // 175: weir.v1.Peer.Transact:input_type -> weir.v1.TransactRequest
-	141, // 176: weir.v1.Peer.AwaitVersion:input_type -> weir.v1.AwaitVersionRequest
-	8,   // 177: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
-	13,  // 178: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
-	11,  // 179: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
-	16,  // 180: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
-	22,  // 181: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
-	22,  // 182: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
-	25,  // 183: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
-	27,  // 184: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
-	18,  // 185: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
-	20,  // 186: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
-	59,  // 187: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
-	29,  // 188: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
-	32,  // 189: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
-	36,  // 190: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
-	36,  // 191: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
-	36,  // 192: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
-	41,  // 193: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
-	43,  // 194: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
-	40,  // 195: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
-	45,  // 196: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
-	49,  // 197: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
-	68,  // 198: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
-	66,  // 199: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
-	75,  // 200: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
-	70,  // 201: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
-	94,  // 202: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
-	96,  // 203: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
-	98,  // 204: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
-	100, // 205: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
-	102, // 206: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
-	104, // 207: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
-	120, // 208: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
-	120, // 209: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
-	120, // 210: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
-	120, // 211: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
-	120, // 212: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
-	120, // 213: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
-	120, // 214: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
-	120, // 215: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
-	111, // 216: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
-	114, // 217: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
-	120, // 218: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
-	120, // 219: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
-	118, // 220: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
-	120, // 221: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
-	120, // 222: weir.v1.Exchanges.ApplyExchange:output_type -> weir.v1.ApplyResponse
-	120, // 223: weir.v1.Exchanges.DeleteExchange:output_type -> weir.v1.ApplyResponse
-	120, // 224: weir.v1.Exchanges.Bind:output_type -> weir.v1.ApplyResponse
-	120, // 225: weir.v1.Exchanges.Unbind:output_type -> weir.v1.ApplyResponse
-	122, // 226: weir.v1.Exchanges.GetExchange:output_type -> weir.v1.Exchange
-	127, // 227: weir.v1.Exchanges.ListExchanges:output_type -> weir.v1.ListExchangesResponse
-	129, // 228: weir.v1.Exchanges.ListBindings:output_type -> weir.v1.ListBindingsResponse
-	151, // 229: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
-	154, // 230: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
-	154, // 231: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
-	156, // 232: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
-	158, // 233: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
-	170, // 234: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
-	149, // 235: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
-	104, // 236: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
-	134, // 237: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
-	140, // 238: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
-	144, // 239: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
-	138, // 240: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
-	147, // 241: weir.v1.Peer.Transact:output_type -> weir.v1.TransactResponse
-	142, // 242: weir.v1.Peer.AwaitVersion:output_type -> weir.v1.AwaitVersionResponse
-	177, // [177:243] is the sub-list for method output_type
-	111, // [111:177] is the sub-list for method input_type
-	111, // [111:111] is the sub-list for extension type_name
-	111, // [111:111] is the sub-list for extension extendee
-	0,   // [0:111] is the sub-list for field type_name
+	13,  // 2: weir.v1.PublishRequest.producer:type_name -> weir.v1.ProducerStamp
+	7,   // 3: weir.v1.PublishRequest.number:type_name -> weir.v1.MessageNumber
+	9,   // 4: weir.v1.PublishMessagesRequest.open:type_name -> weir.v1.PublishOpen
+	10,  // 5: weir.v1.PublishMessagesRequest.route:type_name -> weir.v1.PublishRoute
+	4,   // 6: weir.v1.PublishMessagesRequest.messages:type_name -> weir.v1.Message
+	10,  // 7: weir.v1.PublishMessagesResponse.route:type_name -> weir.v1.PublishRoute
+	12,  // 8: weir.v1.PublishMessagesResponse.failures:type_name -> weir.v1.FailedMessages
+	20,  // 9: weir.v1.FailedMessages.error:type_name -> weir.v1.Error
+	15,  // 10: weir.v1.PublishResponse.positions:type_name -> weir.v1.MessagePosition
+	20,  // 11: weir.v1.PublishAck.error:type_name -> weir.v1.Error
+	38,  // 12: weir.v1.ReadResponse.messages:type_name -> weir.v1.ReceivedMessage
+	67,  // 13: weir.v1.ListPendingResponse.ranges:type_name -> weir.v1.OffsetRange
+	31,  // 14: weir.v1.FetchResponse.batches:type_name -> weir.v1.Batch
+	4,   // 15: weir.v1.GetLatestResponse.message:type_name -> weir.v1.Message
+	38,  // 16: weir.v1.PullMessagesResponse.messages:type_name -> weir.v1.ReceivedMessage
+	4,   // 17: weir.v1.ReceivedMessage.message:type_name -> weir.v1.Message
+	38,  // 18: weir.v1.ReceiveResponse.messages:type_name -> weir.v1.ReceivedMessage
+	41,  // 19: weir.v1.ReceiveResponse.terms:type_name -> weir.v1.DeliveryTerms
+	1,   // 20: weir.v1.DeliveryTerms.mode:type_name -> weir.v1.SubscriptionMode
+	46,  // 21: weir.v1.SettleIdsResponse.failures:type_name -> weir.v1.FailedAckId
+	20,  // 22: weir.v1.FailedAckId.error:type_name -> weir.v1.Error
+	67,  // 23: weir.v1.AcknowledgeRequest.offsets:type_name -> weir.v1.OffsetRange
+	4,   // 24: weir.v1.AcknowledgeWithPublishRequest.messages:type_name -> weir.v1.Message
+	60,  // 25: weir.v1.NackRequest.offsets:type_name -> weir.v1.Nacked
+	61,  // 26: weir.v1.ExtendDeadlineRequest.offsets:type_name -> weir.v1.Extension
+	56,  // 27: weir.v1.SettleRequest.leases:type_name -> weir.v1.SettledLease
+	57,  // 28: weir.v1.SettledLease.nack:type_name -> weir.v1.Redelivery
+	59,  // 29: weir.v1.SettleResponse.refused:type_name -> weir.v1.RefusedLease
+	20,  // 30: weir.v1.RefusedLease.error:type_name -> weir.v1.Error
+	66,  // 31: weir.v1.PullRequest.open:type_name -> weir.v1.PullOpen
+	67,  // 32: weir.v1.PullRequest.acks:type_name -> weir.v1.OffsetRange
+	60,  // 33: weir.v1.PullRequest.nacks:type_name -> weir.v1.Nacked
+	61,  // 34: weir.v1.PullRequest.extensions:type_name -> weir.v1.Extension
+	67,  // 35: weir.v1.PullRequest.unreadable:type_name -> weir.v1.OffsetRange
+	63,  // 36: weir.v1.PullRequest.outstanding:type_name -> weir.v1.Outstanding
+	64,  // 37: weir.v1.PullRequest.lease:type_name -> weir.v1.LeaseDuration
+	67,  // 38: weir.v1.PullRequest.started:type_name -> weir.v1.OffsetRange
+	67,  // 39: weir.v1.PullRequest.reclaims:type_name -> weir.v1.OffsetRange
+	69,  // 40: weir.v1.PullRequest.question:type_name -> weir.v1.PullQuestion
+	65,  // 41: weir.v1.LeaseDuration.while_attached:type_name -> weir.v1.WhileAttached
+	31,  // 42: weir.v1.PullResponse.batches:type_name -> weir.v1.Batch
+	38,  // 43: weir.v1.PullResponse.messages:type_name -> weir.v1.ReceivedMessage
+	73,  // 44: weir.v1.PullResponse.redelivered:type_name -> weir.v1.Redelivered
+	72,  // 45: weir.v1.PullResponse.passed_over:type_name -> weir.v1.PassedOver
+	71,  // 46: weir.v1.PullResponse.report:type_name -> weir.v1.LeaseReport
+	70,  // 47: weir.v1.PullResponse.answer:type_name -> weir.v1.PullAnswer
+	67,  // 48: weir.v1.PullAnswer.pending:type_name -> weir.v1.OffsetRange
+	67,  // 49: weir.v1.PassedOver.offsets:type_name -> weir.v1.OffsetRange
+	80,  // 50: weir.v1.DescribeResponse.partitions:type_name -> weir.v1.PartitionStatus
+	81,  // 51: weir.v1.PartitionStatus.replicas:type_name -> weir.v1.ReplicaStatus
+	82,  // 52: weir.v1.PartitionStatus.subscriptions:type_name -> weir.v1.SubscriptionStatus
+	85,  // 53: weir.v1.GetMetadataResponse.brokers:type_name -> weir.v1.Broker
+	86,  // 54: weir.v1.GetMetadataResponse.topics:type_name -> weir.v1.Topic
+	90,  // 55: weir.v1.GetMetadataResponse.subscriptions:type_name -> weir.v1.Subscription
+	87,  // 56: weir.v1.GetMetadataResponse.metadata_group:type_name -> weir.v1.Partition
+	88,  // 57: weir.v1.Topic.spec:type_name -> weir.v1.TopicSpec
+	87,  // 58: weir.v1.Topic.partitions:type_name -> weir.v1.Partition
+	89,  // 59: weir.v1.TopicSpec.cleanup:type_name -> weir.v1.Cleanup
+	0,   // 60: weir.v1.Cleanup.policy:type_name -> weir.v1.CleanupPolicy
+	93,  // 61: weir.v1.Subscription.spec:type_name -> weir.v1.SubscriptionSpec
+	91,  // 62: weir.v1.Subscription.queue:type_name -> weir.v1.Queue
+	180, // 63: weir.v1.Queue.arguments:type_name -> weir.v1.Queue.ArgumentsEntry
+	92,  // 64: weir.v1.Queue.dead_letters:type_name -> weir.v1.DeadLetterExchange
+	1,   // 65: weir.v1.SubscriptionSpec.mode:type_name -> weir.v1.SubscriptionMode
+	95,  // 66: weir.v1.SubscriptionSpec.push:type_name -> weir.v1.Push
+	94,  // 67: weir.v1.SubscriptionSpec.backlog_quota:type_name -> weir.v1.BacklogQuota
+	96,  // 68: weir.v1.Push.headers:type_name -> weir.v1.PushHeader
+	98,  // 69: weir.v1.Group.topics:type_name -> weir.v1.GroupTopic
+	99,  // 70: weir.v1.GroupTopic.offsets:type_name -> weir.v1.GroupOffset
+	101, // 71: weir.v1.GroupMember.assignment:type_name -> weir.v1.GroupAssignment
+	97,  // 72: weir.v1.ListGroupsResponse.groups:type_name -> weir.v1.Group
+	97,  // 73: weir.v1.DescribeGroupResponse.group:type_name -> weir.v1.Group
+	100, // 74: weir.v1.DescribeGroupResponse.members:type_name -> weir.v1.GroupMember
+	98,  // 75: weir.v1.ResetGroupRequest.topics:type_name -> weir.v1.GroupTopic
+	4,   // 76: weir.v1.InboxMessage.message:type_name -> weir.v1.Message
+	4,   // 77: weir.v1.ReplyRequest.message:type_name -> weir.v1.Message
+	88,  // 78: weir.v1.ApplyTopicRequest.spec:type_name -> weir.v1.TopicSpec
+	93,  // 79: weir.v1.ApplySubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
+	88,  // 80: weir.v1.ChangeTopicRequest.spec:type_name -> weir.v1.TopicSpec
+	88,  // 81: weir.v1.ChangeTopicRequest.expected_spec:type_name -> weir.v1.TopicSpec
+	93,  // 82: weir.v1.ChangeSubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
+	93,  // 83: weir.v1.ChangeSubscriptionRequest.expected_spec:type_name -> weir.v1.SubscriptionSpec
+	2,   // 84: weir.v1.ExchangeSpec.type:type_name -> weir.v1.ExchangeType
+	130, // 85: weir.v1.Exchange.spec:type_name -> weir.v1.ExchangeSpec
+	5,   // 86: weir.v1.Binding.arguments:type_name -> weir.v1.Header
+	130, // 87: weir.v1.ApplyExchangeRequest.spec:type_name -> weir.v1.ExchangeSpec
+	132, // 88: weir.v1.ApplyExchangeRequest.bindings:type_name -> weir.v1.Binding
+	131, // 89: weir.v1.ListExchangesResponse.exchanges:type_name -> weir.v1.Exchange
+	132, // 90: weir.v1.ListBindingsRequest.after:type_name -> weir.v1.Binding
+	139, // 91: weir.v1.ListBindingsResponse.bindings:type_name -> weir.v1.BindingStatus
+	132, // 92: weir.v1.BindingStatus.binding:type_name -> weir.v1.Binding
+	174, // 93: weir.v1.ForwardedSession.hello:type_name -> weir.v1.PeerHello
+	174, // 94: weir.v1.PassReplyRequest.hello:type_name -> weir.v1.PeerHello
+	4,   // 95: weir.v1.PassReplyRequest.message:type_name -> weir.v1.Message
+	174, // 96: weir.v1.CommittedRequest.hello:type_name -> weir.v1.PeerHello
+	144, // 97: weir.v1.CommittedResponse.groups:type_name -> weir.v1.CommittedGroup
+	174, // 98: weir.v1.ReportDemandRequest.hello:type_name -> weir.v1.PeerHello
+	146, // 99: weir.v1.ReportDemandRequest.demands:type_name -> weir.v1.QuotaDemand
+	174, // 100: weir.v1.PositionedRequest.hello:type_name -> weir.v1.PeerHello
+	174, // 101: weir.v1.AwaitVersionRequest.hello:type_name -> weir.v1.PeerHello
+	174, // 102: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
+	154, // 103: weir.v1.GroupPositionsResponse.groups:type_name -> weir.v1.GroupPositions
+	181, // 104: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
+	174, // 105: weir.v1.TransactRequest.hello:type_name -> weir.v1.PeerHello
+	174, // 106: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
+	161, // 107: weir.v1.HelloResponse.members:type_name -> weir.v1.PeerMember
+	174, // 108: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
+	174, // 109: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
+	174, // 110: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
+	177, // 111: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
+	175, // 112: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
+	3,   // 113: weir.v1.PeerFrame.disk:type_name -> weir.v1.DiskState
+	173, // 114: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
+	170, // 115: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
+	171, // 116: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
+	172, // 117: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
+	176, // 118: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
+	169, // 119: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
+	178, // 120: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
+	6,   // 121: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
+	18,  // 122: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
+	8,   // 123: weir.v1.Publisher.PublishMessages:input_type -> weir.v1.PublishMessagesRequest
+	16,  // 124: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
+	21,  // 125: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
+	29,  // 126: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
+	29,  // 127: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
+	23,  // 128: weir.v1.Log.Read:input_type -> weir.v1.ReadRequest
+	32,  // 129: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
+	34,  // 130: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
+	25,  // 131: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
+	27,  // 132: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
+	62,  // 133: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
+	36,  // 134: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
+	39,  // 135: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
+	42,  // 136: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
+	43,  // 137: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
+	44,  // 138: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
+	47,  // 139: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
+	51,  // 140: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
+	48,  // 141: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
+	53,  // 142: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
+	55,  // 143: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
+	76,  // 144: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
+	74,  // 145: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
+	83,  // 146: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
+	78,  // 147: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
+	102, // 148: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
+	104, // 149: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
+	106, // 150: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
+	108, // 151: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
+	110, // 152: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
+	112, // 153: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
+	114, // 154: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
+	116, // 155: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
+	121, // 156: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
+	115, // 157: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
+	117, // 158: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
+	121, // 159: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
+	118, // 160: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
+	118, // 161: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
+	119, // 162: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
+	122, // 163: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
+	124, // 164: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
+	125, // 165: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
+	126, // 166: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
+	128, // 167: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
+	133, // 168: weir.v1.Exchanges.ApplyExchange:input_type -> weir.v1.ApplyExchangeRequest
+	121, // 169: weir.v1.Exchanges.DeleteExchange:input_type -> weir.v1.DeleteRequest
+	132, // 170: weir.v1.Exchanges.Bind:input_type -> weir.v1.Binding
+	132, // 171: weir.v1.Exchanges.Unbind:input_type -> weir.v1.Binding
+	134, // 172: weir.v1.Exchanges.GetExchange:input_type -> weir.v1.GetExchangeRequest
+	135, // 173: weir.v1.Exchanges.ListExchanges:input_type -> weir.v1.ListExchangesRequest
+	137, // 174: weir.v1.Exchanges.ListBindings:input_type -> weir.v1.ListBindingsRequest
+	159, // 175: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
+	162, // 176: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
+	162, // 177: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
+	164, // 178: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
+	166, // 179: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
+	168, // 180: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
+	157, // 181: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
+	141, // 182: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
+	142, // 183: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
+	148, // 184: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
+	152, // 185: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
+	145, // 186: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
+	155, // 187: weir.v1.Peer.Transact:input_type -> weir.v1.TransactRequest
+	150, // 188: weir.v1.Peer.AwaitVersion:input_type -> weir.v1.AwaitVersionRequest
+	14,  // 189: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
+	19,  // 190: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
+	11,  // 191: weir.v1.Publisher.PublishMessages:output_type -> weir.v1.PublishMessagesResponse
+	17,  // 192: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
+	22,  // 193: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
+	30,  // 194: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
+	30,  // 195: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
+	24,  // 196: weir.v1.Log.Read:output_type -> weir.v1.ReadResponse
+	33,  // 197: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
+	35,  // 198: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
+	26,  // 199: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
+	28,  // 200: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
+	68,  // 201: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
+	37,  // 202: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
+	40,  // 203: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
+	45,  // 204: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
+	45,  // 205: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
+	45,  // 206: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
+	50,  // 207: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
+	52,  // 208: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
+	49,  // 209: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
+	54,  // 210: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
+	58,  // 211: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
+	77,  // 212: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
+	75,  // 213: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
+	84,  // 214: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
+	79,  // 215: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
+	103, // 216: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
+	105, // 217: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
+	107, // 218: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
+	109, // 219: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
+	111, // 220: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
+	113, // 221: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
+	129, // 222: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
+	129, // 223: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
+	129, // 224: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
+	129, // 225: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
+	129, // 226: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
+	129, // 227: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
+	129, // 228: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
+	129, // 229: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
+	120, // 230: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
+	123, // 231: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
+	129, // 232: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
+	129, // 233: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
+	127, // 234: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
+	129, // 235: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
+	129, // 236: weir.v1.Exchanges.ApplyExchange:output_type -> weir.v1.ApplyResponse
+	129, // 237: weir.v1.Exchanges.DeleteExchange:output_type -> weir.v1.ApplyResponse
+	129, // 238: weir.v1.Exchanges.Bind:output_type -> weir.v1.ApplyResponse
+	129, // 239: weir.v1.Exchanges.Unbind:output_type -> weir.v1.ApplyResponse
+	131, // 240: weir.v1.Exchanges.GetExchange:output_type -> weir.v1.Exchange
+	136, // 241: weir.v1.Exchanges.ListExchanges:output_type -> weir.v1.ListExchangesResponse
+	138, // 242: weir.v1.Exchanges.ListBindings:output_type -> weir.v1.ListBindingsResponse
+	160, // 243: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
+	163, // 244: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
+	163, // 245: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
+	165, // 246: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
+	167, // 247: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
+	179, // 248: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
+	158, // 249: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
+	113, // 250: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
+	143, // 251: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
+	149, // 252: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
+	153, // 253: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
+	147, // 254: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
+	156, // 255: weir.v1.Peer.Transact:output_type -> weir.v1.TransactResponse
+	151, // 256: weir.v1.Peer.AwaitVersion:output_type -> weir.v1.AwaitVersionResponse
+	189, // [189:257] is the sub-list for method output_type
+	121, // [121:189] is the sub-list for method input_type
+	121, // [121:121] is the sub-list for extension type_name
+	121, // [121:121] is the sub-list for extension extendee
+	0,   // [0:121] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_weir_proto_init() }
@@ -13968,26 +14788,32 @@ func file_weir_v1_weir_proto_init() {
 	file_weir_v1_weir_proto_msgTypes[0].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[1].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[2].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[6].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[8].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[9].OneofWrappers = []any{
+	file_weir_v1_weir_proto_msgTypes[12].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[14].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[15].OneofWrappers = []any{
 		(*PublishAck_BaseOffset)(nil),
 		(*PublishAck_Error)(nil),
 	}
-	file_weir_v1_weir_proto_msgTypes[13].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[15].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[17].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[20].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[22].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[24].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[27].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[19].OneofWrappers = []any{
+		(*ReadRequest_Latest)(nil),
+		(*ReadRequest_TimeMs)(nil),
+		(*ReadRequest_Offset)(nil),
+		(*ReadRequest_Position)(nil),
+	}
+	file_weir_v1_weir_proto_msgTypes[21].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[23].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[25].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[28].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[30].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[34].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[32].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[35].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[38].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[40].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[42].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[43].OneofWrappers = []any{
+	file_weir_v1_weir_proto_msgTypes[39].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[43].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[44].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[47].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[49].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[51].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[52].OneofWrappers = []any{
 		(*SettledLease_Ack)(nil),
 		(*SettledLease_Nack)(nil),
 		(*SettledLease_Release)(nil),
@@ -13995,45 +14821,46 @@ func file_weir_v1_weir_proto_init() {
 		(*SettledLease_ExtendMs)(nil),
 		(*SettledLease_PostponeMs)(nil),
 		(*SettledLease_LateAck)(nil),
+		(*SettledLease_KeepMs)(nil),
 	}
-	file_weir_v1_weir_proto_msgTypes[44].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[47].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[51].OneofWrappers = []any{
+	file_weir_v1_weir_proto_msgTypes[53].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[56].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[60].OneofWrappers = []any{
 		(*LeaseDuration_DeadlineMs)(nil),
 		(*LeaseDuration_WhileAttached)(nil),
 		(*LeaseDuration_LastingMs)(nil),
 	}
-	file_weir_v1_weir_proto_msgTypes[52].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[53].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[56].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[61].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[63].OneofWrappers = []any{
+	file_weir_v1_weir_proto_msgTypes[62].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[65].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[70].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[72].OneofWrappers = []any{
 		(*SeekRequest_Offset)(nil),
 		(*SeekRequest_TimeMs)(nil),
 		(*SeekRequest_Earliest)(nil),
 		(*SeekRequest_Latest)(nil),
 		(*SeekRequest_Snapshot)(nil),
 	}
-	file_weir_v1_weir_proto_msgTypes[64].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[69].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[75].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[76].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[77].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[79].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[80].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[81].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[82].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[87].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[103].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[104].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[162].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[73].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[78].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[84].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[85].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[86].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[88].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[89].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[90].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[91].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[96].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[112].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[113].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[171].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_weir_proto_rawDesc), len(file_weir_v1_weir_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   169,
+			NumMessages:   178,
 			NumExtensions: 0,
 			NumServices:   9,
 		},

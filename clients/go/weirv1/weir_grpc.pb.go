@@ -41,6 +41,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Publisher_Publish_FullMethodName             = "/weir.v1.Publisher/Publish"
 	Publisher_PublishStream_FullMethodName       = "/weir.v1.Publisher/PublishStream"
+	Publisher_PublishMessages_FullMethodName     = "/weir.v1.Publisher/PublishMessages"
 	Publisher_CancelScheduled_FullMethodName     = "/weir.v1.Publisher/CancelScheduled"
 	Publisher_AllocateProducerIds_FullMethodName = "/weir.v1.Publisher/AllocateProducerIds"
 )
@@ -57,6 +58,12 @@ type PublisherClient interface {
 	// Publishes record batches, of which many may be in flight. Acknowledgements may arrive in any
 	// order and carry the id of their batch.
 	PublishStream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[PublishBatch, PublishAck], error)
+	// Publishes plain messages to one topic, at any broker, with several requests in flight. Each
+	// partition stores its messages in the order of their numbers. When the stream ends, repeat all
+	// unanswered requests unchanged and in order, on a new stream at any broker; their messages are
+	// stored once. A failure that a repetition may overcome ends the stream with UNAVAILABLE.
+	// Requires feature level 11.
+	PublishMessages(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[PublishMessagesRequest, PublishMessagesResponse], error)
 	// Cancels a scheduled message. Fails with NOT_FOUND and the reason NOT_SCHEDULED if the message
 	// was already published or cancelled, and with the reason NEVER_SCHEDULED if no message was ever
 	// scheduled at this offset.
@@ -96,6 +103,19 @@ func (c *publisherClient) PublishStream(ctx context.Context, opts ...grpc.CallOp
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Publisher_PublishStreamClient = grpc.BidiStreamingClient[PublishBatch, PublishAck]
 
+func (c *publisherClient) PublishMessages(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[PublishMessagesRequest, PublishMessagesResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Publisher_ServiceDesc.Streams[1], Publisher_PublishMessages_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[PublishMessagesRequest, PublishMessagesResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Publisher_PublishMessagesClient = grpc.BidiStreamingClient[PublishMessagesRequest, PublishMessagesResponse]
+
 func (c *publisherClient) CancelScheduled(ctx context.Context, in *CancelScheduledRequest, opts ...grpc.CallOption) (*CancelScheduledResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CancelScheduledResponse)
@@ -128,6 +148,12 @@ type PublisherServer interface {
 	// Publishes record batches, of which many may be in flight. Acknowledgements may arrive in any
 	// order and carry the id of their batch.
 	PublishStream(grpc.BidiStreamingServer[PublishBatch, PublishAck]) error
+	// Publishes plain messages to one topic, at any broker, with several requests in flight. Each
+	// partition stores its messages in the order of their numbers. When the stream ends, repeat all
+	// unanswered requests unchanged and in order, on a new stream at any broker; their messages are
+	// stored once. A failure that a repetition may overcome ends the stream with UNAVAILABLE.
+	// Requires feature level 11.
+	PublishMessages(grpc.BidiStreamingServer[PublishMessagesRequest, PublishMessagesResponse]) error
 	// Cancels a scheduled message. Fails with NOT_FOUND and the reason NOT_SCHEDULED if the message
 	// was already published or cancelled, and with the reason NEVER_SCHEDULED if no message was ever
 	// scheduled at this offset.
@@ -149,6 +175,9 @@ func (UnimplementedPublisherServer) Publish(context.Context, *PublishRequest) (*
 }
 func (UnimplementedPublisherServer) PublishStream(grpc.BidiStreamingServer[PublishBatch, PublishAck]) error {
 	return status.Error(codes.Unimplemented, "method PublishStream not implemented")
+}
+func (UnimplementedPublisherServer) PublishMessages(grpc.BidiStreamingServer[PublishMessagesRequest, PublishMessagesResponse]) error {
+	return status.Error(codes.Unimplemented, "method PublishMessages not implemented")
 }
 func (UnimplementedPublisherServer) CancelScheduled(context.Context, *CancelScheduledRequest) (*CancelScheduledResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CancelScheduled not implemented")
@@ -201,6 +230,13 @@ func _Publisher_PublishStream_Handler(srv interface{}, stream grpc.ServerStream)
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Publisher_PublishStreamServer = grpc.BidiStreamingServer[PublishBatch, PublishAck]
+
+func _Publisher_PublishMessages_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(PublisherServer).PublishMessages(&grpc.GenericServerStream[PublishMessagesRequest, PublishMessagesResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Publisher_PublishMessagesServer = grpc.BidiStreamingServer[PublishMessagesRequest, PublishMessagesResponse]
 
 func _Publisher_CancelScheduled_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CancelScheduledRequest)
@@ -265,6 +301,12 @@ var Publisher_ServiceDesc = grpc.ServiceDesc{
 			ServerStreams: true,
 			ClientStreams: true,
 		},
+		{
+			StreamName:    "PublishMessages",
+			Handler:       _Publisher_PublishMessages_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
 	},
 	Metadata: "weir/v1/weir.proto",
 }
@@ -272,6 +314,7 @@ var Publisher_ServiceDesc = grpc.ServiceDesc{
 const (
 	Log_Fetch_FullMethodName         = "/weir.v1.Log/Fetch"
 	Log_FetchStream_FullMethodName   = "/weir.v1.Log/FetchStream"
+	Log_Read_FullMethodName          = "/weir.v1.Log/Read"
 	Log_ListOffsets_FullMethodName   = "/weir.v1.Log/ListOffsets"
 	Log_GetLatest_FullMethodName     = "/weir.v1.Log/GetLatest"
 	Log_ListPending_FullMethodName   = "/weir.v1.Log/ListPending"
@@ -288,6 +331,8 @@ type LogClient interface {
 	Fetch(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (*FetchResponse, error)
 	// Returns batches from an offset on, and new ones until the caller ends the stream.
 	FetchStream(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchResponse], error)
+	// Returns the plain messages of a topic or of one partition, at any broker and through failovers.
+	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadResponse], error)
 	// Returns the start and the end of the log, and the offset for a time.
 	ListOffsets(ctx context.Context, in *ListOffsetsRequest, opts ...grpc.CallOption) (*ListOffsetsResponse, error)
 	// Returns the latest message with a key in a compacted topic. Other topics are refused with the
@@ -337,6 +382,25 @@ func (c *logClient) FetchStream(ctx context.Context, in *FetchRequest, opts ...g
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Log_FetchStreamClient = grpc.ServerStreamingClient[FetchResponse]
+
+func (c *logClient) Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Log_ServiceDesc.Streams[1], Log_Read_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ReadRequest, ReadResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Log_ReadClient = grpc.ServerStreamingClient[ReadResponse]
 
 func (c *logClient) ListOffsets(ctx context.Context, in *ListOffsetsRequest, opts ...grpc.CallOption) (*ListOffsetsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -388,6 +452,8 @@ type LogServer interface {
 	Fetch(context.Context, *FetchRequest) (*FetchResponse, error)
 	// Returns batches from an offset on, and new ones until the caller ends the stream.
 	FetchStream(*FetchRequest, grpc.ServerStreamingServer[FetchResponse]) error
+	// Returns the plain messages of a topic or of one partition, at any broker and through failovers.
+	Read(*ReadRequest, grpc.ServerStreamingServer[ReadResponse]) error
 	// Returns the start and the end of the log, and the offset for a time.
 	ListOffsets(context.Context, *ListOffsetsRequest) (*ListOffsetsResponse, error)
 	// Returns the latest message with a key in a compacted topic. Other topics are refused with the
@@ -414,6 +480,9 @@ func (UnimplementedLogServer) Fetch(context.Context, *FetchRequest) (*FetchRespo
 }
 func (UnimplementedLogServer) FetchStream(*FetchRequest, grpc.ServerStreamingServer[FetchResponse]) error {
 	return status.Error(codes.Unimplemented, "method FetchStream not implemented")
+}
+func (UnimplementedLogServer) Read(*ReadRequest, grpc.ServerStreamingServer[ReadResponse]) error {
+	return status.Error(codes.Unimplemented, "method Read not implemented")
 }
 func (UnimplementedLogServer) ListOffsets(context.Context, *ListOffsetsRequest) (*ListOffsetsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListOffsets not implemented")
@@ -476,6 +545,17 @@ func _Log_FetchStream_Handler(srv interface{}, stream grpc.ServerStream) error {
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Log_FetchStreamServer = grpc.ServerStreamingServer[FetchResponse]
+
+func _Log_Read_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(ReadRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(LogServer).Read(m, &grpc.GenericServerStream[ReadRequest, ReadResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Log_ReadServer = grpc.ServerStreamingServer[ReadResponse]
 
 func _Log_ListOffsets_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListOffsetsRequest)
@@ -581,6 +661,11 @@ var Log_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "FetchStream",
 			Handler:       _Log_FetchStream_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "Read",
+			Handler:       _Log_Read_Handler,
 			ServerStreams: true,
 		},
 	},

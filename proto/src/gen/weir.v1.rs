@@ -17,9 +17,9 @@ pub struct Message {
     #[prost(int64, optional, tag = "4")]
     pub timestamp_ms: ::core::option::Option<i64>,
     /// Earliest time of publication, ms since the epoch, at most ten years from now. Default: the
-    /// message is published immediately. Only Publish accepts it, and either all messages of a call
-    /// have it or none. Until that time, the message is stored in an internal topic and can be
-    /// cancelled with CancelScheduled.
+    /// message is published immediately. PublishMessages accepts it, and so does Publish if all
+    /// messages of the call have it. Until that time, the message is stored in an internal topic and
+    /// can be cancelled with CancelScheduled.
     #[prost(uint64, optional, tag = "5")]
     pub deliver_at_ms: ::core::option::Option<u64>,
 }
@@ -55,6 +55,85 @@ pub struct PublishRequest {
     /// unless it has that header. Excludes `producer`. Requires feature level 4.
     #[prost(string, tag = "50")]
     pub message_id: ::prost::alloc::string::String,
+    /// With it, brokers pass on a part of a PublishMessagesRequest. Requires `partition`, and excludes
+    /// `producer` and `message_id`.
+    #[prost(message, optional, tag = "51")]
+    pub number: ::core::option::Option<MessageNumber>,
+}
+/// Identifies a message of PublishMessages.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MessageNumber {
+    #[prost(string, tag = "1")]
+    pub publisher: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
+}
+/// The first request of a stream has only `open`. All others have the remaining fields, and need not
+/// wait for a response. At most 8 of them may be unanswered.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PublishMessagesRequest {
+    #[prost(message, optional, tag = "1")]
+    pub open: ::core::option::Option<PublishOpen>,
+    /// Number of the first message; the others have the following ones. A publisher counts its
+    /// messages from 0, across its streams. It may skip numbers, but never use one for another message.
+    #[prost(uint64, tag = "2")]
+    pub first_number: u64,
+    /// The last route that the publisher had received when it first sent this request.
+    #[prost(message, optional, tag = "3")]
+    pub route: ::core::option::Option<PublishRoute>,
+    /// 1 to 10000 messages. Several should have at most `route.request_bytes` together, where each
+    /// counts 32 bytes more than its encoding. A larger request is accepted, but its repetition may
+    /// fail with the reason SEQUENCE.
+    #[prost(message, repeated, tag = "4")]
+    pub messages: ::prost::alloc::vec::Vec<Message>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PublishOpen {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// Identifies the publisher on all its streams: a random text of 16 to 255 bytes, such as a UUID.
+    #[prost(string, tag = "2")]
+    pub publisher: ::prost::alloc::string::String,
+}
+/// How brokers divide a request. It makes each repetition reach the same partitions in the same
+/// batches, also if the topic has changed meanwhile.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PublishRoute {
+    #[prost(uint64, tag = "1")]
+    pub topic_id: u64,
+    #[prost(uint32, tag = "2")]
+    pub partitions: u32,
+    /// Size up to which a publisher should fill its requests.
+    #[prost(uint32, tag = "3")]
+    pub request_bytes: u32,
+}
+/// A response with offsets answers the oldest unanswered request. A stream also receives a response
+/// without offsets at its start, and after each second without one. If these stop, the broker has
+/// failed.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PublishMessagesResponse {
+    /// Set in the first response, and when the topic has changed.
+    #[prost(message, optional, tag = "1")]
+    pub route: ::core::option::Option<PublishRoute>,
+    /// Partition and offset of each message of the request; 0 for one that has failed. Those of a
+    /// message with `deliver_at_ms` are the ones that CancelScheduled takes.
+    #[prost(uint32, repeated, tag = "2")]
+    pub partitions: ::prost::alloc::vec::Vec<u32>,
+    #[prost(uint64, repeated, tag = "3")]
+    pub offsets: ::prost::alloc::vec::Vec<u64>,
+    /// Messages that were refused. The later ones are published nevertheless.
+    #[prost(message, repeated, tag = "4")]
+    pub failures: ::prost::alloc::vec::Vec<FailedMessages>,
+}
+/// Messages that were refused for one reason. If their request was a repetition, its earlier attempt
+/// may have stored them.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FailedMessages {
+    /// Their positions in the request, from 0.
+    #[prost(uint32, repeated, tag = "1")]
+    pub indexes: ::prost::alloc::vec::Vec<u32>,
+    #[prost(message, optional, tag = "2")]
+    pub error: ::core::option::Option<Error>,
 }
 /// Identifies the messages of an idempotent producer. A repeated call carries the same stamp.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -177,6 +256,50 @@ pub struct AllocateProducerIdsResponse {
     /// First of the allocated ids, which are consecutive.
     #[prost(uint64, tag = "1")]
     pub first_id: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// Default: all partitions.
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
+    /// Waits for new messages. Otherwise the stream ends once it has returned those that existed when
+    /// it began.
+    #[prost(bool, tag = "7")]
+    pub follow: bool,
+    /// Default: the oldest retained messages.
+    #[prost(oneof = "read_request::Start", tags = "3, 4, 5, 6")]
+    pub start: ::core::option::Option<read_request::Start>,
+}
+/// Nested message and enum types in `ReadRequest`.
+pub mod read_request {
+    /// Default: the oldest retained messages.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Start {
+        /// The messages that are published from now on.
+        #[prost(bool, tag = "3")]
+        Latest(bool),
+        /// The first messages that were appended at or after this time.
+        #[prost(uint64, tag = "4")]
+        TimeMs(u64),
+        /// Requires `partition`, unless the topic has only one.
+        #[prost(uint64, tag = "5")]
+        Offset(u64),
+        /// Continues after a ReadResponse of a request with the same `partition`.
+        #[prost(string, tag = "6")]
+        Position(::prost::alloc::string::String),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadResponse {
+    /// Messages of one partition, without the fields about deliveries. Empty in the first response,
+    /// and after each second without one.
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<ReceivedMessage>,
+    /// The position after these messages.
+    #[prost(string, tag = "2")]
+    pub position: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListPendingRequest {
@@ -444,16 +567,44 @@ pub struct ReceiveRequest {
     /// expires or the stream ends.
     #[prost(bool, tag = "5")]
     pub confirms_starts: bool,
+    /// Lets `max_outstanding_messages` grow up to this number, at most 100000, while the consumer is
+    /// quick enough to settle them within a quarter of a second. Default: it does not grow.
+    #[prost(uint32, tag = "6")]
+    pub outstanding_grows_to: u32,
+    /// Time without messages after which the stream gets an empty response, 1 s to 15 s. If it is set,
+    /// the stream also begins with one. Default: 15 s.
+    #[prost(uint32, optional, tag = "7")]
+    pub keep_alive_ms: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReceiveResponse {
-    /// Empty in the response that is sent after 15 s without messages.
+    /// Empty in the response that is sent after `keep_alive_ms` without messages.
     #[prost(message, repeated, tag = "1")]
     pub messages: ::prost::alloc::vec::Vec<ReceivedMessage>,
     /// With confirms_starts: the subscription's acknowledgement deadline, for ExtendIds. It is 0 if the
     /// broker does not know confirms_starts.
     #[prost(uint64, tag = "2")]
     pub ack_deadline_ms: u64,
+    /// With confirms_starts, from feature level 11 on. Where it is absent, confirm each start, and do
+    /// not use ExtendIdsRequest.unstarted.
+    #[prost(message, optional, tag = "3")]
+    pub terms: ::core::option::Option<DeliveryTerms>,
+}
+/// What a client needs in order to start with messages at once, and to report their starts in batches
+/// afterwards. A message that is settled first needs no report.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeliveryTerms {
+    /// One of these messages may have ended a consumer before its start was reported. The handler must
+    /// wait for the response to the report of each, or such a message never counts as failed.
+    #[prost(bool, tag = "1")]
+    pub confirm_starts: bool,
+    /// When a message is returned, the leases of the later ones of its partition end too (EXCLUSIVE,
+    /// FAILOVER), or those of its key (KEY_SHARED). Their copies must be skipped.
+    #[prost(enumeration = "SubscriptionMode", tag = "2")]
+    pub mode: i32,
+    /// False if a failed message is redelivered at once, unless NackIds has a delay.
+    #[prost(bool, tag = "3")]
+    pub has_backoff: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AcknowledgeIdsRequest {
@@ -462,6 +613,9 @@ pub struct AcknowledgeIdsRequest {
     /// 1 to 1000 ack ids. The same applies to the requests below.
     #[prost(string, repeated, tag = "2")]
     pub ack_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Also accepts an id whose lease has ended, until a failover or a seek.
+    #[prost(bool, tag = "3")]
+    pub late: bool,
 }
 /// At most one of `delay_ms`, `uncounted` and `reject` may be set.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -479,6 +633,10 @@ pub struct NackIdsRequest {
     /// Moves the messages to the dead-letter topic now, with this reason of at most 255 bytes.
     #[prost(string, optional, tag = "5")]
     pub reject: ::core::option::Option<::prost::alloc::string::String>,
+    /// Why the delivery has failed. If it was the last one, the first 255 bytes become the header
+    /// weir-dead-detail. Ignored with `uncounted` and `reject`.
+    #[prost(string, tag = "6")]
+    pub error: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExtendIdsRequest {
@@ -489,6 +647,9 @@ pub struct ExtendIdsRequest {
     /// New deadline, counted from now: 1 ms to one day.
     #[prost(uint64, tag = "3")]
     pub deadline_ms: u64,
+    /// The messages still wait for a handler, so this reports no start. Requires feature level 11.
+    #[prost(bool, tag = "4")]
+    pub unstarted: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SettleIdsResponse {
@@ -641,7 +802,7 @@ pub struct SettledLease {
     #[prost(fixed64, tag = "2")]
     pub lease: u64,
     /// Required.
-    #[prost(oneof = "settled_lease::How", tags = "3, 4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "settled_lease::How", tags = "3, 4, 5, 6, 7, 8, 9, 10")]
     pub how: ::core::option::Option<settled_lease::How>,
 }
 /// Nested message and enum types in `SettledLease`.
@@ -669,13 +830,19 @@ pub mod settled_lease {
         /// As ack, but it is also accepted after the lease has ended, until a failover or a seek.
         #[prost(bool, tag = "9")]
         LateAck(bool),
+        /// As extend_ms, but it reports no start.
+        #[prost(uint64, tag = "10")]
+        KeepMs(u64),
     }
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Redelivery {
     /// At most one day. Default: the subscription's backoff.
     #[prost(uint64, optional, tag = "1")]
     pub delay_ms: ::core::option::Option<u64>,
+    /// As NackIdsRequest.error.
+    #[prost(string, tag = "2")]
+    pub error: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SettleResponse {
@@ -1510,9 +1677,9 @@ pub struct SubscriptionSpec {
     /// weir-dead-deliveries describe the reason and the origin.
     #[prost(string, tag = "9")]
     pub dead_letter_topic: ::prost::alloc::string::String,
-    /// CEL expression over `key` (string), `headers` (map of strings), `timestamp` and `size` (bytes
-    /// of the value). Messages for which it is not true are skipped. Empty: all messages are
-    /// delivered.
+    /// CEL expression over `key` (string), `headers` (map of strings), `timestamp`, `size` (bytes of
+    /// the value) and, from feature level 11 on, `value` (as JSON). Messages for which it is not true
+    /// are skipped. Empty: all messages are delivered.
     #[prost(string, tag = "10")]
     pub filter: ::prost::alloc::string::String,
     /// SQL-92 condition over the headers, such as `region = 'eu' AND amount > 100`, of at most 8192
@@ -2773,6 +2940,37 @@ pub mod publisher_client {
                 .insert(GrpcMethod::new("weir.v1.Publisher", "PublishStream"));
             self.inner.streaming(req, path, codec).await
         }
+        /// Publishes plain messages to one topic, at any broker, with several requests in flight. Each
+        /// partition stores its messages in the order of their numbers. When the stream ends, repeat all
+        /// unanswered requests unchanged and in order, on a new stream at any broker; their messages are
+        /// stored once. A failure that a repetition may overcome ends the stream with UNAVAILABLE.
+        /// Requires feature level 11.
+        pub async fn publish_messages(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::PublishMessagesRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::PublishMessagesResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Publisher/PublishMessages",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Publisher", "PublishMessages"));
+            self.inner.streaming(req, path, codec).await
+        }
         /// Cancels a scheduled message. Fails with NOT_FOUND and the reason NOT_SCHEDULED if the message
         /// was already published or cancelled, and with the reason NEVER_SCHEDULED if no message was ever
         /// scheduled at this offset.
@@ -2859,6 +3057,24 @@ pub mod publisher_server {
             request: tonic::Request<tonic::Streaming<super::PublishBatch>>,
         ) -> std::result::Result<
             tonic::Response<Self::PublishStreamStream>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the PublishMessages method.
+        type PublishMessagesStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::PublishMessagesResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Publishes plain messages to one topic, at any broker, with several requests in flight. Each
+        /// partition stores its messages in the order of their numbers. When the stream ends, repeat all
+        /// unanswered requests unchanged and in order, on a new stream at any broker; their messages are
+        /// stored once. A failure that a repetition may overcome ends the stream with UNAVAILABLE.
+        /// Requires feature level 11.
+        async fn publish_messages(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::PublishMessagesRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<Self::PublishMessagesStream>,
             tonic::Status,
         >;
         /// Cancels a scheduled message. Fails with NOT_FOUND and the reason NOT_SCHEDULED if the message
@@ -3033,6 +3249,54 @@ pub mod publisher_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PublishStreamSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Publisher/PublishMessages" => {
+                    #[allow(non_camel_case_types)]
+                    struct PublishMessagesSvc<T: Publisher>(pub Arc<T>);
+                    impl<
+                        T: Publisher,
+                    > tonic::server::StreamingService<super::PublishMessagesRequest>
+                    for PublishMessagesSvc<T> {
+                        type Response = super::PublishMessagesResponse;
+                        type ResponseStream = T::PublishMessagesStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::PublishMessagesRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Publisher>::publish_messages(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PublishMessagesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -3312,6 +3576,28 @@ pub mod log_client {
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Log", "FetchStream"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Returns the plain messages of a topic or of one partition, at any broker and through failovers.
+        pub async fn read(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ReadResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Log/Read");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Log", "Read"));
+            self.inner.server_streaming(req, path, codec).await
+        }
         /// Returns the start and the end of the log, and the offset for a time.
         pub async fn list_offsets(
             &mut self,
@@ -3439,6 +3725,17 @@ pub mod log_server {
             tonic::Response<Self::FetchStreamStream>,
             tonic::Status,
         >;
+        /// Server streaming response type for the Read method.
+        type ReadStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ReadResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Returns the plain messages of a topic or of one partition, at any broker and through failovers.
+        async fn read(
+            &self,
+            request: tonic::Request<super::ReadRequest>,
+        ) -> std::result::Result<tonic::Response<Self::ReadStream>, tonic::Status>;
         /// Returns the start and the end of the log, and the offset for a time.
         async fn list_offsets(
             &self,
@@ -3626,6 +3923,52 @@ pub mod log_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FetchStreamSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Log/Read" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadSvc<T: Log>(pub Arc<T>);
+                    impl<
+                        T: Log,
+                    > tonic::server::ServerStreamingService<super::ReadRequest>
+                    for ReadSvc<T> {
+                        type Response = super::ReadResponse;
+                        type ResponseStream = T::ReadStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Log>::read(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

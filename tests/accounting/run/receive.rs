@@ -76,7 +76,11 @@ impl ConsumerLink for ReceiveLink {
 
         if settlement == Settlement::Ack {
             subscriber
-                .acknowledge_ids(proto::AcknowledgeIdsRequest { subscription, ack_ids })
+                .acknowledge_ids(proto::AcknowledgeIdsRequest {
+                    subscription,
+                    ack_ids,
+                    late: false,
+                })
                 .await?;
         } else {
             let reject = (settlement == Settlement::Reject).then(|| "flawed".to_owned());

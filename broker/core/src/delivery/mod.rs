@@ -66,6 +66,8 @@ pub struct Grant {
 pub enum Cause {
     /// Its delivery attempts are exhausted.
     Exhausted,
+    /// The same, and the last one has failed with this error. Only this leader knows the text.
+    Failed(Arc<str>),
     /// A consumer has rejected it with this text.
     Rejected(Arc<str>),
     /// Its lifetime is over.

@@ -42,6 +42,13 @@ impl Delivery {
         self.exhausted.get(&offset).map(|(_, cause)| cause)
     }
 
+    /// Notes the error of a failed delivery, if that was the last one of its message.
+    pub fn explain(&mut self, offset: u64, error: &str) {
+        if let Some((_, cause @ Cause::Exhausted)) = self.exhausted.get_mut(&offset) {
+            *cause = Cause::Failed(error.into());
+        }
+    }
+
     /// Removes the leased messages of a range. Later messages of their lanes remain leased.
     pub fn remove_leased(&mut self, range: OffsetRange, cause: &Cause) {
         for at in self.window.within(range) {
@@ -187,7 +194,7 @@ impl Delivery {
         match cause {
             Cause::Expired => _ = self.removed.insert(offset, Removal::Expired),
             Cause::Overflowed => _ = self.removed.insert(offset, Removal::Overflowed),
-            Cause::Exhausted | Cause::Rejected(_) => {}
+            Cause::Exhausted | Cause::Failed(_) | Cause::Rejected(_) => {}
         }
 
         let slot = self.window.slot(offset);

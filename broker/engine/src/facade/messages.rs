@@ -8,7 +8,8 @@ use futures::future::BoxFuture;
 use ring::digest::{Context, SHA256};
 use weir_core::batch::ProducerStamp;
 use weir_core::effects::Refusal;
-use weir_core::features::LEVEL_REACH;
+use weir_core::features::{FeatureLevel, LEVEL_REACH, LEVEL_SERVICES};
+use weir_core::machine::partition::numbered::NUMBERS_PER_ID;
 use weir_records::{self as records, Compression, Record, Stamp};
 use weir_security::{Principal, Session};
 
@@ -25,6 +26,14 @@ pub enum Identity {
     Producer(Stamp),
     /// By an id that the caller chose. Ids of different principals never match.
     MessageId(String),
+    /// By a number that is higher than those of the publisher's earlier messages. Publishers of
+    /// different principals never match. See [`Broker::check_publisher`].
+    Numbered {
+        /// Name that the publisher chose.
+        publisher: String,
+        /// Number of the first message.
+        number: u64,
+    },
 }
 
 /// Messages for one partition, which stores all of them or none.
@@ -45,6 +54,30 @@ pub struct Messages {
 }
 
 impl Broker {
+    /// Refuses [`Identity::Numbered`] with a name that may not be unique, and while a leader may
+    /// have a version that ignores it.
+    pub fn check_publisher(&self, name: &str) -> Result<(), Error> {
+        if !(16..=255).contains(&name.len()) {
+            let text = "publisher must be a random text of 16 to 255 bytes, such as a UUID";
+            return Err(Error::new(ErrorKind::InvalidProducer, text));
+        }
+        self.require_level(LEVEL_SERVICES)
+    }
+
+    /// Fails while a leader may not know [`Settlement::Keep`](crate::subscribe::Settlement).
+    pub fn check_kept_leases(&self) -> Result<(), Error> {
+        self.require_level(LEVEL_SERVICES)
+    }
+
+    fn require_level(&self, needed: FeatureLevel) -> Result<(), Error> {
+        let level = self.engine.view.metadata().feature_level();
+        if level >= needed {
+            return Ok(());
+        }
+        let text = Refusal::FeatureNotEnabled { level: level.number() }.to_string();
+        Err(self.engine.not_found(ErrorKind::FeatureNotEnabled, text))
+    }
+
     /// Publishes messages to a partition led here, or schedules them for any partition. Returns
     /// once they are committed. A message id fails with `FeatureNotEnabled` below feature level 4,
     /// and with `Conflict` if it was used for another number of messages.
@@ -68,12 +101,11 @@ impl Broker {
                 }
                 Identity::MessageId(id) => {
                     // also here, because the leader of a schedule may run an older version
-                    let level = self.engine.view.metadata().feature_level();
-                    if level < LEVEL_REACH {
-                        let text = Refusal::FeatureNotEnabled { level: level.number() }.to_string();
-                        return Err(self.engine.not_found(ErrorKind::FeatureNotEnabled, text));
-                    }
+                    self.require_level(LEVEL_REACH)?;
                     Some(stamp_of(&session.principal, &id)?)
+                }
+                Identity::Numbered { publisher, number } => {
+                    Some(stamp_of_number(&session.principal, &publisher, number))
                 }
             };
             if due_ms.is_empty() {
@@ -103,13 +135,24 @@ fn stamp_of(principal: &Principal, id: &str) -> Result<Stamp, Error> {
             format!("the message id has {} bytes; use 1 to {MESSAGE_ID_BYTES_MAX}", id.len());
         return Err(Error::new(ErrorKind::InvalidMessages, text));
     }
+    Ok(to_stamp(ProducerStamp::of_message_id(digest_of(principal, id))))
+}
+
+fn stamp_of_number(principal: &Principal, publisher: &str, number: u64) -> Stamp {
+    let digest = digest_of(principal, &format!("{}/{publisher}", number / NUMBERS_PER_ID));
+    to_stamp(ProducerStamp::of_number(digest as u64, number))
+}
+
+fn digest_of(principal: &Principal, id: &str) -> u128 {
     let mut digest = Context::new(&SHA256);
     digest.update(&(id.len() as u64).to_be_bytes());
     digest.update(id.as_bytes());
     digest.update(principal.name.as_bytes());
-    let digest = *digest.finish().as_ref().first_chunk().expect("SHA-256 has 32 bytes");
-    let stamp = ProducerStamp::of_message_id(u128::from_be_bytes(digest));
-    Ok(Stamp { id: stamp.id as i64, epoch: stamp.epoch as i16, sequence: stamp.sequence })
+    u128::from_be_bytes(*digest.finish().as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
+}
+
+fn to_stamp(ProducerStamp { id, epoch, sequence }: ProducerStamp) -> Stamp {
+    Stamp { id: id as i64, epoch: epoch as i16, sequence }
 }
 
 #[cfg(test)]

@@ -9,12 +9,14 @@ use weir_core::batch::OWN_PRODUCERS;
 use weir_core::features::{FeatureLevel, LEVEL_SECURITY};
 use weir_core::machine::metadata::command::CommandKind;
 use weir_core::machine::metadata::state::MetadataState;
+use weir_core::machine::partition::numbered::NUMBERED;
 use weir_security::producer::{NUMBERS, tag};
 use weir_security::settings::AuthorizationMode;
 use weir_security::{Action, PrincipalKind, Resource, Session};
 
 /// Ids that a broker allocates at once for callers that need one each.
 const BLOCK_IDS: u32 = 1_000;
+const _: () = assert!(NUMBERED < NUMBERS, "the tag of a principal must not have the mark");
 
 impl Engine {
     /// Returns one new id, from a block of this broker.
@@ -51,7 +53,7 @@ impl Engine {
 
     async fn allocate_numbers(&self, count: u32) -> Result<u64, Error> {
         let first = self.propose(CommandKind::AllocateProducers(count)).await?;
-        if first + u64::from(count) > NUMBERS {
+        if first + u64::from(count) > NUMBERED {
             return Err(Error::new(ErrorKind::Invalid, "all producer ids are allocated"));
         }
         Ok(first)

@@ -190,7 +190,7 @@ pub(super) fn forget_copied_path(record: &mut Record, batch: &[u8]) {
 /// Name of a cause in headers and metrics.
 pub(super) fn label(cause: &Cause) -> &'static str {
     match cause {
-        Cause::Exhausted => "exhausted",
+        Cause::Exhausted | Cause::Failed(_) => "exhausted",
         Cause::Rejected(_) => "rejected",
         Cause::Expired => "expired",
         Cause::Overflowed => "maxlen",
@@ -208,7 +208,7 @@ pub fn of_message(
     let Failed { offset, deliveries } = failed;
     let path = record.header(PATH).cloned().unwrap_or_default();
     let reason = match cause {
-        Cause::Exhausted => format!("{deliveries} deliveries failed"),
+        Cause::Exhausted | Cause::Failed(_) => format!("{deliveries} deliveries failed"),
         other => label(other).to_owned(),
     };
     describe(&mut record, source, offset, reason);
@@ -216,7 +216,9 @@ pub fn of_message(
     let mut is_circling = false;
     match cause {
         Cause::Exhausted => {}
-        Cause::Rejected(text) => record.set_header(&format!("{PREFIX}detail"), text.to_string()),
+        Cause::Failed(text) | Cause::Rejected(text) => {
+            record.set_header(&format!("{PREFIX}detail"), text.to_string());
+        }
         Cause::Expired | Cause::Overflowed => {
             let id = source.subscription.0.to_string();
             is_circling = path.split(|byte| *byte == b',').any(|step| step == id.as_bytes());

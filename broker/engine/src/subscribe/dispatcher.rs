@@ -541,7 +541,7 @@ impl Dispatcher {
         }
         self.delivery.credit(id, update.credit);
         let now_ms = self.scope.now_ms();
-        let Sorted { acks, rejections, nacks, extensions } = Sorted::of(update.settlements);
+        let Sorted { acks, rejections, nacks, extensions, .. } = Sorted::of(update.settlements);
         self.acks.ack(&self.scope, &mut self.delivery, &acks);
         let started = update.started.into_iter().map(|range| (range, ())).collect();
         for (range, ()) in self.delivery.held_by(id, started) {
@@ -610,7 +610,15 @@ impl Dispatcher {
     fn apply(&mut self, sorted: Sorted) -> u64 {
         let acked = self.acks.ack(&self.scope, &mut self.delivery, &sorted.acks);
         let rejected = self.reject(&disjoint(sorted.rejections));
-        self.adjust(sorted.nacks, sorted.extensions, self.scope.now_ms());
+        let now_ms = self.scope.now_ms();
+        self.adjust(sorted.nacks, sorted.extensions, now_ms);
+
+        for (offset, error) in sorted.errors {
+            self.delivery.explain(offset, &error);
+        }
+        for (range, deadline_ms) in sorted.kept {
+            self.delivery.extend(range, deadline_ms, now_ms);
+        }
         acked + rejected
     }
 
@@ -625,7 +633,7 @@ impl Dispatcher {
                 let text = "a result of the message is being published";
                 return Err(Error::new(ErrorKind::UnderWay, text));
             }
-            if !matches!(item.how, Settlement::Extend { .. }) {
+            if !matches!(item.how, Settlement::Extend { .. } | Settlement::Keep { .. }) {
                 ended.insert(item.offset);
             }
             sorted.add(OffsetRange::one(item.offset), item.how);

@@ -54,6 +54,15 @@ pub(super) enum Event {
     Answer(Counts),
 }
 
+impl Event {
+    fn of(mut received: Received, confirm_starts: bool) -> Self {
+        if confirm_starts {
+            received.messages.iter_mut().for_each(|message| message.needs_confirmed_start = true);
+        }
+        Self::Messages(Box::new(received))
+    }
+}
+
 pub(super) type Events = BoxStream<'static, Result<Event, Error>>;
 
 pub(super) enum Requests {
@@ -198,14 +207,16 @@ fn to_request(Update { settlements, reclaims, cancel, question, .. }: Update) ->
         let nack = v1::Nacked { start, end, ..Default::default() };
         match how {
             Settlement::Ack | Settlement::LateAck => request.acks.push(range(offsets)),
-            Settlement::Nack { delay_ms } => request.nacks.push(v1::Nacked { delay_ms, ..nack }),
+            Settlement::Nack { delay_ms } | Settlement::Fail { delay_ms, .. } => {
+                request.nacks.push(v1::Nacked { delay_ms, ..nack });
+            }
             Settlement::Release | Settlement::Postpone { .. } => {
                 request.nacks.push(v1::Nacked { uncounted: true, ..nack });
             }
             Settlement::Reject { reason } => {
                 request.nacks.push(v1::Nacked { reject: Some(reason), ..nack });
             }
-            Settlement::Extend { deadline_ms } => {
+            Settlement::Extend { deadline_ms } | Settlement::Keep { deadline_ms } => {
                 request.extensions.push(v1::Extension { start, end, deadline_ms });
             }
         }
@@ -230,8 +241,8 @@ fn local_events(source: Arc<Source>, inlet: Inlet) -> Events {
             Content::Messages(messages) => {
                 let mut leases = source.leases(&messages);
                 leases.receipt = Some(receipt);
-                let received = Box::new(source.received(messages, held, leases));
-                return std::future::ready(Ok(Some(Event::Messages(received))));
+                let received = source.received(messages, held, leases);
+                return std::future::ready(Ok(Some(Event::of(received, response.confirm_starts))));
             }
             Content::Report(report) => Some(Event::Report(report)),
             Content::Answer(answer) => Some(Event::Answer(answer)),
@@ -272,7 +283,7 @@ fn remote_events(source: Arc<Source>, responses: tonic::Streaming<v1::PullRespon
             let (messages, bytes) = source.decode(response.messages);
             let leases = source.leases(&messages);
             let held = source.answers.take(bytes).await;
-            Ok(Some(Event::Messages(Box::new(source.received(messages, held, leases)))))
+            Ok(Some(Event::of(source.received(messages, held, leases), response.confirm_starts)))
         }
     });
     events.fuse().boxed()

@@ -31,11 +31,14 @@ pub(crate) fn items(leases: Vec<v1::SettledLease>) -> Result<Vec<Settle>, Error>
         let how = match how {
             Some(How::Ack(true)) => Settlement::Ack,
             Some(How::LateAck(true)) => Settlement::LateAck,
-            Some(How::Nack(v1::Redelivery { delay_ms })) => Settlement::Nack { delay_ms },
+            Some(How::Nack(v1::Redelivery { delay_ms, error })) => {
+                Settlement::fail(delay_ms, &error)
+            }
             Some(How::Release(true)) => Settlement::Release,
             Some(How::PostponeMs(delay_ms)) => Settlement::Postpone { delay_ms },
             Some(How::Reject(reason)) => Settlement::Reject { reason },
             Some(How::ExtendMs(deadline_ms)) => Settlement::Extend { deadline_ms },
+            Some(How::KeepMs(deadline_ms)) => Settlement::Keep { deadline_ms },
             Some(How::Ack(false) | How::LateAck(false) | How::Release(false)) | None => {
                 let text = "each lease needs ack, nack, release, postpone_ms, reject or extend_ms";
                 return Err(Error::new(ErrorKind::Empty, text));

@@ -122,6 +122,12 @@ impl Log for GrpcContext {
         Ok(response::stream(Box::pin(futures::stream::empty()), stream))
     }
 
+    type ReadStream = futures::stream::Empty<Result<v1::ReadResponse, Status>>;
+
+    async fn read(&self, request: Request<v1::ReadRequest>) -> RpcResult<Self::ReadStream> {
+        Ok(response::stream(futures::stream::empty(), self.open_reader(request).await.or_status()?))
+    }
+
     async fn list_offsets(
         &self,
         request: Request<v1::ListOffsetsRequest>,

@@ -16,7 +16,18 @@ pub(crate) enum Needs {
 /// Returns true if the calls of a method count for the quota of streams.
 pub(crate) fn is_stream(path: &str) -> bool {
     let method = path.rsplit('/').next();
-    matches!(method, Some("PublishStream" | "FetchStream" | "StreamingPull" | "Receive" | "Inbox"))
+    matches!(
+        method,
+        Some(
+            "PublishStream"
+                | "PublishMessages"
+                | "FetchStream"
+                | "Read"
+                | "StreamingPull"
+                | "Receive"
+                | "Inbox"
+        )
+    )
 }
 
 /// Returns what the method at a path needs; `None` if it is unknown.
@@ -26,8 +37,8 @@ pub(crate) fn needs(path: &str) -> Option<Needs> {
         ("grpc.health.v1.Health", "Check" | "Watch")
         | ("weir.v1.Session", "Authenticate") => Needs::Nothing,
 
-        ("weir.v1.Publisher", "PublishStream")
-        | ("weir.v1.Log", "Fetch" | "FetchStream")
+        ("weir.v1.Publisher", "PublishStream" | "PublishMessages")
+        | ("weir.v1.Log", "Fetch" | "FetchStream" | "Read")
         | ("weir.v1.Subscriber", "StreamingPull" | "Pull" | "Receive")
         | ("weir.v1.Requester", "Inbox")
         | ("weir.v1.Transactions", "Check")

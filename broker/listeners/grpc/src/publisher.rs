@@ -77,6 +77,16 @@ impl Publisher for GrpcContext {
         Ok(Response::new(Box::pin(acks)))
     }
 
+    type PublishMessagesStream =
+        futures::stream::Empty<Result<v1::PublishMessagesResponse, Status>>;
+
+    async fn publish_messages(
+        &self,
+        request: Request<Streaming<v1::PublishMessagesRequest>>,
+    ) -> Result<Response<Self::PublishMessagesStream>, Status> {
+        Ok(response::stream(futures::stream::empty(), self.open_pipeline(request).await?))
+    }
+
     async fn cancel_scheduled(
         &self,
         request: Request<v1::CancelScheduledRequest>,
@@ -123,7 +133,8 @@ async fn submit(
 }
 
 fn publication(session: &Session, request: v1::PublishRequest) -> Result<Publish, Error> {
-    let v1::PublishRequest { topic, partition, messages, producer, topic_id, message_id } = request;
+    let v1::PublishRequest { topic, partition, messages, producer, topic_id, message_id, number } =
+        request;
     let outgoing = |m: v1::Message| Outgoing {
         deliver_at_ms: m.deliver_at_ms,
         record: record(m),
@@ -138,6 +149,7 @@ fn publication(session: &Session, request: v1::PublishRequest) -> Result<Publish
         partition,
         stamp: producer.map(stamp).transpose()?,
         message_id: Some(message_id).filter(|id| !id.is_empty()),
+        number,
         is_atomic: true,
         messages: messages.into_iter().map(outgoing).collect(),
         trace: Vec::new(),

@@ -266,8 +266,9 @@ impl Subscriber for GrpcContext {
         &self,
         request: Request<v1::AcknowledgeIdsRequest>,
     ) -> RpcResult<v1::SettleIdsResponse> {
-        let v1::AcknowledgeIdsRequest { subscription, ack_ids } = request.get_ref();
-        self.settle_ids(&request, subscription, ack_ids, Settlement::Ack).await.or_status()
+        let v1::AcknowledgeIdsRequest { subscription, ack_ids, late } = request.get_ref();
+        let how = if *late { Settlement::LateAck } else { Settlement::Ack };
+        self.settle_ids(&request, subscription, ack_ids, how).await.or_status()
     }
 
     async fn nack_ids(
@@ -283,8 +284,14 @@ impl Subscriber for GrpcContext {
         &self,
         request: Request<v1::ExtendIdsRequest>,
     ) -> RpcResult<v1::SettleIdsResponse> {
-        let v1::ExtendIdsRequest { subscription, ack_ids, deadline_ms } = request.get_ref();
-        let how = Settlement::Extend { deadline_ms: *deadline_ms };
+        let v1::ExtendIdsRequest { ref subscription, ref ack_ids, deadline_ms, unstarted } =
+            *request.get_ref();
+        let how = if unstarted {
+            self.check_kept_leases().or_status()?;
+            Settlement::Keep { deadline_ms }
+        } else {
+            Settlement::Extend { deadline_ms }
+        };
         self.settle_ids(&request, subscription, ack_ids, how).await.or_status()
     }
 

@@ -29,6 +29,7 @@ mod push;
 mod quotas;
 mod rocketmq;
 mod secured;
+mod services;
 mod small_clients;
 mod standalone;
 mod strangers;

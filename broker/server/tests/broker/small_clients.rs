@@ -22,6 +22,7 @@ macro_rules! call {
         available(async || $stub.$method(request.clone()).await).await
     }};
 }
+pub(crate) use call;
 
 /// A client of topic `t` and subscription `s`.
 pub(crate) struct Stubs(pub(crate) Channel);

@@ -74,20 +74,80 @@ class Header(_message.Message):
     def __init__(self, name: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
 
 class PublishRequest(_message.Message):
-    __slots__ = ("topic", "partition", "messages", "producer", "topic_id", "message_id")
+    __slots__ = ("topic", "partition", "messages", "producer", "topic_id", "message_id", "number")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     MESSAGES_FIELD_NUMBER: _ClassVar[int]
     PRODUCER_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_ID_FIELD_NUMBER: _ClassVar[int]
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     messages: _containers.RepeatedCompositeFieldContainer[Message]
     producer: ProducerStamp
     topic_id: int
     message_id: str
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., messages: _Optional[_Iterable[_Union[Message, _Mapping]]] = ..., producer: _Optional[_Union[ProducerStamp, _Mapping]] = ..., topic_id: _Optional[int] = ..., message_id: _Optional[str] = ...) -> None: ...
+    number: MessageNumber
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., messages: _Optional[_Iterable[_Union[Message, _Mapping]]] = ..., producer: _Optional[_Union[ProducerStamp, _Mapping]] = ..., topic_id: _Optional[int] = ..., message_id: _Optional[str] = ..., number: _Optional[_Union[MessageNumber, _Mapping]] = ...) -> None: ...
+
+class MessageNumber(_message.Message):
+    __slots__ = ("publisher", "number")
+    PUBLISHER_FIELD_NUMBER: _ClassVar[int]
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    publisher: str
+    number: int
+    def __init__(self, publisher: _Optional[str] = ..., number: _Optional[int] = ...) -> None: ...
+
+class PublishMessagesRequest(_message.Message):
+    __slots__ = ("open", "first_number", "route", "messages")
+    OPEN_FIELD_NUMBER: _ClassVar[int]
+    FIRST_NUMBER_FIELD_NUMBER: _ClassVar[int]
+    ROUTE_FIELD_NUMBER: _ClassVar[int]
+    MESSAGES_FIELD_NUMBER: _ClassVar[int]
+    open: PublishOpen
+    first_number: int
+    route: PublishRoute
+    messages: _containers.RepeatedCompositeFieldContainer[Message]
+    def __init__(self, open: _Optional[_Union[PublishOpen, _Mapping]] = ..., first_number: _Optional[int] = ..., route: _Optional[_Union[PublishRoute, _Mapping]] = ..., messages: _Optional[_Iterable[_Union[Message, _Mapping]]] = ...) -> None: ...
+
+class PublishOpen(_message.Message):
+    __slots__ = ("topic", "publisher")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PUBLISHER_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    publisher: str
+    def __init__(self, topic: _Optional[str] = ..., publisher: _Optional[str] = ...) -> None: ...
+
+class PublishRoute(_message.Message):
+    __slots__ = ("topic_id", "partitions", "request_bytes")
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_BYTES_FIELD_NUMBER: _ClassVar[int]
+    topic_id: int
+    partitions: int
+    request_bytes: int
+    def __init__(self, topic_id: _Optional[int] = ..., partitions: _Optional[int] = ..., request_bytes: _Optional[int] = ...) -> None: ...
+
+class PublishMessagesResponse(_message.Message):
+    __slots__ = ("route", "partitions", "offsets", "failures")
+    ROUTE_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    FAILURES_FIELD_NUMBER: _ClassVar[int]
+    route: PublishRoute
+    partitions: _containers.RepeatedScalarFieldContainer[int]
+    offsets: _containers.RepeatedScalarFieldContainer[int]
+    failures: _containers.RepeatedCompositeFieldContainer[FailedMessages]
+    def __init__(self, route: _Optional[_Union[PublishRoute, _Mapping]] = ..., partitions: _Optional[_Iterable[int]] = ..., offsets: _Optional[_Iterable[int]] = ..., failures: _Optional[_Iterable[_Union[FailedMessages, _Mapping]]] = ...) -> None: ...
+
+class FailedMessages(_message.Message):
+    __slots__ = ("indexes", "error")
+    INDEXES_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    indexes: _containers.RepeatedScalarFieldContainer[int]
+    error: Error
+    def __init__(self, indexes: _Optional[_Iterable[int]] = ..., error: _Optional[_Union[Error, _Mapping]] = ...) -> None: ...
 
 class ProducerStamp(_message.Message):
     __slots__ = ("id", "sequence")
@@ -184,6 +244,32 @@ class AllocateProducerIdsResponse(_message.Message):
     FIRST_ID_FIELD_NUMBER: _ClassVar[int]
     first_id: int
     def __init__(self, first_id: _Optional[int] = ...) -> None: ...
+
+class ReadRequest(_message.Message):
+    __slots__ = ("topic", "partition", "latest", "time_ms", "offset", "position", "follow")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    LATEST_FIELD_NUMBER: _ClassVar[int]
+    TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    POSITION_FIELD_NUMBER: _ClassVar[int]
+    FOLLOW_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    partition: int
+    latest: bool
+    time_ms: int
+    offset: int
+    position: str
+    follow: bool
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., latest: bool = ..., time_ms: _Optional[int] = ..., offset: _Optional[int] = ..., position: _Optional[str] = ..., follow: bool = ...) -> None: ...
+
+class ReadResponse(_message.Message):
+    __slots__ = ("messages", "position")
+    MESSAGES_FIELD_NUMBER: _ClassVar[int]
+    POSITION_FIELD_NUMBER: _ClassVar[int]
+    messages: _containers.RepeatedCompositeFieldContainer[ReceivedMessage]
+    position: str
+    def __init__(self, messages: _Optional[_Iterable[_Union[ReceivedMessage, _Mapping]]] = ..., position: _Optional[str] = ...) -> None: ...
 
 class ListPendingRequest(_message.Message):
     __slots__ = ("topic", "partition", "subscription", "offset", "topic_id")
@@ -378,58 +464,80 @@ class ReceivedMessage(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., offset: _Optional[int] = ..., delivery_attempt: _Optional[int] = ..., message: _Optional[_Union[Message, _Mapping]] = ..., append_time_ms: _Optional[int] = ..., topic: _Optional[str] = ..., topic_id: _Optional[int] = ..., subscription_id: _Optional[int] = ..., lease: _Optional[int] = ..., ack_id: _Optional[str] = ..., redelivered: bool = ..., in_doubt: bool = ...) -> None: ...
 
 class ReceiveRequest(_message.Message):
-    __slots__ = ("subscription", "consumer", "max_outstanding_messages", "max_outstanding_bytes", "confirms_starts")
+    __slots__ = ("subscription", "consumer", "max_outstanding_messages", "max_outstanding_bytes", "confirms_starts", "outstanding_grows_to", "keep_alive_ms")
     SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
     CONSUMER_FIELD_NUMBER: _ClassVar[int]
     MAX_OUTSTANDING_MESSAGES_FIELD_NUMBER: _ClassVar[int]
     MAX_OUTSTANDING_BYTES_FIELD_NUMBER: _ClassVar[int]
     CONFIRMS_STARTS_FIELD_NUMBER: _ClassVar[int]
+    OUTSTANDING_GROWS_TO_FIELD_NUMBER: _ClassVar[int]
+    KEEP_ALIVE_MS_FIELD_NUMBER: _ClassVar[int]
     subscription: str
     consumer: str
     max_outstanding_messages: int
     max_outstanding_bytes: int
     confirms_starts: bool
-    def __init__(self, subscription: _Optional[str] = ..., consumer: _Optional[str] = ..., max_outstanding_messages: _Optional[int] = ..., max_outstanding_bytes: _Optional[int] = ..., confirms_starts: bool = ...) -> None: ...
+    outstanding_grows_to: int
+    keep_alive_ms: int
+    def __init__(self, subscription: _Optional[str] = ..., consumer: _Optional[str] = ..., max_outstanding_messages: _Optional[int] = ..., max_outstanding_bytes: _Optional[int] = ..., confirms_starts: bool = ..., outstanding_grows_to: _Optional[int] = ..., keep_alive_ms: _Optional[int] = ...) -> None: ...
 
 class ReceiveResponse(_message.Message):
-    __slots__ = ("messages", "ack_deadline_ms")
+    __slots__ = ("messages", "ack_deadline_ms", "terms")
     MESSAGES_FIELD_NUMBER: _ClassVar[int]
     ACK_DEADLINE_MS_FIELD_NUMBER: _ClassVar[int]
+    TERMS_FIELD_NUMBER: _ClassVar[int]
     messages: _containers.RepeatedCompositeFieldContainer[ReceivedMessage]
     ack_deadline_ms: int
-    def __init__(self, messages: _Optional[_Iterable[_Union[ReceivedMessage, _Mapping]]] = ..., ack_deadline_ms: _Optional[int] = ...) -> None: ...
+    terms: DeliveryTerms
+    def __init__(self, messages: _Optional[_Iterable[_Union[ReceivedMessage, _Mapping]]] = ..., ack_deadline_ms: _Optional[int] = ..., terms: _Optional[_Union[DeliveryTerms, _Mapping]] = ...) -> None: ...
+
+class DeliveryTerms(_message.Message):
+    __slots__ = ("confirm_starts", "mode", "has_backoff")
+    CONFIRM_STARTS_FIELD_NUMBER: _ClassVar[int]
+    MODE_FIELD_NUMBER: _ClassVar[int]
+    HAS_BACKOFF_FIELD_NUMBER: _ClassVar[int]
+    confirm_starts: bool
+    mode: SubscriptionMode
+    has_backoff: bool
+    def __init__(self, confirm_starts: bool = ..., mode: _Optional[_Union[SubscriptionMode, str]] = ..., has_backoff: bool = ...) -> None: ...
 
 class AcknowledgeIdsRequest(_message.Message):
-    __slots__ = ("subscription", "ack_ids")
+    __slots__ = ("subscription", "ack_ids", "late")
     SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
     ACK_IDS_FIELD_NUMBER: _ClassVar[int]
+    LATE_FIELD_NUMBER: _ClassVar[int]
     subscription: str
     ack_ids: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, subscription: _Optional[str] = ..., ack_ids: _Optional[_Iterable[str]] = ...) -> None: ...
+    late: bool
+    def __init__(self, subscription: _Optional[str] = ..., ack_ids: _Optional[_Iterable[str]] = ..., late: bool = ...) -> None: ...
 
 class NackIdsRequest(_message.Message):
-    __slots__ = ("subscription", "ack_ids", "delay_ms", "uncounted", "reject")
+    __slots__ = ("subscription", "ack_ids", "delay_ms", "uncounted", "reject", "error")
     SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
     ACK_IDS_FIELD_NUMBER: _ClassVar[int]
     DELAY_MS_FIELD_NUMBER: _ClassVar[int]
     UNCOUNTED_FIELD_NUMBER: _ClassVar[int]
     REJECT_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
     subscription: str
     ack_ids: _containers.RepeatedScalarFieldContainer[str]
     delay_ms: int
     uncounted: bool
     reject: str
-    def __init__(self, subscription: _Optional[str] = ..., ack_ids: _Optional[_Iterable[str]] = ..., delay_ms: _Optional[int] = ..., uncounted: bool = ..., reject: _Optional[str] = ...) -> None: ...
+    error: str
+    def __init__(self, subscription: _Optional[str] = ..., ack_ids: _Optional[_Iterable[str]] = ..., delay_ms: _Optional[int] = ..., uncounted: bool = ..., reject: _Optional[str] = ..., error: _Optional[str] = ...) -> None: ...
 
 class ExtendIdsRequest(_message.Message):
-    __slots__ = ("subscription", "ack_ids", "deadline_ms")
+    __slots__ = ("subscription", "ack_ids", "deadline_ms", "unstarted")
     SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
     ACK_IDS_FIELD_NUMBER: _ClassVar[int]
     DEADLINE_MS_FIELD_NUMBER: _ClassVar[int]
+    UNSTARTED_FIELD_NUMBER: _ClassVar[int]
     subscription: str
     ack_ids: _containers.RepeatedScalarFieldContainer[str]
     deadline_ms: int
-    def __init__(self, subscription: _Optional[str] = ..., ack_ids: _Optional[_Iterable[str]] = ..., deadline_ms: _Optional[int] = ...) -> None: ...
+    unstarted: bool
+    def __init__(self, subscription: _Optional[str] = ..., ack_ids: _Optional[_Iterable[str]] = ..., deadline_ms: _Optional[int] = ..., unstarted: bool = ...) -> None: ...
 
 class SettleIdsResponse(_message.Message):
     __slots__ = ("failures",)
@@ -556,7 +664,7 @@ class SettleRequest(_message.Message):
     def __init__(self, subscription: _Optional[str] = ..., partition: _Optional[int] = ..., leases: _Optional[_Iterable[_Union[SettledLease, _Mapping]]] = ..., topic: _Optional[str] = ..., topic_id: _Optional[int] = ..., subscription_id: _Optional[int] = ...) -> None: ...
 
 class SettledLease(_message.Message):
-    __slots__ = ("offset", "lease", "ack", "nack", "release", "reject", "extend_ms", "postpone_ms", "late_ack")
+    __slots__ = ("offset", "lease", "ack", "nack", "release", "reject", "extend_ms", "postpone_ms", "late_ack", "keep_ms")
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     LEASE_FIELD_NUMBER: _ClassVar[int]
     ACK_FIELD_NUMBER: _ClassVar[int]
@@ -566,6 +674,7 @@ class SettledLease(_message.Message):
     EXTEND_MS_FIELD_NUMBER: _ClassVar[int]
     POSTPONE_MS_FIELD_NUMBER: _ClassVar[int]
     LATE_ACK_FIELD_NUMBER: _ClassVar[int]
+    KEEP_MS_FIELD_NUMBER: _ClassVar[int]
     offset: int
     lease: int
     ack: bool
@@ -575,13 +684,16 @@ class SettledLease(_message.Message):
     extend_ms: int
     postpone_ms: int
     late_ack: bool
-    def __init__(self, offset: _Optional[int] = ..., lease: _Optional[int] = ..., ack: bool = ..., nack: _Optional[_Union[Redelivery, _Mapping]] = ..., release: bool = ..., reject: _Optional[str] = ..., extend_ms: _Optional[int] = ..., postpone_ms: _Optional[int] = ..., late_ack: bool = ...) -> None: ...
+    keep_ms: int
+    def __init__(self, offset: _Optional[int] = ..., lease: _Optional[int] = ..., ack: bool = ..., nack: _Optional[_Union[Redelivery, _Mapping]] = ..., release: bool = ..., reject: _Optional[str] = ..., extend_ms: _Optional[int] = ..., postpone_ms: _Optional[int] = ..., late_ack: bool = ..., keep_ms: _Optional[int] = ...) -> None: ...
 
 class Redelivery(_message.Message):
-    __slots__ = ("delay_ms",)
+    __slots__ = ("delay_ms", "error")
     DELAY_MS_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
     delay_ms: int
-    def __init__(self, delay_ms: _Optional[int] = ...) -> None: ...
+    error: str
+    def __init__(self, delay_ms: _Optional[int] = ..., error: _Optional[str] = ...) -> None: ...
 
 class SettleResponse(_message.Message):
     __slots__ = ("refused",)

@@ -45,6 +45,11 @@ class PublisherStub(object):
                 request_serializer=weir_dot_v1_dot_weir__pb2.PublishBatch.SerializeToString,
                 response_deserializer=weir_dot_v1_dot_weir__pb2.PublishAck.FromString,
                 _registered_method=True)
+        self.PublishMessages = channel.stream_stream(
+                '/weir.v1.Publisher/PublishMessages',
+                request_serializer=weir_dot_v1_dot_weir__pb2.PublishMessagesRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_weir__pb2.PublishMessagesResponse.FromString,
+                _registered_method=True)
         self.CancelScheduled = channel.unary_unary(
                 '/weir.v1.Publisher/CancelScheduled',
                 request_serializer=weir_dot_v1_dot_weir__pb2.CancelScheduledRequest.SerializeToString,
@@ -72,6 +77,17 @@ class PublisherServicer(object):
     def PublishStream(self, request_iterator, context):
         """Publishes record batches, of which many may be in flight. Acknowledgements may arrive in any
         order and carry the id of their batch.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PublishMessages(self, request_iterator, context):
+        """Publishes plain messages to one topic, at any broker, with several requests in flight. Each
+        partition stores its messages in the order of their numbers. When the stream ends, repeat all
+        unanswered requests unchanged and in order, on a new stream at any broker; their messages are
+        stored once. A failure that a repetition may overcome ends the stream with UNAVAILABLE.
+        Requires feature level 11.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -105,6 +121,11 @@ def add_PublisherServicer_to_server(servicer, server):
                     servicer.PublishStream,
                     request_deserializer=weir_dot_v1_dot_weir__pb2.PublishBatch.FromString,
                     response_serializer=weir_dot_v1_dot_weir__pb2.PublishAck.SerializeToString,
+            ),
+            'PublishMessages': grpc.stream_stream_rpc_method_handler(
+                    servicer.PublishMessages,
+                    request_deserializer=weir_dot_v1_dot_weir__pb2.PublishMessagesRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_weir__pb2.PublishMessagesResponse.SerializeToString,
             ),
             'CancelScheduled': grpc.unary_unary_rpc_method_handler(
                     servicer.CancelScheduled,
@@ -172,6 +193,33 @@ class Publisher(object):
             '/weir.v1.Publisher/PublishStream',
             weir_dot_v1_dot_weir__pb2.PublishBatch.SerializeToString,
             weir_dot_v1_dot_weir__pb2.PublishAck.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PublishMessages(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(
+            request_iterator,
+            target,
+            '/weir.v1.Publisher/PublishMessages',
+            weir_dot_v1_dot_weir__pb2.PublishMessagesRequest.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.PublishMessagesResponse.FromString,
             options,
             channel_credentials,
             insecure,
@@ -257,6 +305,11 @@ class LogStub(object):
                 request_serializer=weir_dot_v1_dot_weir__pb2.FetchRequest.SerializeToString,
                 response_deserializer=weir_dot_v1_dot_weir__pb2.FetchResponse.FromString,
                 _registered_method=True)
+        self.Read = channel.unary_stream(
+                '/weir.v1.Log/Read',
+                request_serializer=weir_dot_v1_dot_weir__pb2.ReadRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_weir__pb2.ReadResponse.FromString,
+                _registered_method=True)
         self.ListOffsets = channel.unary_unary(
                 '/weir.v1.Log/ListOffsets',
                 request_serializer=weir_dot_v1_dot_weir__pb2.ListOffsetsRequest.SerializeToString,
@@ -292,6 +345,13 @@ class LogServicer(object):
 
     def FetchStream(self, request, context):
         """Returns batches from an offset on, and new ones until the caller ends the stream.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Read(self, request, context):
+        """Returns the plain messages of a topic or of one partition, at any broker and through failovers.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -340,6 +400,11 @@ def add_LogServicer_to_server(servicer, server):
                     servicer.FetchStream,
                     request_deserializer=weir_dot_v1_dot_weir__pb2.FetchRequest.FromString,
                     response_serializer=weir_dot_v1_dot_weir__pb2.FetchResponse.SerializeToString,
+            ),
+            'Read': grpc.unary_stream_rpc_method_handler(
+                    servicer.Read,
+                    request_deserializer=weir_dot_v1_dot_weir__pb2.ReadRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_weir__pb2.ReadResponse.SerializeToString,
             ),
             'ListOffsets': grpc.unary_unary_rpc_method_handler(
                     servicer.ListOffsets,
@@ -417,6 +482,33 @@ class Log(object):
             '/weir.v1.Log/FetchStream',
             weir_dot_v1_dot_weir__pb2.FetchRequest.SerializeToString,
             weir_dot_v1_dot_weir__pb2.FetchResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Read(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/weir.v1.Log/Read',
+            weir_dot_v1_dot_weir__pb2.ReadRequest.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.ReadResponse.FromString,
             options,
             channel_credentials,
             insecure,

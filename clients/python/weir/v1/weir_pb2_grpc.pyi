@@ -76,6 +76,22 @@ _PublisherPublishStreamType = typing_extensions.TypeVar(
     ],
 )
 
+_PublisherPublishMessagesType = typing_extensions.TypeVar(
+    '_PublisherPublishMessagesType',
+    grpc.StreamStreamMultiCallable[
+        weir.v1.weir_pb2.PublishMessagesRequest,
+        weir.v1.weir_pb2.PublishMessagesResponse,
+    ],
+    grpc.aio.StreamStreamMultiCallable[
+        weir.v1.weir_pb2.PublishMessagesRequest,
+        weir.v1.weir_pb2.PublishMessagesResponse,
+    ],
+    default=grpc.StreamStreamMultiCallable[
+        weir.v1.weir_pb2.PublishMessagesRequest,
+        weir.v1.weir_pb2.PublishMessagesResponse,
+    ],
+)
+
 _PublisherCancelScheduledType = typing_extensions.TypeVar(
     '_PublisherCancelScheduledType',
     grpc.UnaryUnaryMultiCallable[
@@ -108,7 +124,7 @@ _PublisherAllocateProducerIdsType = typing_extensions.TypeVar(
     ],
 )
 
-class PublisherStub(typing.Generic[_PublisherPublishType, _PublisherPublishStreamType, _PublisherCancelScheduledType, _PublisherAllocateProducerIdsType]):
+class PublisherStub(typing.Generic[_PublisherPublishType, _PublisherPublishStreamType, _PublisherPublishMessagesType, _PublisherCancelScheduledType, _PublisherAllocateProducerIdsType]):
     """Publishes messages to topics."""
 
     @typing.overload
@@ -120,6 +136,10 @@ class PublisherStub(typing.Generic[_PublisherPublishType, _PublisherPublishStrea
         grpc.StreamStreamMultiCallable[
             weir.v1.weir_pb2.PublishBatch,
             weir.v1.weir_pb2.PublishAck,
+        ],
+        grpc.StreamStreamMultiCallable[
+            weir.v1.weir_pb2.PublishMessagesRequest,
+            weir.v1.weir_pb2.PublishMessagesResponse,
         ],
         grpc.UnaryUnaryMultiCallable[
             weir.v1.weir_pb2.CancelScheduledRequest,
@@ -141,6 +161,10 @@ class PublisherStub(typing.Generic[_PublisherPublishType, _PublisherPublishStrea
             weir.v1.weir_pb2.PublishBatch,
             weir.v1.weir_pb2.PublishAck,
         ],
+        grpc.aio.StreamStreamMultiCallable[
+            weir.v1.weir_pb2.PublishMessagesRequest,
+            weir.v1.weir_pb2.PublishMessagesResponse,
+        ],
         grpc.aio.UnaryUnaryMultiCallable[
             weir.v1.weir_pb2.CancelScheduledRequest,
             weir.v1.weir_pb2.CancelScheduledResponse,
@@ -161,6 +185,14 @@ class PublisherStub(typing.Generic[_PublisherPublishType, _PublisherPublishStrea
     order and carry the id of their batch.
     """
 
+    PublishMessages: _PublisherPublishMessagesType
+    """Publishes plain messages to one topic, at any broker, with several requests in flight. Each
+    partition stores its messages in the order of their numbers. When the stream ends, repeat all
+    unanswered requests unchanged and in order, on a new stream at any broker; their messages are
+    stored once. A failure that a repetition may overcome ends the stream with UNAVAILABLE.
+    Requires feature level 11.
+    """
+
     CancelScheduled: _PublisherCancelScheduledType
     """Cancels a scheduled message. Fails with NOT_FOUND and the reason NOT_SCHEDULED if the message
     was already published or cancelled, and with the reason NEVER_SCHEDULED if no message was ever
@@ -178,6 +210,10 @@ PublisherAsyncStub: typing_extensions.TypeAlias = PublisherStub[
     grpc.aio.StreamStreamMultiCallable[
         weir.v1.weir_pb2.PublishBatch,
         weir.v1.weir_pb2.PublishAck,
+    ],
+    grpc.aio.StreamStreamMultiCallable[
+        weir.v1.weir_pb2.PublishMessagesRequest,
+        weir.v1.weir_pb2.PublishMessagesResponse,
     ],
     grpc.aio.UnaryUnaryMultiCallable[
         weir.v1.weir_pb2.CancelScheduledRequest,
@@ -210,6 +246,19 @@ class PublisherServicer(metaclass=abc.ABCMeta):
     ) -> typing.Union[collections.abc.Iterator[weir.v1.weir_pb2.PublishAck], collections.abc.AsyncIterator[weir.v1.weir_pb2.PublishAck]]:
         """Publishes record batches, of which many may be in flight. Acknowledgements may arrive in any
         order and carry the id of their batch.
+        """
+
+    @abc.abstractmethod
+    def PublishMessages(
+        self,
+        request_iterator: _MaybeAsyncIterator[weir.v1.weir_pb2.PublishMessagesRequest],
+        context: _ServicerContext,
+    ) -> typing.Union[collections.abc.Iterator[weir.v1.weir_pb2.PublishMessagesResponse], collections.abc.AsyncIterator[weir.v1.weir_pb2.PublishMessagesResponse]]:
+        """Publishes plain messages to one topic, at any broker, with several requests in flight. Each
+        partition stores its messages in the order of their numbers. When the stream ends, repeat all
+        unanswered requests unchanged and in order, on a new stream at any broker; their messages are
+        stored once. A failure that a repetition may overcome ends the stream with UNAVAILABLE.
+        Requires feature level 11.
         """
 
     @abc.abstractmethod
@@ -262,6 +311,22 @@ _LogFetchStreamType = typing_extensions.TypeVar(
     default=grpc.UnaryStreamMultiCallable[
         weir.v1.weir_pb2.FetchRequest,
         weir.v1.weir_pb2.FetchResponse,
+    ],
+)
+
+_LogReadType = typing_extensions.TypeVar(
+    '_LogReadType',
+    grpc.UnaryStreamMultiCallable[
+        weir.v1.weir_pb2.ReadRequest,
+        weir.v1.weir_pb2.ReadResponse,
+    ],
+    grpc.aio.UnaryStreamMultiCallable[
+        weir.v1.weir_pb2.ReadRequest,
+        weir.v1.weir_pb2.ReadResponse,
+    ],
+    default=grpc.UnaryStreamMultiCallable[
+        weir.v1.weir_pb2.ReadRequest,
+        weir.v1.weir_pb2.ReadResponse,
     ],
 )
 
@@ -329,7 +394,7 @@ _LogDeleteRecordsType = typing_extensions.TypeVar(
     ],
 )
 
-class LogStub(typing.Generic[_LogFetchType, _LogFetchStreamType, _LogListOffsetsType, _LogGetLatestType, _LogListPendingType, _LogDeleteRecordsType]):
+class LogStub(typing.Generic[_LogFetchType, _LogFetchStreamType, _LogReadType, _LogListOffsetsType, _LogGetLatestType, _LogListPendingType, _LogDeleteRecordsType]):
     """Reads the log of a partition by offset, for replay and for tools."""
 
     @typing.overload
@@ -341,6 +406,10 @@ class LogStub(typing.Generic[_LogFetchType, _LogFetchStreamType, _LogListOffsets
         grpc.UnaryStreamMultiCallable[
             weir.v1.weir_pb2.FetchRequest,
             weir.v1.weir_pb2.FetchResponse,
+        ],
+        grpc.UnaryStreamMultiCallable[
+            weir.v1.weir_pb2.ReadRequest,
+            weir.v1.weir_pb2.ReadResponse,
         ],
         grpc.UnaryUnaryMultiCallable[
             weir.v1.weir_pb2.ListOffsetsRequest,
@@ -370,6 +439,10 @@ class LogStub(typing.Generic[_LogFetchType, _LogFetchStreamType, _LogListOffsets
             weir.v1.weir_pb2.FetchRequest,
             weir.v1.weir_pb2.FetchResponse,
         ],
+        grpc.aio.UnaryStreamMultiCallable[
+            weir.v1.weir_pb2.ReadRequest,
+            weir.v1.weir_pb2.ReadResponse,
+        ],
         grpc.aio.UnaryUnaryMultiCallable[
             weir.v1.weir_pb2.ListOffsetsRequest,
             weir.v1.weir_pb2.ListOffsetsResponse,
@@ -393,6 +466,9 @@ class LogStub(typing.Generic[_LogFetchType, _LogFetchStreamType, _LogListOffsets
 
     FetchStream: _LogFetchStreamType
     """Returns batches from an offset on, and new ones until the caller ends the stream."""
+
+    Read: _LogReadType
+    """Returns the plain messages of a topic or of one partition, at any broker and through failovers."""
 
     ListOffsets: _LogListOffsetsType
     """Returns the start and the end of the log, and the offset for a time."""
@@ -419,6 +495,10 @@ LogAsyncStub: typing_extensions.TypeAlias = LogStub[
     grpc.aio.UnaryStreamMultiCallable[
         weir.v1.weir_pb2.FetchRequest,
         weir.v1.weir_pb2.FetchResponse,
+    ],
+    grpc.aio.UnaryStreamMultiCallable[
+        weir.v1.weir_pb2.ReadRequest,
+        weir.v1.weir_pb2.ReadResponse,
     ],
     grpc.aio.UnaryUnaryMultiCallable[
         weir.v1.weir_pb2.ListOffsetsRequest,
@@ -456,6 +536,14 @@ class LogServicer(metaclass=abc.ABCMeta):
         context: _ServicerContext,
     ) -> typing.Union[collections.abc.Iterator[weir.v1.weir_pb2.FetchResponse], collections.abc.AsyncIterator[weir.v1.weir_pb2.FetchResponse]]:
         """Returns batches from an offset on, and new ones until the caller ends the stream."""
+
+    @abc.abstractmethod
+    def Read(
+        self,
+        request: weir.v1.weir_pb2.ReadRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[collections.abc.Iterator[weir.v1.weir_pb2.ReadResponse], collections.abc.AsyncIterator[weir.v1.weir_pb2.ReadResponse]]:
+        """Returns the plain messages of a topic or of one partition, at any broker and through failovers."""
 
     @abc.abstractmethod
     def ListOffsets(

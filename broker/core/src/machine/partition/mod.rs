@@ -4,6 +4,7 @@
 mod compaction;
 pub mod cursor;
 pub mod message_ids;
+pub mod numbered;
 pub mod origins;
 pub mod producer;
 pub mod transactions;

@@ -110,6 +110,9 @@ impl ProducerTable {
         if let Some(origin) = stamp.origin() {
             return self.check_origin(origin, count);
         }
+        if stamp.is_numbered() {
+            return self.check_numbered(stamp, count);
+        }
         let ProducerStamp { id, epoch, sequence } = *stamp;
         let Some(producer) = self.producers.get(&id) else {
             return if sequence == 0 {
@@ -143,6 +146,21 @@ impl ProducerTable {
         } else {
             Err(SequenceError::OutOfOrder { id, expected, found: sequence })
         }
+    }
+
+    fn check_numbered(&self, stamp: &ProducerStamp, count: u32) -> Result<Verdict, SequenceError> {
+        let ProducerStamp { id, sequence, .. } = *stamp;
+        let Some(Producer { seen, .. }) = self.producers.get(&id) else {
+            return Ok(Verdict::Fresh);
+        };
+        let last = seen.back().expect("a producer in the table has a batch");
+        if i64::from(sequence) >= i64::from(last.first) + i64::from(last.count) {
+            return Ok(Verdict::Fresh);
+        }
+
+        let same = seen.iter().find(|batch| (batch.first, batch.count) == (sequence, count));
+        let same = same.ok_or(SequenceError::Unknown { id, sequence })?;
+        Ok(Verdict::Duplicate { base_offset: same.base_offset })
     }
 
     fn check_origin(&self, origin: Origin, count: u32) -> Result<Verdict, SequenceError> {

@@ -138,7 +138,7 @@ impl AckWriter {
         match cause {
             Cause::Expired => self.losses.expired += messages,
             Cause::Overflowed => self.losses.overflowed += messages,
-            Cause::Exhausted | Cause::Rejected(_) => {}
+            Cause::Exhausted | Cause::Failed(_) | Cause::Rejected(_) => {}
         }
     }
 

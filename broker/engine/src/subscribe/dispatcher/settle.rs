@@ -29,6 +29,13 @@ pub enum Settlement {
         /// Delay of the redelivery, at most one day; `None` for the subscription's backoff.
         delay_ms: Option<u64>,
     },
+    /// As [`Self::Nack`], with the cause; only for an exact lease.
+    Fail {
+        /// As in [`Self::Nack`].
+        delay_ms: Option<u64>,
+        /// After the last delivery, it becomes the header `weir-dead-detail`.
+        error: Box<str>,
+    },
     /// The message returns to its place, and no failed delivery is counted.
     Release,
     /// As [`Self::Release`], with a delay.
@@ -46,12 +53,25 @@ pub enum Settlement {
         /// Time from now, 1 ms to one day.
         deadline_ms: u64,
     },
+    /// As [`Self::Extend`], but no handler has started; only for an exact lease.
+    Keep {
+        /// As in [`Self::Extend`].
+        deadline_ms: u64,
+    },
 }
 
 impl Settlement {
     /// A rejection whose reason is cut at once, because each of its messages gets a copy.
     pub fn reject(reason: &str) -> Self {
         Self::Reject { reason: cut(reason).into() }
+    }
+
+    /// A failed delivery. Its error may be empty, and is cut like the reason of a rejection.
+    pub fn fail(delay_ms: Option<u64>, error: &str) -> Self {
+        match cut(error) {
+            "" => Self::Nack { delay_ms },
+            error => Self::Fail { delay_ms, error: error.into() },
+        }
     }
 
     /// Settles all of `ranges` in this way.
@@ -61,7 +81,11 @@ impl Settlement {
 
     /// Size of its reason, in bytes.
     pub(super) fn bytes(&self) -> usize {
-        if let Self::Reject { reason } = self { reason.len() } else { 0 }
+        match self {
+            Self::Reject { reason } => reason.len(),
+            Self::Fail { error, .. } => error.len(),
+            _ => 0,
+        }
     }
 }
 
@@ -95,12 +119,16 @@ impl Settle {
         ended: &HashSet<u64>,
     ) -> Result<(), Error> {
         match self.how {
-            Settlement::Nack { delay_ms: Some(ms) } | Settlement::Postpone { delay_ms: ms }
+            Settlement::Nack { delay_ms: Some(ms) }
+            | Settlement::Fail { delay_ms: Some(ms), .. }
+            | Settlement::Postpone { delay_ms: ms }
                 if ms > WAIT_MS_MAX =>
             {
                 return Err(Error::new(ErrorKind::InvalidDelay, "a delay can be one day at most"));
             }
-            Settlement::Extend { deadline_ms } if !(1..=WAIT_MS_MAX).contains(&deadline_ms) => {
+            Settlement::Extend { deadline_ms } | Settlement::Keep { deadline_ms }
+                if !(1..=WAIT_MS_MAX).contains(&deadline_ms) =>
+            {
                 let text = "a deadline must be 1 ms to one day";
                 return Err(Error::new(ErrorKind::InvalidDeadline, text));
             }
@@ -137,6 +165,10 @@ pub(super) struct Sorted {
     pub(super) nacks: Vec<(OffsetRange, Return)>,
     /// with the new deadlines, in ms from now
     pub(super) extensions: Vec<(OffsetRange, u64)>,
+    /// the same without starts
+    pub(super) kept: Vec<(OffsetRange, u64)>,
+    /// offsets among the nacks, with their errors
+    pub(super) errors: Vec<(u64, Box<str>)>,
 }
 
 impl Sorted {
@@ -152,6 +184,11 @@ impl Sorted {
             Settlement::Ack | Settlement::LateAck if range.start > range.end => {}
             Settlement::Ack | Settlement::LateAck => range.push_to(&mut self.acks),
             Settlement::Nack { delay_ms } => self.nacks.push((range, Return::Failed { delay_ms })),
+            Settlement::Fail { delay_ms, error } => {
+                self.add(range, Settlement::Nack { delay_ms });
+                self.errors.push((range.start, error));
+            }
+            Settlement::Keep { deadline_ms } => self.kept.push((range, deadline_ms)),
             Settlement::Release => self.nacks.push((range, Return::Uncounted)),
             Settlement::Postpone { delay_ms } => {
                 self.nacks.push((range, Return::Postponed { delay_ms }));

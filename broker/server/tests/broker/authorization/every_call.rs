@@ -81,6 +81,8 @@ async fn refusals(channel: Channel) -> BTreeMap<String, Vec<u8>> {
         offset: Some(0)
     }));
     denied!(publisher.allocate_producer_ids(AllocateProducerIdsRequest { count: 1 }));
+    let open = Some(message!(PublishOpen { topic: name() }));
+    denied!(publisher.publish_messages(iter([message!(PublishMessagesRequest { open: open })])));
     // a stream names no topic; each of its batches is refused
     let batches = iter([message!(PublishBatch { topic: name(), partition: Some(0) })]);
     let mut acks = publisher.publish_stream(batches).await.unwrap().into_inner();
@@ -94,6 +96,7 @@ async fn refusals(channel: Channel) -> BTreeMap<String, Vec<u8>> {
     let mut log = LogClient::new(channel.clone());
     denied!(log.fetch(FetchRequest { topic: name(), partition: Some(0) }));
     denied!(log.fetch_stream(FetchRequest { topic: name(), partition: Some(0) }));
+    denied!(log.read(ReadRequest { topic: name() }));
     denied!(log.get_latest(GetLatestRequest { topic: name() }));
     denied!(log.list_pending(ListPendingRequest { topic: name(), subscription: name() }));
     denied!(log.delete_records(DeleteRecordsRequest { topic: name() }));

@@ -71,7 +71,7 @@ async fn grpc_web_publishes_receives_and_acknowledges_but_does_not_administer() 
     web.grpc_web("Publisher/Publish", &[], publish).await;
     let receive = v1::ReceiveRequest { subscription: "s".into(), ..Default::default() };
     let mut stream = body(web.grpc_web("Subscriber/Receive", &[], receive).await);
-    let mut ack = v1::AcknowledgeIdsRequest { subscription: "s".into(), ack_ids: Vec::new() };
+    let mut ack = v1::AcknowledgeIdsRequest { subscription: "s".into(), ..Default::default() };
     while ack.ack_ids.is_empty() {
         let received: v1::ReceiveResponse = answer(&mut stream).await;
         ack.ack_ids.extend(received.messages.into_iter().map(|message| message.ack_id));

@@ -1,0 +1,5 @@
+//! The calls on which the client libraries are built.
+
+mod handling;
+mod pipeline;
+mod reading;

@@ -61,7 +61,7 @@ pub enum From {
 }
 
 /// Converts a message that was delivered singly.
-fn received(topic: &Arc<str>, topic_id: u64, m: v1::ReceivedMessage) -> Message {
+pub(crate) fn received(topic: &Arc<str>, topic_id: u64, m: v1::ReceivedMessage) -> Message {
     let record = m.message.unwrap_or_default().into();
     let v1::ReceivedMessage { partition, offset, append_time_ms, delivery_attempt, .. } = m;
     Message {

@@ -1,7 +1,8 @@
 //! The Rust client of Weir. A [`Client`] knows the cluster and routes calls to the leaders of
 //! partitions. A [`producer::Producer`] publishes records, idempotent and in order for each key. A
 //! [`subscriber::Subscriber`] receives the messages of a subscription, and [`consumer`] reads
-//! partitions by offset. A [`transaction`] publishes and acknowledges, all or nothing.
+//! partitions by offset. [`Client::subscribe`] runs concurrent handlers instead. A [`transaction`]
+//! publishes and acknowledges, all or nothing.
 
 #![warn(missing_docs)]
 
@@ -15,6 +16,7 @@ mod error;
 mod exchanges;
 #[doc(hidden)] // for the gateway of brokers
 pub mod follow;
+pub mod handler;
 mod keyring;
 mod links;
 pub mod producer;

@@ -2,6 +2,7 @@
 
 use super::call::{Failure, Options, repeat};
 use super::publishes::Publishes;
+use crate::handler::{Delivery, Outcome, Settler};
 use crate::subscriber::Delivered;
 use crate::{Client, Error, Record};
 use std::collections::BTreeMap;
@@ -69,13 +70,18 @@ impl TransactionalProducer {
 
     /// Begins a transaction. It calls no broker.
     pub fn begin(&mut self) -> Transaction<'_> {
-        Transaction { producer: self, publishes: Publishes::default(), acks: Vec::new() }
+        Transaction {
+            producer: self,
+            publishes: Publishes::default(),
+            acks: Vec::new(),
+            deliveries: Vec::new(),
+        }
     }
 
     async fn commit(
         &mut self,
         publishes: Publishes,
-        acks: &[Delivered],
+        acks: Vec<v1::TransactionAck>,
     ) -> Result<(), CommitError> {
         // before the call, which may be cancelled after it was sent
         self.sequence += 1;
@@ -84,7 +90,7 @@ impl TransactionalProducer {
             epoch: self.epoch,
             sequence: self.sequence,
             publishes: publishes.finish().map_err(CommitError::Aborted)?,
-            acks: by_partition(acks),
+            acks,
             wait_applied: self.options.wait_applied,
         };
         let call =
@@ -119,6 +125,7 @@ pub struct Transaction<'a> {
     producer: &'a mut TransactionalProducer,
     publishes: Publishes,
     acks: Vec<Delivered>,
+    deliveries: Vec<(v1::TransactionAck, Settler)>,
 }
 
 impl Transaction<'_> {
@@ -138,6 +145,12 @@ impl Transaction<'_> {
         self.acks.push(delivered);
     }
 
+    /// Adds the acknowledgement of a handler's message. Unless the commit succeeds, the result of
+    /// the handler settles the message, so return the error of the commit.
+    pub fn ack_delivery(&mut self, delivery: &Delivery) {
+        self.deliveries.push(delivery.transaction_ack());
+    }
+
     /// Discards the transaction, and releases the messages that it would acknowledge.
     pub fn abort(self) {
         self.acks.into_iter().for_each(Delivered::release);
@@ -151,8 +164,16 @@ impl Transaction<'_> {
     /// That counts as a failed delivery only if the transaction itself is at fault, for example
     /// because it is too large or a topic does not exist.
     pub async fn commit(self) -> Result<(), CommitError> {
-        let Self { producer, publishes, acks } = self;
-        let result = producer.commit(publishes, &acks).await;
+        let Self { producer, publishes, acks, deliveries } = self;
+        let mut all_acks = by_partition(&acks);
+        all_acks.extend(deliveries.iter().map(|(ack, _)| ack.clone()));
+        let result = producer.commit(publishes, all_acks).await;
+
+        if result.is_ok() {
+            for (_, settler) in deliveries {
+                settler.settle(Outcome::Committed);
+            }
+        }
         for delivered in acks {
             match &result {
                 Ok(()) => drop(delivered), // renews its credit

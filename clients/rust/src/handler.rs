@@ -1,0 +1,222 @@
+//! Passes the messages of a subscription to concurrent handlers, and keeps their leases. It follows
+//! the rules of the libraries for other languages, in docs/internals/clients.md.
+
+mod calls;
+mod delivery;
+mod leases;
+
+pub use self::delivery::{Delivery, HandlerError, Kept, Reject};
+pub(crate) use self::delivery::{Outcome, Settler};
+
+use self::delivery::Event;
+use self::leases::{Leases, Reported};
+use crate::{Client, Error};
+use futures::future::{BoxFuture, OptionFuture};
+use futures::stream::BoxStream;
+use futures::{FutureExt as _, StreamExt as _};
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, MissedTickBehavior};
+use weir_proto::v1;
+
+/// Interval at which leases are examined, and a stream that has ended is replaced.
+const TICK: Duration = Duration::from_millis(100);
+/// Bounds of the prefetch, unless the options set one.
+const PREFETCH_MIN: u32 = 32;
+const PREFETCH_MAX: u32 = 10_000;
+
+/// Options of [`Client::subscribe`].
+#[derive(Clone, Copy, Debug)]
+pub struct Options {
+    /// Number of handlers that run at the same time, 1 to 10,000. Default: 1.
+    pub concurrency: u32,
+    /// Limit of the messages that are received and not settled. By default it follows the speed of
+    /// the handlers.
+    pub prefetch: Option<u32>,
+    /// Time after which a handler loses its message. Default: one hour.
+    pub lease_max: Duration,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self { concurrency: 1, prefetch: None, lease_max: Duration::from_secs(3_600) }
+    }
+}
+
+type Handler<'a> =
+    Box<dyn FnMut(Delivery) -> BoxFuture<'static, Result<(), HandlerError>> + Send + 'a>;
+
+impl Client {
+    /// Runs `handler` in a task for each message. `Ok` acknowledges the message, [`Reject`] makes
+    /// it a dead letter, and any other error or a panic has it redelivered after a backoff.
+    /// Messages with the same key never run together.
+    ///
+    /// Once `stop` completes, it waits for the running handlers and settles their messages. If the
+    /// future is dropped instead, they are cancelled.
+    ///
+    /// # Errors
+    /// It outlasts failures of brokers, and returns only a permanent error.
+    pub fn subscribe<'a, F>(
+        &self,
+        subscription: &str,
+        options: Options,
+        stop: impl Future + Send + 'a,
+        mut handler: impl FnMut(Delivery) -> F + Send + 'a,
+    ) -> BoxFuture<'a, Result<(), Error>>
+    where
+        F: Future<Output = Result<(), HandlerError>> + Send + 'static,
+    {
+        if !(1..=PREFETCH_MAX).contains(&options.concurrency) {
+            let text = format!("the concurrency must be from 1 to {PREFETCH_MAX}");
+            return std::future::ready(Err(Error::Setup(text))).boxed();
+        }
+
+        let (events, receiver) = mpsc::unbounded_channel();
+        let dispatcher = Dispatcher {
+            client: self.clone(),
+            subscription: subscription.into(),
+            request: receive_request(subscription, options),
+            handler: Box::new(move |delivery| handler(delivery).boxed()),
+            leases: Leases::new(options),
+            events,
+            tasks: JoinSet::new(),
+            stream: None,
+            report: None,
+            error: None,
+        };
+        dispatcher.run(receiver, stop.map(drop).boxed()).boxed()
+    }
+}
+
+fn receive_request(subscription: &str, options: Options) -> v1::ReceiveRequest {
+    let prefetch = options.prefetch.unwrap_or(PREFETCH_MIN.max(2 * options.concurrency));
+    v1::ReceiveRequest {
+        subscription: subscription.to_owned(),
+        // With the same name, a new stream replaces one whose end the broker has not noticed.
+        consumer: crate::subscriber::Options::default().consumer,
+        max_outstanding_messages: Some(prefetch),
+        outstanding_grows_to: options.prefetch.map_or(PREFETCH_MAX.max(prefetch), |_| 0),
+        confirms_starts: true,
+        keep_alive_ms: Some(1_000),
+        ..Default::default()
+    }
+}
+
+/// Carries out what [`Leases`] decides.
+struct Dispatcher<'a> {
+    client: Client,
+    subscription: Arc<str>,
+    request: v1::ReceiveRequest,
+    handler: Handler<'a>,
+    leases: Leases,
+    /// The prefetch limits these, because each message causes only a few.
+    events: mpsc::UnboundedSender<(u64, Event)>,
+    tasks: JoinSet<()>,
+    stream: Option<BoxStream<'static, Result<v1::ReceiveResponse, Error>>>,
+    report: Option<BoxFuture<'static, Result<Reported, Error>>>,
+    /// The first permanent error.
+    error: Option<Error>,
+}
+
+impl Dispatcher<'_> {
+    async fn run(
+        mut self,
+        mut events: mpsc::UnboundedReceiver<(u64, Event)>,
+        mut stop: BoxFuture<'_, ()>,
+    ) -> Result<(), Error> {
+        let mut ticks = tokio::time::interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
+        while self.report.is_some() || !self.leases.has_stopped(Instant::now()) {
+            let needs_ticks = self.stream.is_none() || !self.leases.is_empty();
+            let response = OptionFuture::from(self.stream.as_mut().map(|stream| stream.next()));
+            tokio::select! {
+                biased;
+                () = &mut stop, if !self.leases.is_stopping() => self.leases.stop(Instant::now()),
+                _ = ticks.tick(), if needs_ticks => self.tick(),
+                Some(reported) = OptionFuture::from(self.report.as_mut()) => {
+                    self.report = None;
+                    match reported {
+                        Ok(reported) => self.leases.reported(reported),
+                        Err(error) => self.end_stream(error),
+                    }
+                }
+                Some((id, event)) = events.recv() => self.note(id, event),
+                Some(Some(response)) = response => match response {
+                    Ok(response) => self.leases.receive(response, Instant::now()),
+                    Err(error) => self.end_stream(error),
+                },
+            }
+            self.start_handlers();
+            self.start_report();
+        }
+        self.error.map_or(Ok(()), Err)
+    }
+
+    fn tick(&mut self) {
+        let now = Instant::now();
+        self.leases.renew_due(now);
+
+        if self.leases.has_overdue(now) {
+            // While it is attached, a stuck consumer would get the message again.
+            if self.stream.take().is_some() {
+                let subscription = &*self.subscription;
+                tracing::warn!(subscription, "a handler takes too long; returning its messages");
+            }
+            self.leases.end_stream(now);
+        } else if self.stream.is_none() && !self.leases.is_stopping() {
+            self.stream = Some(calls::receive(self.client.clone(), self.request.clone()));
+        }
+    }
+
+    fn note(&mut self, id: u64, event: Event) {
+        if let Event::Returned(Outcome::Fenced(error)) = &event {
+            self.fail(error.clone());
+        }
+        self.leases.note(id, event);
+    }
+
+    fn end_stream(&mut self, error: Error) {
+        self.stream = None;
+        self.leases.end_stream(Instant::now());
+
+        match error {
+            Error::Deadline { last, .. } => {
+                tracing::warn!(subscription = &*self.subscription, last, "reopening the stream");
+            }
+            permanent => self.fail(permanent),
+        }
+    }
+
+    fn fail(&mut self, error: Error) {
+        self.error.get_or_insert(error);
+        self.leases.stop(Instant::now());
+    }
+
+    fn start_handlers(&mut self) {
+        while self.tasks.try_join_next().is_some() {}
+
+        while let Some((id, received)) = self.leases.next_start(Instant::now()) {
+            let settler = Settler { id, events: self.events.clone() };
+            let delivery =
+                Delivery::new(&self.client, &self.subscription, received, settler.clone());
+            let handling = AssertUnwindSafe((self.handler)(delivery)).catch_unwind();
+            self.tasks.spawn(async move {
+                let result = handling.await.unwrap_or_else(|_| Err("the handler panicked".into()));
+                settler.send(Event::Returned(result.into()));
+            });
+        }
+    }
+
+    fn start_report(&mut self) {
+        if self.report.is_none()
+            && let Some(report) = self.leases.next_report(Instant::now())
+        {
+            let call = calls::report(self.client.clone(), self.subscription.clone(), report);
+            self.report = Some(call.boxed());
+        }
+    }
+}

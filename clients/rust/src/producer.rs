@@ -76,18 +76,24 @@ impl Producer {
     async fn open_as(
         client: &Client,
         topic: &str,
-        options: Options,
+        mut options: Options,
         is_patient: bool,
     ) -> Result<Self, Error> {
         client.connect(options.deadline).await?;
-        let count = match client.topic(topic, weir_proto::v1::Action::Publish).await {
-            Ok(found) => found.partitions.len() as u32,
+        let found = match client.topic(topic, weir_proto::v1::Action::Publish).await {
+            Ok(found) => found,
             Err(error) if error.is_denied() => return Err(error),
             Err(error) => {
                 let message = format!("{error}; create it with `weir topic create`");
                 return Err(Error::missing("NO_TOPIC", message));
             }
         };
+        let count = found.partitions.len() as u32;
+        // The limit applies to a batch, so small records would otherwise be refused together.
+        if let Some(limit) = found.spec.and_then(|spec| spec.message_bytes_max) {
+            options.batch_bytes = options.batch_bytes.min(limit as usize);
+        }
+
         let memory = Arc::new(Semaphore::new((options.memory_bytes / MEMORY_UNIT_BYTES).max(1)));
         let inner = Inner {
             client: client.clone(),

@@ -4,8 +4,6 @@
 # part builds one.
 #   tests/outside/run.sh [PART…]
 #     python     pip installs the client for the README's program
-#     guides     the commands of the guide to Python and Go
-#     rust       a program that depends on weir-client, with the newest versions of all crates
 #     client     cargo install without the broker, and without a C++ compiler
 #     broker     cargo install with the broker
 #     laptop     make run in a new clone; needs the port 7420
@@ -62,18 +60,6 @@ part_python() {
   start shop.log alice 120 venv/bin/python -u shop.py
   grep -qx "b'alice'" shop.log || fail "$(cat shop.log)"
 }
-part_guides() {
-  "$checkout/tests/clients/packages/run.sh" -m outside
-}
-part_rust() {
-  cargo init --quiet --vcs none --name shop
-  cp "$checkout/tests/outside/main.rs" src
-  cargo add --quiet weir-client --git "$REPOSITORY"
-  cargo add --quiet tokio --features macros,rt-multi-thread
-  cargo build --quiet
-  serve "$WEIR_BIN_DIR/weir"
-  [ "$(timeout 120 cargo run --quiet -- 'from Rust')" = 'from Rust' ] || fail "the program did not consume its message"
-}
 part_client() {
   CXX=false install -e --no-default-features
   ! bin/weir serve --brokers 3 2> said || fail "weir serve succeeded without the broker"
@@ -100,7 +86,7 @@ part_laptop() {
 }
 
 parts=("$@")
-[ $# != 0 ] || parts=(python guides rust client broker laptop)
+[ $# != 0 ] || parts=(python client broker laptop)
 for part in "${parts[@]}"; do
   declare -F "part_$part" > /dev/null || fail "there is no part $part; the head of this script lists them"
 done

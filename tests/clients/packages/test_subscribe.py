@@ -7,16 +7,14 @@ import time
 from pathlib import Path
 
 import pytest
-from cluster import Drive, Serve
+from cluster import Cluster, Drive, Serve
+from spy import Spy
 from weir import v1
 from weir_harness import until
 
 
-def test_a_failed_message_is_redelivered_in_order_and_a_rejected_one_is_a_dead_letter(serve: Serve, drive: Drive) -> None:
-    cluster = serve()
-    cluster.topic("dead")
-    cluster.subscription("dead", "dead")
-    cluster.subscription("mailer", deliveries_max=5, dead_letter_topic="default/dead")
+def test_a_failed_message_is_redelivered_in_order_and_a_rejected_one_is_a_dead_letter(cluster: Cluster, drive: Drive) -> None:
+    cluster.subscription("mailer", deliveries_max=5, dead_letter_topic=cluster.dead_letters())
     cluster.publish("a", "b", "c")
     consumer = drive(cluster.variables, "--subscribe=mailer")
     assert consumer.read() == "got a 1"
@@ -46,11 +44,10 @@ def test_a_handler_outlasts_the_deadline_and_clients_outlast_their_tokens(serve:
     assert "UNAUTHENTICATED" in outdated.read()
     assert publisher.ask("later") == "stored 2"
     assert consumer.ask("ack") == "got prefetched 1"
-    assert cluster.position() == 1
+    until(lambda: cluster.position() == 1)
 
 
-def test_a_handler_outlasts_the_deadline_while_prefetched_messages_back_up(serve: Serve, drive: Drive) -> None:
-    cluster = serve()
+def test_a_handler_outlasts_the_deadline_while_prefetched_messages_back_up(cluster: Cluster, drive: Drive) -> None:
     cluster.subscription("mailer", mode=v1.SHARED, ack_deadline_ms=3_000)
     cluster.publish("slow")
     consumer = drive(cluster.variables, "--subscribe=mailer")
@@ -62,8 +59,7 @@ def test_a_handler_outlasts_the_deadline_while_prefetched_messages_back_up(serve
     until(lambda: cluster.position() == 1)
 
 
-def test_a_stuck_handler_loses_its_message(serve: Serve, drive: Drive) -> None:
-    cluster = serve()
+def test_a_stuck_handler_loses_its_message(cluster: Cluster, drive: Drive) -> None:
     cluster.subscription("mailer", mode=v1.SHARED, ack_deadline_ms=300_000)
     cluster.publish("a")
     consumer = drive(cluster.variables, "--subscribe=mailer", "--lease-max=1")
@@ -75,14 +71,14 @@ def test_a_stuck_handler_loses_its_message(serve: Serve, drive: Drive) -> None:
 
 
 @pytest.mark.parametrize("is_killed", [False, True])
-def test_a_message_that_no_handler_saw_costs_no_attempt(serve: Serve, drive: Drive, is_killed: bool) -> None:
-    cluster = serve()
+def test_a_message_that_no_handler_saw_costs_no_attempt(cluster: Cluster, spy: Spy, drive: Drive, is_killed: bool) -> None:
     cluster.subscription("mailer", mode=v1.SHARED)
     cluster.publish(*"abcde")
-    leaving = drive(cluster.variables, "--subscribe=mailer")
+    leaving = drive(spy.variables, "--subscribe=mailer")
     assert leaving.read() == "got a 1"
     expected = {f"got {value} 1" for value in "bcde"}
     if is_killed:
+        until(lambda: spy.has_start_of("a"))
         leaving.kill()
         expected.add("got a 2")
     else:
@@ -102,20 +98,24 @@ def test_a_message_that_no_handler_saw_costs_no_attempt(serve: Serve, drive: Dri
     assert following.process.wait(timeout=60) == 0
 
 
-def test_clients_continue_at_another_address_when_their_broker_fails(serve: Serve, drive: Drive) -> None:
+@pytest.mark.parametrize("fault", [signal.SIGKILL, pytest.param(signal.SIGSTOP, marks=pytest.mark.long)], ids=["killed", "frozen"])
+def test_clients_continue_at_another_address_when_their_broker_fails(serve: Serve, drive: Drive, fault: signal.Signals) -> None:
     cluster = serve("--brokers=3", "--no-restart")
     cluster.subscription("mailer")
-    variables = {**cluster.variables, "WEIR_SERVER": ",".join(each["client"] for each in cluster.brokers)}
+    variables = cluster.direct_variables()
     publisher = drive(variables, "--publish=orders")
     consumer = drive(variables, "--subscribe=mailer")
-    assert publisher.ask("before") == "stored 0"
+    pipelined = drive(variables, "--publisher=orders")
+    assert pipelined.ask("- before") == "stored before 0 0"
     assert consumer.read() == "got before 1"
     assert publisher.ask("during") == "stored 1"
     assert consumer.ask("ack") == "got during 1"
+    until(lambda: cluster.position() == 1)
 
-    os.kill(cluster.brokers[0]["pid"], signal.SIGKILL)
+    os.kill(cluster.brokers[0]["pid"], fault)
     assert publisher.ask("after") == "stored 2"
     # The message in the handler is redelivered if the leader notices the failure before the acknowledgement.
     while (line := consumer.ask("ack")).startswith("got during"):
         pass
     assert line == "got after 1"
+    assert pipelined.ask("- last") == "stored last 0 3"

@@ -3,26 +3,20 @@
 
 import pytest
 import weir
-from cluster import Cluster, Drive, Serve
+from cluster import Cluster, Drive
 from weir import v1
-from weir_harness import until
+from weir_harness import unique, until
 
 
-def shop(serve: Serve) -> Cluster:
-    cluster = serve()
-    cluster.topic("payments")
-    return cluster
-
-
-def states(cluster: Cluster) -> dict[str, str]:
+def states(cluster: Cluster, group: str) -> dict[str, str]:
     """Returns the half messages that have not ended."""
     with weir.channel(*cluster.variables.values()) as channel:
         listed = v1.TransactionsStub(channel).ListTransactions(v1.ListTransactionsRequest())
-    return {each.id: each.state for each in listed.transactions}
+    return {each.id: each.state for each in listed.transactions if each.name.endswith(group)}
 
 
-def test_a_commit_whose_answer_is_lost_takes_effect_once(serve: Serve, drive: Drive) -> None:
-    cluster = shop(serve)
+def test_a_commit_whose_answer_is_lost_takes_effect_once(cluster: Cluster, drive: Drive) -> None:
+    cluster.topic("payments")
     producer = drive(cluster.variables, "--transact=till")
     assert producer.ask("orders payments") == "committed"
     assert producer.ask("orders absent") == "aborted NO_TOPIC"
@@ -35,8 +29,8 @@ def test_a_commit_whose_answer_is_lost_takes_effect_once(serve: Serve, drive: Dr
     assert (cluster.stored(), cluster.stored("payments")) == (2, 4)
 
 
-def test_a_refusal_after_a_lost_answer_is_not_reported_as_an_abort(serve: Serve, drive: Drive) -> None:
-    cluster = shop(serve)
+def test_a_refusal_after_a_lost_answer_is_not_reported_as_an_abort(cluster: Cluster, drive: Drive) -> None:
+    cluster.topic("payments")
     producer = drive(cluster.variables, "--transact=till")
     assert producer.ask("orders") == "committed"
     cluster.proxy.loses_answers = True
@@ -49,8 +43,7 @@ def test_a_refusal_after_a_lost_answer_is_not_reported_as_an_abort(serve: Serve,
     assert cluster.stored() == 3
 
 
-def test_a_newer_producer_fences_the_older_one(serve: Serve, drive: Drive) -> None:
-    cluster = serve()
+def test_a_newer_producer_fences_the_older_one(cluster: Cluster, drive: Drive) -> None:
     older = drive(cluster.variables, "--transact=till")
     assert older.ask("orders") == "committed"
     newer = drive(cluster.variables, "--transact=till")
@@ -60,10 +53,11 @@ def test_a_newer_producer_fences_the_older_one(serve: Serve, drive: Drive) -> No
     assert cluster.stored() == 3
 
 
+@pytest.mark.essential
 def test_a_handler_acknowledges_its_message_with_its_results(
-    serve: Serve, drive: Drive, capfd: pytest.CaptureFixture[str]
+    cluster: Cluster, drive: Drive, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    cluster = shop(serve)
+    cluster.topic("payments")
     cluster.subscription("mailer")
     cluster.publish("a", "b")
     worker = drive(cluster.variables, "--transact=worker", "--subscribe=mailer")
@@ -82,8 +76,8 @@ def test_a_handler_acknowledges_its_message_with_its_results(
     assert "lease" not in capfd.readouterr().err
 
 
-def test_a_fenced_handler_ends_its_subscription_and_costs_no_attempt(serve: Serve, drive: Drive) -> None:
-    cluster = shop(serve)
+def test_a_fenced_handler_ends_its_subscription_and_costs_no_attempt(cluster: Cluster, drive: Drive) -> None:
+    cluster.topic("payments")
     cluster.subscription("mailer")
     cluster.publish("a", "b")
     older = drive(cluster.variables, "--transact=worker", "--subscribe=mailer")
@@ -94,9 +88,10 @@ def test_a_fenced_handler_ends_its_subscription_and_costs_no_attempt(serve: Serv
     assert drive(cluster.variables, "--transact=worker", "--subscribe=mailer").read() == "got a 1"
 
 
-def test_half_messages_are_decided_by_their_producer_or_by_checks(serve: Serve, drive: Drive) -> None:
-    cluster = shop(serve)
-    producer = drive(cluster.variables, "--group=shop")
+def test_half_messages_are_decided_by_their_producer_or_by_checks(cluster: Cluster, drive: Drive) -> None:
+    cluster.topic("payments")
+    group = unique()
+    producer = drive(cluster.variables, f"--group={group}")
     for id in ("kept", "dropped", "commit", "rollback", "unknown"):
         assert producer.ask(f"prepare {id}") == "done"
     assert cluster.stored() == 0
@@ -104,11 +99,11 @@ def test_half_messages_are_decided_by_their_producer_or_by_checks(serve: Serve, 
     assert producer.ask("rollback dropped") == "done"
     assert "DECIDED" in producer.ask("commit dropped")
 
-    member = drive(cluster.variables, "--group=shop")
+    member = drive(cluster.variables, f"--group={group}")
     member.write("check all")
     asked = {member.read() for _ in range(3)}
     assert asked == {f"asked {id} default/orders {id}" for id in ("commit", "rollback", "unknown")}
-    until(lambda: states(cluster) == {"unknown": "parked"})
+    until(lambda: states(cluster, group) == {"unknown": "parked"})
     assert (cluster.stored(), cluster.stored("payments")) == (2, 2)
     cluster.subscription("mailer")
     got: list[v1.ReceivedMessage] = []
@@ -116,8 +111,7 @@ def test_half_messages_are_decided_by_their_producer_or_by_checks(serve: Serve, 
     assert [each.message.value for each in got] == [b"kept", b"commit"]
 
 
-def test_a_with_block_commits_unless_it_raises(serve: Serve) -> None:
-    cluster = serve()
+def test_a_with_block_commits_unless_it_raises(cluster: Cluster) -> None:
     server, ca_file, token_file = cluster.variables.values()
     with weir.Client(server, ca_file=ca_file, token_file=token_file) as client:
         producer = client.transactional("till")

@@ -141,8 +141,8 @@ impl Pipeline {
     /// Finds the topic. A route that is newer comes from another broker, which is ahead of this one.
     fn topic_of(&self, route: v1::PublishRoute) -> Result<TopicRoute, Error> {
         let topic = self.topic()?;
-        if route.topic_id == topic.id && route.partitions > topic.partitions {
-            let text = "the broker does not know all partitions of the route yet; retry";
+        if (route.topic_id, route.partitions) > (topic.id, topic.partitions) {
+            let text = "the broker does not know the route yet; retry";
             return Err(Error::new(ErrorKind::Starting, text));
         }
         Ok(topic)
@@ -193,7 +193,7 @@ impl Pipeline {
         let memory = |batch: &Batch| {
             BATCH_STATE_BYTES + batch.bytes + batch.records.iter().map(decoded).sum::<usize>()
         };
-        let bytes: usize = batches.map(memory).sum();
+        let bytes = 2 * batches.map(memory).sum::<usize>(); // each attempt sends a copy
 
         let caller = &self.sender.caller;
         let pool = &caller.broker().budget().client_streams;

@@ -1,5 +1,7 @@
 //! The calls on which the client libraries are built.
 
+mod consumers;
+mod exchanges;
 mod handling;
 mod pipeline;
 mod reading;

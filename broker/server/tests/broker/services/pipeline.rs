@@ -86,6 +86,7 @@ async fn a_bad_message_fails_alone_and_a_bad_request_ends_its_stream() {
         cleanup: Some(v1::Cleanup { policy, ..Default::default() }),
         ..Default::default()
     };
+    trio.topic_with("earlier", 1, 1).await;
     trio.topic_of("t", spec).await;
     let at = Stubs(trio.channel(trio.follower("t", 0).await).await);
     let mut messages = request(&["a", "large", "b", "", "seconds", "c"], "").messages;
@@ -99,7 +100,7 @@ async fn a_bad_message_fails_alone_and_a_bad_request_ends_its_stream() {
     assert_eq!(failures(response), expected.into());
 
     let overtaken = numbered(&at, 99, request(&["a"], "").messages).await;
-    let route = good.route.map(|route| v1::PublishRoute { topic_id: u64::MAX, ..route });
+    let route = good.route.map(|route| v1::PublishRoute { topic_id: route.topic_id - 1, ..route });
     let foreign = Request { first_number: 200, route, ..overtaken.clone() };
     let responses = publish(&at, &[overtaken, foreign]).await;
     assert_eq!(failures(&responses[0]), [("SEQUENCE", &[0][..])].into());

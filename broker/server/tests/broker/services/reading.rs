@@ -49,8 +49,8 @@ async fn a_reader_ends_with_the_topic_and_continues_at_another_broker() {
     assert_eq!(read(&b, None, Some(end)).await.unwrap().0, [(1, 0), (2, 3)]);
     assert_eq!(read(&b, Some(2), Some(end_of_one)).await.unwrap().0, [(2, 3)]);
 
-    assert_eq!(reason(read(&a, None, Some(Start::Offset(0))).await), "PARTITION_NOT_SET");
+    assert_eq!(reason(read(&a, None, Some(Start::Offset(0))).await), "PARTITION");
     assert_eq!(reason(read(&a, Some(0), Some(Start::Offset(9))).await), "OFFSET");
-    assert_eq!(reason(read(&a, Some(u32::MAX), None).await), "PARTITION");
+    assert_eq!(reason(read(&a, Some(u32::MAX), None).await), "NO_PARTITION");
     trio.stop().await;
 }

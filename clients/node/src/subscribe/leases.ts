@@ -1,0 +1,230 @@
+// Keeps the leases of one stream, and decides whether a prefetched copy may start.
+
+import type * as v1 from "../generated";
+import type { Brokers } from "../transport/brokers";
+import { oncePerTurn } from "../waiting";
+import { Doubts } from "./doubts";
+import { type Admission, Lease, type LeaseOwner, type Nack, type Settlement } from "./lease";
+import { Reporter } from "./reporter";
+
+/** An extension must last for several ticks. */
+const EXTENSION_MS_MIN = 1_000;
+/** For brokers of version 0.1.0, which do not report the subscription's deadline. */
+const DEADLINE_MS_DEFAULT = 30_000;
+const RETRY_DELAY_MS_MIN = 100;
+const RETRY_DELAY_MS_MAX = 10_000;
+const START_REPORTS_MAX = 4;
+
+interface Listener {
+  /** `admit` may now decide differently. */
+  onChange(): void;
+  onError(error: unknown): void;
+  onUnanswered(change: number): void;
+}
+
+export class Leases implements LeaseOwner {
+  /** The messages that are neither settled nor lost, in the order of arrival. */
+  readonly #held = new Set<Lease>();
+  readonly #doubts = new Doubts();
+  readonly #reporter: Reporter;
+  /** The partitions whose waiting messages must be checked before another one starts, and those being checked. */
+  readonly #suspect = new Set<string>();
+  readonly #checking = new Set<string>();
+  readonly #started: Lease[] = [];
+  readonly #toConfirm: Lease[] = [];
+  readonly #reportSoon = oncePerTurn(() => void this.#reportStarts());
+  readonly #confirmSoon = oncePerTurn(() => void this.#confirmStarts());
+  #startReports = 0;
+  #terms: v1.DeliveryTerms | null = null;
+  #deadlineMs = DEADLINE_MS_DEFAULT;
+  #arrivals = 0;
+  #lastTick = performance.now();
+  /** A response may have waited in the socket while the event loop was blocked, so it counts from the tick before last. */
+  #arrivalTime = this.#lastTick;
+
+  constructor(
+    brokers: Brokers,
+    subscription: string,
+    private readonly listener: Listener,
+  ) {
+    this.#reporter = new Reporter(brokers, subscription, {
+      onExpired: (lease) => this.#lose(lease),
+      onUnanswered: listener.onUnanswered,
+      onError: (error) => {
+        this.end();
+        listener.onError(error);
+      },
+    });
+  }
+
+  receive({ messages, terms, ackDeadlineMs }: v1.ReceiveResponse): Lease[] {
+    if (messages.length === 0) return [];
+
+    this.#terms = terms;
+    this.#deadlineMs = ackDeadlineMs.toNumber() || DEADLINE_MS_DEFAULT;
+    if (terms) this.#doubts.mode = terms.mode;
+
+    return messages.map((message) => {
+      const lease = new Lease(this, message, this.#arrivals++, this.#arrivalTime, this.#deadlineMs);
+      if (!terms || terms.confirmStarts) lease.requiredEpoch = 1;
+      this.#held.add(lease);
+      return lease;
+    });
+  }
+
+  /** Decides about a message for which a worker is free, and asks the broker if it cannot. */
+  admit(lease: Lease, now: number): Admission {
+    if (lease.isLost) return "skip";
+
+    const doubt = this.#doubts.of(lease);
+    if (lease.isConfirming || doubt?.unanswered || this.#awaitsCheck(lease)) return "wait";
+
+    const isProven = lease.confirmedEpoch >= Math.max(lease.requiredEpoch, doubt?.epoch ?? 0);
+    if (isProven && lease.age(now) <= 2 / 3) return "start";
+
+    lease.isConfirming = true;
+    lease.isStartReported = true;
+    this.#toConfirm.push(lease);
+    this.#confirmSoon();
+    return "wait";
+  }
+
+  /** Reports the start in the next turn of the event loop, unless the message is settled by then. */
+  reportStart(lease: Lease): void {
+    if (lease.isStartReported || lease.isSettled) return;
+
+    this.#started.push(lease);
+    this.#reportSoon();
+  }
+
+  settle(lease: Lease, settlement: Settlement): void {
+    lease.isSettled = true;
+    this.#held.delete(lease);
+
+    if (settlement === "ack") this.#reporter.ack(lease);
+    else if (settlement !== "committed" && !lease.isLost) this.#fail(lease, settlement);
+  }
+
+  /** Returns the messages whose start was reported although no handler got them, so that they cost no attempt. */
+  releaseUnstarted(): void {
+    for (const lease of this.#held) {
+      if (lease.isWaiting && lease.isStartReported) this.settle(lease, { uncounted: true });
+    }
+  }
+
+  tick(now: number): void {
+    this.#arrivalTime = this.#lastTick;
+    this.#lastTick = now;
+
+    const due = [...this.#held].filter((lease) => lease.age(now) >= 1 / 3 && !lease.isExtending && !lease.isConfirming);
+    if (due.length === 0) return;
+
+    const started = due.filter((lease) => !lease.isWaiting);
+    const waiting = due.filter((lease) => lease.isWaiting);
+    void this.#extend(started, false);
+    if (this.#terms) void this.#extend(waiting, true);
+    else this.#dropExpired(waiting, now);
+  }
+
+  end(): void {
+    for (const lease of this.#held) lease.isLost = true;
+    this.#held.clear();
+    this.listener.onChange();
+  }
+
+  /** Older brokers cannot extend a waiting message. Asking about each expired copy could outlast its replacement. */
+  #dropExpired(waiting: Lease[], now: number): void {
+    for (const lease of waiting) {
+      if (lease.age(now - EXTENSION_MS_MIN) > 1 && !lease.isStartReported) this.#lose(lease);
+    }
+  }
+
+  #fail(lease: Lease, nack: Nack): void {
+    const doubt = this.#doubts.raise(lease);
+    if (doubt) doubt.unanswered++;
+
+    const onAnswer = () => {
+      if (!doubt) return;
+      doubt.unanswered--;
+      this.#suspectLane(lease);
+    };
+    this.#reporter.nack({ lease, nack: { ...nack, delayMs: nack.delayMs ?? this.#retryDelay(lease, nack) }, onAnswer });
+  }
+
+  #retryDelay(lease: Lease, nack: Nack): number | undefined {
+    if (nack.uncounted || nack.reject !== undefined || this.#terms?.hasBackoff !== false) return undefined;
+    return Math.min(RETRY_DELAY_MS_MIN * 2 ** (lease.received.deliveryAttempt - 1), RETRY_DELAY_MS_MAX);
+  }
+
+  #lose(lease: Lease): void {
+    if (lease.isLost) return;
+
+    lease.isLost = true;
+    this.#held.delete(lease);
+    this.#suspectLane(lease);
+  }
+
+  #suspectLane(lease: Lease): void {
+    this.#doubts.raise(lease);
+    if (this.#terms) this.#suspect.add(lease.partition);
+    this.listener.onChange();
+  }
+
+  #awaitsCheck(lease: Lease): boolean {
+    if (this.#suspect.size === 0 && this.#checking.size === 0) return false;
+
+    const { partition } = lease;
+    if (!this.#checking.has(partition) && this.#suspect.delete(partition)) void this.#check(partition);
+    return this.#checking.has(partition);
+  }
+
+  /** Finds all stale copies of a partition with one extension. */
+  async #check(partition: string): Promise<void> {
+    const waiting = [...this.#held].filter((lease) => lease.isWaiting && lease.partition === partition);
+    this.#checking.add(partition);
+    await this.#extend(waiting, true);
+
+    // The copies that this check has found stale need no second one. Their lanes remain in doubt.
+    this.#suspect.delete(partition);
+    this.#checking.delete(partition);
+    this.listener.onChange();
+  }
+
+  async #reportStarts(): Promise<void> {
+    if (this.#startReports >= START_REPORTS_MAX) return;
+
+    const unsettled = this.#started.splice(0).filter((lease) => !lease.isSettled && !lease.isLost);
+    if (unsettled.length === 0) return;
+
+    this.#startReports++;
+    await this.#extend(unsettled, false);
+    this.#startReports--;
+    this.#reportSoon();
+  }
+
+  async #confirmStarts(): Promise<void> {
+    const { epoch } = this.#doubts;
+    const leases = this.#toConfirm.splice(0).filter((lease) => !lease.isLost);
+    await this.#extend(leases, false);
+
+    for (const lease of leases.filter((lease) => !lease.isLost)) {
+      lease.isConfirming = false;
+      lease.confirmedEpoch = epoch;
+      this.#doubts.resolve(lease, this.#held);
+    }
+    this.listener.onChange();
+  }
+
+  async #extend(leases: Lease[], unstarted: boolean): Promise<void> {
+    const sentAt = performance.now();
+    const durationMs = Math.max(this.#deadlineMs, EXTENSION_MS_MIN);
+    for (const lease of leases) lease.isExtending = true;
+
+    await this.#reporter.extend(leases, durationMs, unstarted);
+    for (const lease of leases) {
+      lease.isExtending = false;
+      lease.extendedAt = Math.max(lease.extendedAt, sentAt);
+      lease.durationMs = durationMs;
+    }
+  }
+}

@@ -2,7 +2,6 @@ package weir
 
 import (
 	"cmp"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -10,37 +9,59 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
-	"sync"
 )
 
-const podVolume = "/var/run/secrets/weir.dev"
+const (
+	podVolume = "/var/run/secrets/weir.dev"
+	// nameBytesMax leaves room for the suffix of a consumer's name.
+	nameBytesMax = 200
+)
 
-// Config says where a client finds its brokers, its CA and its token. An empty field is taken from
-// its variable. Both files may change while the client runs.
+// Config says where a client finds its brokers, its CA and its identity. An empty field is taken from
+// its variable, but an identity comes either from the fields or from the variables. All files may
+// change while the client runs.
 type Config struct {
 	// Servers is a comma-separated list of host:port. Default: WEIR_SERVER, or 127.0.0.1:7420.
 	Servers string
 	// CAFile turns TLS on. Default: WEIR_CA_FILE, or /var/run/secrets/weir.dev/ca.crt.
 	CAFile string
-	// TokenFile has the identity. Default: WEIR_TOKEN_FILE, or /var/run/secrets/weir.dev/token.
+	// TokenFile has the identity. Default: WEIR_TOKEN_FILE, or /var/run/secrets/weir.dev/token if
+	// there is no other identity.
 	TokenFile string
 	// ServerName is expected in certificates instead of the host. Default: WEIR_TLS_SERVER_NAME.
 	ServerName string
-	// AllowPlaintextCredentials lets the token leave this machine without TLS. Use it only if a
-	// service mesh encrypts. Default: WEIR_ALLOW_PLAINTEXT_CREDENTIALS=true.
+	// AllowPlaintextCredentials lets a token or a password leave this machine without TLS. Use it
+	// only if a service mesh encrypts. Default: WEIR_ALLOW_PLAINTEXT_CREDENTIALS=true.
 	AllowPlaintextCredentials bool
 	// Logger gets failures of handlers, and those that the client overcomes. Default: slog.Default().
 	Logger *slog.Logger
+	// User is a StreamUser, as namespace/name. A token takes precedence. Default: WEIR_USER.
+	User string
+	// PasswordFile has the password of that user. Default: WEIR_PASSWORD_FILE.
+	PasswordFile string
+	// CertFile has a client certificate in PEM format, and turns TLS on. Default: WEIR_CERT_FILE.
+	CertFile string
+	// KeyFile has the private key of that certificate. Default: WEIR_KEY_FILE.
+	KeyFile string
+	// Name identifies the client in `weir describe` and in the console. Default: WEIR_CLIENT_NAME, or
+	// the host name, which in Kubernetes is that of the pod.
+	Name string
 }
 
-// settings is a Config that is complete and checked.
+// settings is a Config that is complete and checked. A file is nil if there is none.
 type settings struct {
-	endpoints  []endpoint
-	ca, token  *reloadedFile // nil if there is none
-	serverName string
-	log        *slog.Logger
+	endpoints   []endpoint
+	ca          *reloadedFile
+	token       *reloadedFile
+	password    *reloadedFile
+	certificate *reloadedFile // with its key
+	user        string
+	serverName  string
+	name        string
+	log         *slog.Logger
 }
 
 type endpoint struct {
@@ -49,45 +70,66 @@ type endpoint struct {
 	isLocal bool
 }
 
+// withDefaults fills empty fields from the variables, and then from the volume of the pod.
+func (c Config) withDefaults(volume string) Config {
+	mounted := func(name string) string {
+		path := filepath.Join(volume, name)
+		if _, err := os.Stat(path); err != nil {
+			return ""
+		}
+		return path
+	}
+
+	c.Servers = cmp.Or(c.Servers, os.Getenv("WEIR_SERVER"), "127.0.0.1:7420")
+	c.CAFile = cmp.Or(c.CAFile, os.Getenv("WEIR_CA_FILE"), mounted("ca.crt"))
+	c.ServerName = cmp.Or(c.ServerName, os.Getenv("WEIR_TLS_SERVER_NAME"))
+	c.AllowPlaintextCredentials = c.AllowPlaintextCredentials || os.Getenv("WEIR_ALLOW_PLAINTEXT_CREDENTIALS") == "true"
+	c.Name = cmp.Or(c.Name, os.Getenv("WEIR_CLIENT_NAME"), hostName())
+	c.Logger = cmp.Or(c.Logger, slog.Default())
+
+	// An identity comes from one place, because a token from another would replace it.
+	if !c.hasIdentity() {
+		c.TokenFile = os.Getenv("WEIR_TOKEN_FILE")
+		c.User = os.Getenv("WEIR_USER")
+		c.PasswordFile = os.Getenv("WEIR_PASSWORD_FILE")
+		c.CertFile = os.Getenv("WEIR_CERT_FILE")
+		c.KeyFile = os.Getenv("WEIR_KEY_FILE")
+	}
+	if !c.hasIdentity() {
+		c.TokenFile = mounted("token")
+	}
+	return c
+}
+
+func (c Config) hasIdentity() bool {
+	return cmp.Or(c.TokenFile, c.User, c.PasswordFile, c.CertFile, c.KeyFile) != ""
+}
+
+func hostName() string {
+	name, err := os.Hostname()
+	if err != nil || !isPrintable(name) {
+		return "weir-go"
+	}
+	return name[:min(len(name), nameBytesMax)]
+}
+
 func (c Config) resolve(volume string) (settings, error) {
-	found := settings{
-		serverName: cmp.Or(c.ServerName, os.Getenv("WEIR_TLS_SERVER_NAME")),
-		log:        cmp.Or(c.Logger, slog.Default()),
+	c = c.withDefaults(volume)
+	found := settings{user: c.User, serverName: c.ServerName, name: c.Name, log: c.Logger}
+	if len(c.Name) > nameBytesMax || !isPrintable(c.Name) {
+		return found, fmt.Errorf("the client's name must have at most %d printable ASCII characters; check WEIR_CLIENT_NAME", nameBytesMax)
 	}
-	if cmp.Or(c.TokenFile, os.Getenv("WEIR_TOKEN_FILE")) == "" {
-		// The token of the pod would be another identity than the one that is asked for.
-		for _, variable := range []string{"WEIR_USER", "WEIR_CERT_FILE"} {
-			if os.Getenv(variable) != "" {
-				return found, fmt.Errorf("%s is set, but this client signs in only with tokens; unset it, or set WEIR_TOKEN_FILE", variable)
-			}
-		}
-	}
-	find := func(given, variable, name string, check func(string) error) (*reloadedFile, error) {
-		path := cmp.Or(given, os.Getenv(variable))
-		if path == "" {
-			path = filepath.Join(volume, name)
-			if _, err := os.Stat(path); err != nil {
-				return nil, nil
-			}
-		}
-		file := &reloadedFile{path: path, variable: variable, check: check, log: found.log}
-		return file, file.load()
-	}
-	var err error
-	if found.ca, err = find(c.CAFile, "WEIR_CA_FILE", "ca.crt", checkCA); err != nil {
+	if err := found.loadFiles(c); err != nil {
 		return found, err
 	}
-	if found.token, err = find(c.TokenFile, "WEIR_TOKEN_FILE", "token", checkToken); err != nil {
-		return found, err
-	}
-	allowsPlaintext := c.AllowPlaintextCredentials || os.Getenv("WEIR_ALLOW_PLAINTEXT_CREDENTIALS") == "true"
-	for address := range strings.SplitSeq(cmp.Or(c.Servers, os.Getenv("WEIR_SERVER"), "127.0.0.1:7420"), ",") {
-		endpoint, err := parseAddress(strings.TrimSpace(address), found.ca != nil)
+
+	for address := range strings.SplitSeq(c.Servers, ",") {
+		endpoint, err := parseAddress(strings.TrimSpace(address), found.ca != nil || found.certificate != nil)
 		if err != nil {
 			return found, err
 		}
-		if found.token != nil && !(endpoint.usesTLS || endpoint.isLocal || allowsPlaintext) {
-			return found, fmt.Errorf("refusing to send a token to %s without TLS; set WEIR_CA_FILE and omit http://, "+
+		if found.secret() != nil && !(endpoint.usesTLS || endpoint.isLocal || c.AllowPlaintextCredentials) {
+			return found, fmt.Errorf("refusing to send a token or a password to %s without TLS; set WEIR_CA_FILE and omit http://, "+
 				"or set WEIR_ALLOW_PLAINTEXT_CREDENTIALS=true if a service mesh encrypts", address)
 		}
 		found.endpoints = append(found.endpoints, endpoint)
@@ -95,9 +137,51 @@ func (c Config) resolve(volume string) (settings, error) {
 	return found, nil
 }
 
+func (s *settings) loadFiles(c Config) (err error) {
+	load := func(variable string, parse func(string) (string, error), paths ...string) *reloadedFile {
+		if slices.Contains(paths, "") {
+			return nil
+		}
+		file := &reloadedFile{paths: paths, variable: variable, parse: parse, log: s.log}
+		err = errors.Join(err, file.load())
+		return file
+	}
+
+	s.ca = load("WEIR_CA_FILE", parseCA, c.CAFile)
+	s.certificate = load("WEIR_CERT_FILE and WEIR_KEY_FILE", parseCertificate, c.CertFile, c.KeyFile)
+	switch {
+	case c.TokenFile != "":
+		s.token = load("WEIR_TOKEN_FILE", parseToken, c.TokenFile)
+	case (c.CertFile == "") != (c.KeyFile == ""):
+		return errors.New("set both WEIR_CERT_FILE and WEIR_KEY_FILE")
+	case (c.User == "") != (c.PasswordFile == ""):
+		return errors.New("set both WEIR_USER and WEIR_PASSWORD_FILE")
+	default:
+		s.password = load("WEIR_PASSWORD_FILE", parsePassword, c.PasswordFile)
+	}
+	return err
+}
+
+// secret returns the file of the token or of the password, or nil.
+func (s *settings) secret() *reloadedFile {
+	return cmp.Or(s.token, s.password)
+}
+
+// identityAdvice is the remedy for a refused credential.
+func (s *settings) identityAdvice() string {
+	switch {
+	case s.password != nil:
+		return "check WEIR_USER, which is namespace/name, and WEIR_PASSWORD_FILE"
+	case s.certificate != nil && s.token == nil:
+		return "check that the listener accepts the certificate of WEIR_CERT_FILE"
+	default:
+		return "check that WEIR_TOKEN_FILE, or the pod's volume, has a current token with the audience of this cluster"
+	}
+}
+
 var addressPattern = regexp.MustCompile(`^(?:(https?)://)?((\[[0-9A-Fa-f:.]+\]|[\w.-]+):([0-9]+))$`)
 
-func parseAddress(address string, hasCA bool) (endpoint, error) {
+func parseAddress(address string, prefersTLS bool) (endpoint, error) {
 	if strings.HasPrefix(address, "unix:") {
 		return endpoint{target: address, isLocal: true}, nil
 	}
@@ -107,67 +191,11 @@ func parseAddress(address string, hasCA bool) (endpoint, error) {
 			return endpoint{
 				// The name is then resolved for each connection.
 				target:  "passthrough:///" + parts[2],
-				usesTLS: scheme == "https" || (scheme == "" && hasCA),
+				usesTLS: scheme == "https" || (scheme == "" && prefersTLS),
 				isLocal: host == "localhost" || net.ParseIP(host).IsLoopback(),
 			}, nil
 		}
 	}
 	return endpoint{}, fmt.Errorf("'%s' is not a valid address: use host:port with a port from 1 to 65535, "+
 		"https://host:port, or unix:PATH", address)
-}
-
-func checkCA(content string) error {
-	if !x509.NewCertPool().AppendCertsFromPEM([]byte(content)) {
-		return errors.New("no valid certificate in PEM format")
-	}
-	return nil
-}
-
-func checkToken(content string) error {
-	if strings.ContainsFunc(content, func(r rune) bool { return r < ' ' || r > '~' }) {
-		return errors.New("the token is not a single line of text")
-	}
-	return nil
-}
-
-// reloadedFile is read at each use. While it cannot be used, its last content stays in use.
-type reloadedFile struct {
-	path, variable string
-	check          func(content string) error
-	log            *slog.Logger
-
-	mutex     sync.Mutex
-	content   string
-	hasWarned bool
-}
-
-func (f *reloadedFile) load() error {
-	bytes, err := os.ReadFile(f.path)
-	content := strings.TrimSpace(string(bytes))
-	if err == nil && content == "" {
-		err = errors.New("the file is empty")
-	}
-	if err == nil && content != f.content {
-		err = f.check(content)
-	}
-	if err != nil {
-		return fmt.Errorf("cannot use %s: %w; check %s", f.path, err, f.variable)
-	}
-	f.content = content
-	return nil
-}
-
-// read returns the content, which is empty for a nil file.
-func (f *reloadedFile) read() string {
-	if f == nil {
-		return ""
-	}
-	f.mutex.Lock()
-	defer f.mutex.Unlock()
-	err := f.load()
-	if err != nil && !f.hasWarned {
-		f.log.Warn("the previous content stays in use", "error", err)
-	}
-	f.hasWarned = err != nil
-	return f.content
 }

@@ -29,8 +29,8 @@ func TestCodePrecedesVariablesAndVariablesPrecedeTheVolumeOfThePod(t *testing.T)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if found.ca.path != folder+"/ca.crt" || found.token.path != folder+"/token" || !found.endpoints[0].usesTLS {
-			t.Errorf("found %s and %s for %v; expected those in %s, with TLS", found.ca.path, found.token.path, found.endpoints, folder)
+		if found.ca.paths[0] != folder+"/ca.crt" || found.token.paths[0] != folder+"/token" || !found.endpoints[0].usesTLS {
+			t.Errorf("found %s and %s for %v; expected those in %s, with TLS", found.ca.paths[0], found.token.paths[0], found.endpoints, folder)
 		}
 	}
 	for _, variable := range []string{"WEIR_SERVER", "WEIR_CA_FILE", "WEIR_TOKEN_FILE", "WEIR_USER", "WEIR_CERT_FILE"} {

@@ -1,10 +1,15 @@
+// Opens connections, and replaces those that fail.
+
 package weir
 
 import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"net"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -17,15 +22,108 @@ import (
 // messageBytesMax is the largest batch that a topic can accept, and its envelope.
 const messageBytesMax = 34 << 20
 
-// connect returns a connection that follows the files of the CA and the token.
-func (s settings) connect(to endpoint) (*grpc.ClientConn, error) {
+// connection leads to one broker.
+type connection struct {
+	channel *grpc.ClientConn
+	login   login
+	inbox   atomic.Pointer[inbox]
+	// The start of the first call that has timed out since the last response, or 0.
+	silentSince atomic.Int64
+}
+
+// connectionPool has the connection for new calls, and the earlier ones that calls still use.
+type connectionPool struct {
+	settings *settings
+	closed   chan struct{}
+
+	mutex   sync.Mutex
+	current *connection // nil until a call needs it
+	address int         // index in settings.endpoints
+	users   map[*connection]int
+}
+
+// acquire returns the current connection, which stays open until it is released.
+func (p *connectionPool) acquire() (*connection, error) {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	if p.isClosed() {
+		return nil, ErrClosed
+	}
+
+	if p.current == nil {
+		channel, err := p.settings.connect(p.settings.endpoints[p.address])
+		if err != nil {
+			return nil, err
+		}
+		p.current = &connection{channel: channel, login: login{turn: make(chan struct{}, 1)}}
+	}
+	p.users[p.current]++
+	return p.current, nil
+}
+
+// retain adds a user to a connection that the caller has acquired.
+func (p *connectionPool) retain(connection *connection) {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	p.users[connection]++
+}
+
+func (p *connectionPool) release(connection *connection) {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+
+	p.users[connection]--
+	if p.users[connection] == 0 && connection != p.current {
+		delete(p.users, connection)
+		go connection.channel.Close() // it may wait for a frozen broker
+	}
+}
+
+// leave sends later calls to the next address, if they would use this acquired connection. Even a
+// single address gets a new connection, because a Service may lead that to another broker.
+func (p *connectionPool) leave(connection *connection) {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	if p.current == connection {
+		p.current = nil
+		p.address = (p.address + 1) % len(p.settings.endpoints)
+	}
+}
+
+func (p *connectionPool) isClosed() bool {
+	return isDone(p.closed)
+}
+
+func (p *connectionPool) close() (all error) {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+	if p.isClosed() {
+		return nil
+	}
+
+	close(p.closed)
+	for connection := range p.users {
+		all = errors.Join(all, connection.channel.Close())
+	}
+	return all
+}
+
+func isDone(done <-chan struct{}) bool {
+	select {
+	case <-done:
+		return true
+	default:
+		return false
+	}
+}
+
+func (s *settings) connect(to endpoint) (*grpc.ClientConn, error) {
 	transport := insecure.NewCredentials()
 	if to.usesTLS {
-		transport = reloadingTLS{credentials.NewTLS(nil), s.ca, s.serverName}
+		transport = reloadingTLS{credentials.NewTLS(nil), s}
 	}
 	return grpc.NewClient(to.target,
 		grpc.WithTransportCredentials(transport),
-		grpc.WithPerRPCCredentials(bearer{s.token}),
 		grpc.WithUserAgent("weir-go/"+Version),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(messageBytesMax)),
 		// A broker whose machine has failed is left after 20 s.
@@ -37,11 +135,10 @@ func (s settings) connect(to endpoint) (*grpc.ClientConn, error) {
 	)
 }
 
-// reloadingTLS reads the CA for each handshake.
+// reloadingTLS reads the CA and the client certificate for each handshake.
 type reloadingTLS struct {
 	credentials.TransportCredentials
-	ca         *reloadedFile // nil for the CAs of the system
-	serverName string
+	*settings
 }
 
 func (t reloadingTLS) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
@@ -50,6 +147,11 @@ func (t reloadingTLS) ClientHandshake(ctx context.Context, authority string, raw
 		config.RootCAs = x509.NewCertPool()
 		config.RootCAs.AppendCertsFromPEM([]byte(t.ca.read()))
 	}
+	if t.certificate != nil {
+		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			return keyPair(t.certificate.read())
+		}
+	}
 	if t.serverName != "" {
 		authority = t.serverName
 	}
@@ -57,16 +159,3 @@ func (t reloadingTLS) ClientHandshake(ctx context.Context, authority string, raw
 }
 
 func (t reloadingTLS) Clone() credentials.TransportCredentials { return t }
-
-// bearer reads the token for each call.
-type bearer struct{ token *reloadedFile }
-
-func (b bearer) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
-	if b.token == nil {
-		return nil, nil
-	}
-	return map[string]string{"authorization": "Bearer " + b.token.read()}, nil
-}
-
-// RequireTransportSecurity is false, because Config.resolve has checked where the token may go.
-func (bearer) RequireTransportSecurity() bool { return false }

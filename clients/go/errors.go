@@ -3,14 +3,18 @@ package weir
 import (
 	"cmp"
 	"errors"
+	"strings"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"weir.dev/client/weirv1"
 )
 
-// ErrClosed is the error of calls after Close.
+// ErrClosed is the error of calls after Close of the client or of a publisher.
 var ErrClosed = errors.New("the client is closed")
+
+var errMismatch = &Error{Code: codes.Internal, Reason: "REPLY", Message: "the broker's response does not match the request"}
 
 // Error is the error of a call. Find it with errors.As.
 type Error struct {
@@ -49,20 +53,34 @@ func errorOfCall(err error) *Error {
 			failure.Reason = info.Reason
 		}
 	}
-	if failure.Code == codes.Unauthenticated {
-		failure.Message += "; check that WEIR_TOKEN_FILE, or the pod's volume, has a current token with the audience of this cluster"
-	} else if failure.Code == codes.Unavailable && failure.Reason == "" {
+	if failure.Code == codes.Unavailable && failure.Reason == "" {
 		failure.Message += "; check WEIR_SERVER, and that WEIR_CA_FILE, or the pod's volume, has the CA of this cluster"
 	}
 	return failure
 }
 
-// Reject returns an error with which a handler makes its message a dead letter, without further
-// attempts.
-func Reject(reason string) error {
-	return rejection(reason)
+// errorOfItem converts the error of one message or ack id.
+func errorOfItem(refusal *weirv1.Error) *Error {
+	return &Error{Code: codes.Code(refusal.GetCode()), Reason: refusal.GetReason(), Message: refusal.GetMessage()}
 }
 
-type rejection string
+func hasReason(err error, reason string) bool {
+	failure, ok := errors.AsType[*Error](err)
+	return ok && failure.Reason == reason
+}
 
-func (r rejection) Error() string { return string(r) }
+func (e *Error) isOfOldBroker() bool {
+	// Brokers deny the methods that they do not know.
+	isUnknown := e.Reason == "DENIED" && strings.Contains(e.Message, "does not have the method")
+	return isUnknown || e.Code == codes.Unimplemented || e.Reason == "FEATURE_NOT_ENABLED"
+}
+
+// explainOldBroker adds the remedy to the error of a call that brokers have since version 0.3.0.
+func explainOldBroker(err error, feature string) error {
+	failure, ok := errors.AsType[*Error](err)
+	if !ok || !failure.isOfOldBroker() {
+		return err
+	}
+	text := failure.Message + "; " + feature + " needs brokers of version 0.3.0 or newer; upgrade them, and finalize the upgrade"
+	return &Error{Code: failure.Code, Reason: failure.Reason, Message: text}
+}

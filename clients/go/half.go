@@ -65,7 +65,7 @@ func (g ProducerGroup) Prepare(ctx context.Context, half *HalfMessage) error {
 	if half.ChecksMax != 0 {
 		request.ChecksMax = &half.ChecksMax
 	}
-	_, _, err := transact(ctx, g.client, weirv1.TransactionsClient.Prepare, request)
+	_, err := call(ctx, g.client, weirv1.NewTransactionsClient, weirv1.TransactionsClient.Prepare, request)
 	return err
 }
 
@@ -81,7 +81,7 @@ func (g ProducerGroup) Rollback(ctx context.Context, id string) error {
 
 func (g ProducerGroup) decide(ctx context.Context, id string, decision Decision) error {
 	request := &weirv1.DecideRequest{Group: g.name, Id: id, Decision: decision}
-	_, _, err := transact(ctx, g.client, weirv1.TransactionsClient.Decide, request)
+	_, err := call(ctx, g.client, weirv1.NewTransactionsClient, weirv1.TransactionsClient.Decide, request)
 	return err
 }
 
@@ -91,7 +91,11 @@ func (g ProducerGroup) AnswerChecks(ctx context.Context, answer func(context.Con
 	log := g.client.settings.log.With("group", g.name)
 	request := &weirv1.CheckRequest{Group: g.name, WaitMs: checkWaitMs}
 	for {
-		due, _, err := transact(ctx, g.client, weirv1.TransactionsClient.Check, request)
+		var due *weirv1.CheckResponse
+		err := g.client.repeat(ctx, checkWaitMs*time.Millisecond+respondWithin, func(ctx context.Context, session *session) (err error) {
+			due, err = weirv1.NewTransactionsClient(session).Check(ctx, request)
+			return err
+		})
 		if ctx.Err() != nil {
 			return nil
 		}

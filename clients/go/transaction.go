@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"weir.dev/client/weirv1"
 )
@@ -37,7 +35,12 @@ type TransactionalProducer struct {
 // Transactional starts a producer, and fences the earlier ones with this transactional id.
 func (c *Client) Transactional(ctx context.Context, id string) (*TransactionalProducer, error) {
 	request := &weirv1.InitTransactionsRequest{TransactionalId: id}
-	started, _, err := transact(ctx, c, weirv1.TransactionsClient.InitTransactions, request)
+	var started *weirv1.InitTransactionsResponse
+	// A slow broker is not left early, because its late attempt would fence this very producer.
+	err := c.repeat(ctx, defaultTimeout, func(ctx context.Context, session *session) (err error) {
+		started, err = weirv1.NewTransactionsClient(session).InitTransactions(ctx, request)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -84,17 +87,41 @@ func (t *Transaction) Commit(ctx context.Context) error {
 		TransactionalId: p.id, Epoch: p.epoch, Sequence: p.sequence,
 		Publishes: t.traced(ctx), Acks: t.acks, WaitApplied: t.WaitApplied,
 	}
-	if _, attempts, err := transact(ctx, p.client, weirv1.TransactionsClient.Commit, request); err != nil {
+
+	deliveries := p.client.beginCommit(t.acks)
+	attempts := 0
+	err := p.client.repeat(ctx, respondWithin, func(ctx context.Context, session *session) error {
+		attempts++
+		_, err := weirv1.NewTransactionsClient(session).Commit(ctx, request)
+		return err
+	})
+	for _, delivery := range deliveries {
+		delivery.consumer.endCommit(delivery, err == nil)
+	}
+
+	if err != nil {
 		return fmt.Errorf("%w: %w", outcome(err, attempts > 1), err)
 	}
-	for _, ack := range t.acks {
+	return nil
+}
+
+// beginCommit finds the acknowledged messages among those of the client's handlers.
+func (c *Client) beginCommit(acks []*weirv1.TransactionAck) (deliveries []*delivery) {
+	if len(acks) == 0 {
+		return nil
+	}
+
+	ids := map[string]bool{}
+	for _, ack := range acks {
 		for _, id := range ack.AckIds {
-			if isCommitted, ok := p.client.handled.Load(id); ok {
-				isCommitted.(*atomic.Bool).Store(true)
-			}
+			ids[id] = true
 		}
 	}
-	return nil
+
+	for _, consumer := range c.consumers.all() {
+		deliveries = append(deliveries, consumer.beginCommit(ids)...)
+	}
+	return deliveries
 }
 
 func outcome(err error, wasRepeated bool) error {
@@ -134,19 +161,4 @@ func (p *publishes) traced(ctx context.Context) (all []*weirv1.TransactionPublis
 		all = append(all, &weirv1.TransactionPublish{Topic: of.Topic, Messages: withTrace(ctx, of.Messages)})
 	}
 	return all
-}
-
-// transactMethod is a method of the service Transactions.
-type transactMethod[Request, Response any] func(weirv1.TransactionsClient, context.Context, Request, ...grpc.CallOption) (Response, error)
-
-// transact repeats a call unchanged until the context ends, or for a minute if that has no deadline.
-func transact[Request, Response any](ctx context.Context, client *Client, method transactMethod[Request, Response], request Request) (response Response, attempts int, err error) {
-	ctx, cancel := withDefaultDeadline(ctx)
-	defer cancel()
-	err = client.repeat(ctx, func(connection *grpc.ClientConn) (err error) {
-		attempts++
-		response, err = method(weirv1.NewTransactionsClient(connection), ctx, request)
-		return err
-	})
-	return response, attempts, err
 }

@@ -1,4 +1,5 @@
-// Bills each order. After SIGTERM it finishes the current one, and leaves the others untouched.
+// Bills up to eight customers at a time, and the orders of each in order. After SIGTERM it finishes
+// the running orders, and leaves the others untouched.
 package main
 
 import (
@@ -24,7 +25,7 @@ func main() {
 		log.Fatal(err)
 	}
 	defer client.Close()
-	if err := client.Subscribe(ctx, "billing/invoices-go", bill); err != nil {
+	if err := client.Subscribe(ctx, "billing/invoices-go", bill, weir.Concurrency(8)); err != nil {
 		log.Fatal(err)
 	}
 }

@@ -19,15 +19,25 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer client.Close()
+
+	orders := client.Publisher("shop/orders")
 	for number := 1; ctx.Err() == nil; number++ {
 		order := &weir.Message{
 			Key:   fmt.Appendf(nil, "customer-%d", number%10),
 			Value: fmt.Appendf(nil, "order %d from go", number),
 		}
-		if _, err := client.Publish(context.WithoutCancel(ctx), "shop/orders", order); err != nil {
-			log.Fatal(err)
-		}
+		go logFailure(number, orders.Publish(ctx, order))
 		time.Sleep(200 * time.Millisecond)
+	}
+
+	// Close waits for the buffered orders, and returns an error if any order has failed.
+	if err := client.Close(); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func logFailure(number int, future weir.Future) {
+	if _, err := future.Wait(context.Background()); err != nil {
+		log.Printf("order %d has failed: %v", number, err)
 	}
 }

@@ -64,7 +64,11 @@ func publishTraced(client *weir.Client) error {
 func handle(_ context.Context, got *weir.ReceivedMessage) error {
 	fmt.Println("got", string(got.Message.Value), got.DeliveryAttempt)
 	input.Scan()
-	switch input.Text() {
+	return outcomeOf(input.Text())
+}
+
+func outcomeOf(verb string) error {
+	switch verb {
 	case "ack":
 		return nil
 	case "reject":
@@ -155,28 +159,56 @@ func run() error {
 		return err
 	}
 	defer client.Close()
-	if *topic != "" {
+
+	switch {
+	case *topic != "":
 		return publish(client)
-	}
-	if *producerID != "" {
+	case *producerID != "":
 		return transact(client)
-	}
-	if *groupName != "" {
+	case *groupName != "":
 		return decide(client.ProducerGroup(*groupName))
-	}
-	if *tracedTopic != "" {
+	case *tracedTopic != "":
 		return publishTraced(client)
+	case *publisherTopic != "":
+		return publishWithoutWaiting(client)
+	case *workSubscription != "":
+		return work(client)
+	case *respondSubscription != "":
+		return respond(client)
+	case *requestTopic != "":
+		return request(client)
+	case *readTopic != "":
+		return read(client)
+	case *createdName != "":
+		return create(client)
+	default:
+		return subscribe(client, *subscription, handle)
 	}
+}
+
+// subscribe prints `stopping` once no further handler can start, and before the last line.
+func subscribe(client *weir.Client, name string, handler weir.Handler) error {
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGTERM)
+	printed := make(chan struct{})
 	go func() {
 		<-signals
 		stop()
 		fmt.Println("stopping")
+		close(printed)
 	}()
-	return client.Subscribe(ctx, *subscription, handle, weir.LeaseMax(seconds(*leaseMax)))
+
+	options := []weir.SubscribeOption{weir.LeaseMax(seconds(*leaseMax)), weir.Concurrency(*concurrency)}
+	if *prefetch > 0 {
+		options = append(options, weir.Prefetch(uint32(*prefetch)))
+	}
+	err := client.Subscribe(ctx, name, handler, options...)
+	if err == nil {
+		<-printed
+	}
+	return err
 }
 
 func main() {

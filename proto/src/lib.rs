@@ -51,6 +51,8 @@ pub const REPORT_THROTTLING: &str = "weir-report-throttling";
 /// Metadata of a call that only a leader serves, with the id of that broker. Another broker passes
 /// the call on to it.
 pub const RELAY_TO: &str = "weir-relay-to";
+/// Metadata with the name that a client gives itself.
+pub const CLIENT_NAME: &str = "weir-client";
 
 /// Returns the names of the brokers whose volumes were rolled back to older copies. The id replaces
 /// the name of an unknown broker.

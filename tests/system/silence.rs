@@ -120,6 +120,13 @@ impl v1::publisher_server::Publisher for Broker {
         Err(Status::unimplemented("not asked"))
     }
 
+    async fn publish_to_exchange(
+        &self,
+        _: Request<v1::PublishToExchangeRequest>,
+    ) -> Result<Response<v1::PublishToExchangeResponse>, Status> {
+        Err(Status::unimplemented("not asked"))
+    }
+
     async fn cancel_scheduled(
         &self,
         _: Request<v1::CancelScheduledRequest>,

@@ -2,7 +2,9 @@
 //! are plain data, and all that listeners know of the core.
 
 pub use weir_core::batch::{BatchError, BatchHeader};
-pub use weir_core::delivery::{CreditMode, Lease, Mode, Outstanding, Stall};
+pub use weir_core::delivery::{
+    CreditMode, Lease, MessageState, MessageStatus, Mode, Outstanding, Stall,
+};
 pub use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId, SubscriptionId};
 pub use weir_core::machine::metadata::command::{
     ApplyExchange, ApplySubscription, ApplyTopic, Delete, RestoreCommit, TakeSnapshot,

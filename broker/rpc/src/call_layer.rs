@@ -23,7 +23,8 @@ use weir_engine::runtime::calls::OpenCall;
 use weir_security::Session;
 
 /// The methods that publish, in the APIs of Weir, Pub/Sub and RocketMQ.
-const PUBLISHING: [&str; 4] = ["/Publish", "/PublishStream", "/PublishMessages", "/SendMessage"];
+const PUBLISHING: [&str; 5] =
+    ["/Publish", "/PublishToExchange", "/PublishStream", "/PublishMessages", "/SendMessage"];
 
 /// A service with this layer.
 #[derive(Clone)]

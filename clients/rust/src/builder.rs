@@ -34,6 +34,13 @@ impl Client {
 }
 
 impl Builder {
+    /// Sets the name by which brokers show the connections of this client. The default is
+    /// `WEIR_CLIENT_NAME`, or else the host name. Characters outside of visible ASCII become `_`.
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        self.sources.client_name = Some(name.into());
+        self
+    }
+
     /// Trusts the CAs of a PEM file instead of those of the system.
     pub fn ca_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.sources.ca = Some(path.into());

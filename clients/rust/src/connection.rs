@@ -163,6 +163,11 @@ impl Client {
         local.retain(|_, by| by != seed);
     }
 
+    /// Returns a new name for a consumer: the name of this client, with a random suffix.
+    pub fn consumer_name(&self) -> String {
+        transport::name::of_consumer(self.0.keyring.sources.client_name.as_deref())
+    }
+
     /// Returns the latest metadata without a request.
     pub fn cluster(&self) -> Arc<Cluster> {
         self.0.cluster.lock().clone()

@@ -20,6 +20,7 @@ const RELOAD_INTERVAL_MIN: Duration = Duration::from_millis(10);
 pub(crate) struct Sources {
     pub(crate) ca: Option<PathBuf>,
     pub(crate) server_name: Option<String>,
+    pub(crate) client_name: Option<String>,
     /// Files of the chain and of the key.
     pub(crate) certificate: Option<(PathBuf, PathBuf)>,
     pub(crate) credentials: Option<Arc<dyn Credentials>>,

@@ -6,6 +6,7 @@ mod detour;
 pub(crate) mod diagnosis;
 mod link;
 mod login;
+pub(crate) mod name;
 mod reach;
 mod scheme;
 

@@ -3,8 +3,12 @@
 use crate::principal::{Principal, PrincipalKind};
 use crate::settings::{DEFAULT_LISTENER, Mechanism};
 use std::any::Any;
+use std::borrow::Cow;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+
+/// Limit of a name that a client has chosen, in characters.
+const CLIENT_NAME_CHARS_MAX: usize = 128;
 
 /// A client certificate that the TLS handshake has verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +59,35 @@ impl Default for Origin {
     }
 }
 
+/// The name that a client has given itself. It proves nothing.
+#[derive(Clone, Debug, Default)]
+pub struct ClientName(OnceLock<String>);
+
+impl ClientName {
+    /// Keeps the beginning of the first name that is not empty.
+    pub fn set(&self, name: &str) {
+        if !name.is_empty() {
+            self.0.get_or_init(|| name.chars().take(CLIENT_NAME_CHARS_MAX).collect());
+        }
+    }
+
+    /// The name, which may contain any character.
+    pub fn get(&self) -> Option<&str> {
+        self.0.get().map(String::as_str)
+    }
+}
+
+/// Describes a caller in lists of consumers and connections. No decision depends on it.
+#[derive(Clone, Debug, Default)]
+pub struct ClientInfo {
+    /// Its name.
+    pub name: ClientName,
+    /// The protocol that it speaks, also if another broker forwards its calls by gRPC.
+    pub protocol: Cow<'static, str>,
+    /// Its TCP port.
+    pub port: Option<u16>,
+}
+
 /// An authenticated caller. Cloning does not allocate.
 #[derive(Clone, Debug)]
 pub struct Session {
@@ -62,6 +95,8 @@ pub struct Session {
     pub principal: Principal,
     /// Its connection.
     pub origin: Arc<Origin>,
+    /// Its description.
+    pub client: Arc<ClientInfo>,
     /// Namespace of the names that the caller writes without one.
     pub namespace: Arc<str>,
     /// How the caller has proved its identity, for the audit log.
@@ -94,7 +129,33 @@ impl Session {
             Channel::Internal(Some(_)) => Mechanism::Certificate.name(),
             _ => Mechanism::Anonymous.name(),
         };
-        Self { principal, origin, namespace, method, via: None, is_counted: false, proof: None }
+        let client =
+            Arc::new(ClientInfo { protocol: origin.protocol.into(), ..Default::default() });
+        Self {
+            principal,
+            origin,
+            client,
+            namespace,
+            method,
+            via: None,
+            is_counted: false,
+            proof: None,
+        }
+    }
+
+    /// Returns the session of a call that names its client. The first name stays with this session;
+    /// a proxy may send the calls of other clients in it, too.
+    pub fn named(&self, name: &[u8]) -> Self {
+        let name = String::from_utf8_lossy(name);
+        self.client.name.set(&name);
+
+        let mut session = self.clone();
+        if self.client.name.get().unwrap_or_default() != name {
+            let client = Arc::make_mut(&mut session.client);
+            client.name = ClientName::default();
+            client.name.set(&name);
+        }
+        session
     }
 
     /// Session of a broker that acts for itself or for another broker.

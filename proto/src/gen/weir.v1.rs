@@ -175,6 +175,29 @@ pub struct MessagePosition {
     #[prost(uint64, tag = "2")]
     pub offset: u64,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PublishToExchangeRequest {
+    #[prost(string, tag = "1")]
+    pub exchange: ::prost::alloc::string::String,
+    /// At most 255 bytes.
+    #[prost(string, tag = "2")]
+    pub routing_key: ::prost::alloc::string::String,
+    /// Required. Its header x-delay, in decimal ms, delays the copies behind an exchange with `delays`.
+    #[prost(message, optional, tag = "3")]
+    pub message: ::core::option::Option<Message>,
+    /// As in PublishRequest.
+    #[prost(string, tag = "4")]
+    pub message_id: ::prost::alloc::string::String,
+    /// Drops a message that matches no binding. Otherwise the call then fails with NOT_FOUND.
+    #[prost(bool, tag = "5")]
+    pub allow_unroutable: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PublishToExchangeResponse {
+    /// Number of topics that have stored or scheduled a copy.
+    #[prost(uint32, tag = "1")]
+    pub copies: u32,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelScheduledRequest {
     /// Topic to which the message was to be published.
@@ -468,6 +491,129 @@ pub struct GetLatestResponse {
     /// Id of the topic.
     #[prost(uint64, tag = "5")]
     pub topic_id: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListConsumersRequest {
+    #[prost(string, tag = "1")]
+    pub subscription: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListConsumersResponse {
+    /// At most 5000 and 2 MiB. Those that hold the most messages are first.
+    #[prost(message, repeated, tag = "1")]
+    pub consumers: ::prost::alloc::vec::Vec<ConsumerStatus>,
+    /// True if further consumers did not fit.
+    #[prost(bool, tag = "2")]
+    pub truncated: bool,
+    /// True if there are consumers that the caller may not see.
+    #[prost(bool, tag = "3")]
+    pub has_hidden: bool,
+}
+/// A consumer of a subscription, at one leader.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConsumerStatus {
+    /// Chosen by the client. Quotes, backslashes and unprintable characters are escaped.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub connection: ::core::option::Option<ClientConnection>,
+    /// Number of partitions to which it is attached.
+    #[prost(uint32, tag = "3")]
+    pub partitions: u32,
+    /// Number of messages that are leased to it in these partitions.
+    #[prost(uint64, tag = "4")]
+    pub held: u64,
+}
+/// One message of a subscription. The fields are those of AcknowledgeRequest.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MessageRequest {
+    #[prost(string, tag = "1")]
+    pub subscription: ::prost::alloc::string::String,
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
+    #[prost(string, tag = "4")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "5")]
+    pub topic_id: u64,
+    #[prost(uint64, tag = "6")]
+    pub subscription_id: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeMessageResponse {
+    #[prost(enumeration = "MessageState", tag = "1")]
+    pub state: i32,
+    /// Number of its failed deliveries.
+    #[prost(uint32, tag = "2")]
+    pub failures: u32,
+    /// Time until its lease or its backoff ends. Absent for a lease without a deadline.
+    #[prost(uint64, optional, tag = "3")]
+    pub remaining_ms: ::core::option::Option<u64>,
+    /// Absent unless it is leased to a consumer that is attached, and that ListConsumers would show.
+    #[prost(message, optional, tag = "4")]
+    pub holder: ::core::option::Option<ConsumerStatus>,
+}
+/// The other fields are those of AcknowledgeRequest.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SkipRequest {
+    #[prost(string, tag = "1")]
+    pub subscription: ::prost::alloc::string::String,
+    #[prost(uint32, optional, tag = "2")]
+    pub partition: ::core::option::Option<u32>,
+    /// 1 to 1000 offsets before the end of the partition.
+    #[prost(uint64, repeated, tag = "3")]
+    pub offsets: ::prost::alloc::vec::Vec<u64>,
+    #[prost(string, tag = "4")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "5")]
+    pub topic_id: u64,
+    #[prost(uint64, tag = "6")]
+    pub subscription_id: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SkipResponse {
+    /// Number of messages that this call has skipped. The others were already acknowledged.
+    #[prost(uint64, tag = "1")]
+    pub skipped: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListConnectionsRequest {
+    /// Text that the client's name, its principal or its IP address must contain.
+    #[prost(string, tag = "1")]
+    pub contains: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListConnectionsResponse {
+    /// At most 5000 and 2 MiB. A connection that several principals use is listed for each.
+    #[prost(message, repeated, tag = "1")]
+    pub connections: ::prost::alloc::vec::Vec<ClientConnection>,
+    /// True if further connections did not fit.
+    #[prost(bool, tag = "2")]
+    pub truncated: bool,
+}
+/// The connection of a client to a broker.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClientConnection {
+    /// Name that the client has given itself, if any. Unlike the principal, it proves nothing.
+    #[prost(string, tag = "1")]
+    pub client: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub principal: ::prost::alloc::string::String,
+    /// Such as `grpc`, `kafka` or `amqp`; empty if a broker of an earlier version forwards the client.
+    #[prost(string, tag = "3")]
+    pub protocol: ::prost::alloc::string::String,
+    /// IP address; empty on a Unix socket and within the broker's process.
+    #[prost(string, tag = "4")]
+    pub address: ::prost::alloc::string::String,
+    /// TCP port of the client; 0 if it is unknown.
+    #[prost(uint32, tag = "5")]
+    pub port: u32,
+    /// Name of the broker to which the client is connected.
+    #[prost(string, tag = "6")]
+    pub broker: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub listener: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PullMessagesRequest {
@@ -2197,6 +2343,13 @@ pub struct ForwardedSession {
     /// True if the sender has authorized the call by an exchange, or by the owner of a queue.
     #[prost(bool, tag = "9")]
     pub authorized: bool,
+    /// As in ClientConnection.
+    #[prost(string, tag = "10")]
+    pub client: ::prost::alloc::string::String,
+    #[prost(string, tag = "11")]
+    pub protocol: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "12")]
+    pub port: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PassReplyRequest {
@@ -2648,6 +2801,51 @@ pub struct RaftEntry {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeerDone {}
+/// What a subscription does with a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum MessageState {
+    /// It waits for a consumer, or for earlier messages. A filter may still skip it.
+    Pending = 0,
+    /// A consumer holds it.
+    Leased = 1,
+    /// It waits for the end of its backoff or delay.
+    Backoff = 2,
+    /// It waits for the decision of a transaction.
+    Reserved = 3,
+    /// It waits to be moved to the dead-letter topic.
+    Dead = 4,
+    /// It was processed, skipped or moved.
+    Acknowledged = 5,
+}
+impl MessageState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Pending => "MESSAGE_STATE_PENDING",
+            Self::Leased => "MESSAGE_STATE_LEASED",
+            Self::Backoff => "MESSAGE_STATE_BACKOFF",
+            Self::Reserved => "MESSAGE_STATE_RESERVED",
+            Self::Dead => "MESSAGE_STATE_DEAD",
+            Self::Acknowledged => "MESSAGE_STATE_ACKNOWLEDGED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "MESSAGE_STATE_PENDING" => Some(Self::Pending),
+            "MESSAGE_STATE_LEASED" => Some(Self::Leased),
+            "MESSAGE_STATE_BACKOFF" => Some(Self::Backoff),
+            "MESSAGE_STATE_RESERVED" => Some(Self::Reserved),
+            "MESSAGE_STATE_DEAD" => Some(Self::Dead),
+            "MESSAGE_STATE_ACKNOWLEDGED" => Some(Self::Acknowledged),
+            _ => None,
+        }
+    }
+}
 /// The mechanism that removes the records of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -2971,6 +3169,33 @@ pub mod publisher_client {
                 .insert(GrpcMethod::new("weir.v1.Publisher", "PublishMessages"));
             self.inner.streaming(req, path, codec).await
         }
+        /// Publishes a copy of a message to each topic that an exchange selects, at any broker. Returns once
+        /// all copies are committed. If the call fails, some may be stored; `message_id` makes a repetition
+        /// safe.
+        pub async fn publish_to_exchange(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PublishToExchangeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PublishToExchangeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Publisher/PublishToExchange",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Publisher", "PublishToExchange"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Cancels a scheduled message. Fails with NOT_FOUND and the reason NOT_SCHEDULED if the message
         /// was already published or cancelled, and with the reason NEVER_SCHEDULED if no message was ever
         /// scheduled at this offset.
@@ -3075,6 +3300,16 @@ pub mod publisher_server {
             request: tonic::Request<tonic::Streaming<super::PublishMessagesRequest>>,
         ) -> std::result::Result<
             tonic::Response<Self::PublishMessagesStream>,
+            tonic::Status,
+        >;
+        /// Publishes a copy of a message to each topic that an exchange selects, at any broker. Returns once
+        /// all copies are committed. If the call fails, some may be stored; `message_id` makes a repetition
+        /// safe.
+        async fn publish_to_exchange(
+            &self,
+            request: tonic::Request<super::PublishToExchangeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PublishToExchangeResponse>,
             tonic::Status,
         >;
         /// Cancels a scheduled message. Fails with NOT_FOUND and the reason NOT_SCHEDULED if the message
@@ -3308,6 +3543,51 @@ pub mod publisher_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Publisher/PublishToExchange" => {
+                    #[allow(non_camel_case_types)]
+                    struct PublishToExchangeSvc<T: Publisher>(pub Arc<T>);
+                    impl<
+                        T: Publisher,
+                    > tonic::server::UnaryService<super::PublishToExchangeRequest>
+                    for PublishToExchangeSvc<T> {
+                        type Response = super::PublishToExchangeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PublishToExchangeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Publisher>::publish_to_exchange(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PublishToExchangeSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -4600,6 +4880,105 @@ pub mod subscriber_client {
                 .insert(GrpcMethod::new("weir.v1.Subscriber", "GetPosition"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the consumers in the partitions that the called broker leads. To list all, call all
+        /// brokers. Those of other principals require the grant Manage, or Read on the topic if they belong
+        /// to the subscription's namespace.
+        pub async fn list_consumers(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListConsumersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListConsumersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Subscriber/ListConsumers",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Subscriber", "ListConsumers"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the state of one message, and the consumer that holds it. It leases nothing.
+        pub async fn describe_message(
+            &mut self,
+            request: impl tonic::IntoRequest<super::MessageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeMessageResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Subscriber/DescribeMessage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Subscriber", "DescribeMessage"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Acknowledges messages whether they are leased, waiting or not yet delivered, and writes no dead
+        /// letters. Requires the grant Seek. If a transaction has reserved one of them, or its result is
+        /// being published, the call fails with the reason CONFLICT and skips none.
+        pub async fn skip(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SkipRequest>,
+        ) -> std::result::Result<tonic::Response<super::SkipResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/Skip");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "Skip"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// As AcknowledgeWithPublish with `give_back`, for a dead letter that need not be delivered first.
+        /// The subscription is a position from OpenRedrive.
+        pub async fn redrive(
+            &mut self,
+            request: impl tonic::IntoRequest<super::MessageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AcknowledgeWithPublishResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Subscriber/Redrive",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Subscriber", "Redrive"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -4723,6 +5102,40 @@ pub mod subscriber_server {
             request: tonic::Request<super::GetPositionRequest>,
         ) -> std::result::Result<
             tonic::Response<super::GetPositionResponse>,
+            tonic::Status,
+        >;
+        /// Lists the consumers in the partitions that the called broker leads. To list all, call all
+        /// brokers. Those of other principals require the grant Manage, or Read on the topic if they belong
+        /// to the subscription's namespace.
+        async fn list_consumers(
+            &self,
+            request: tonic::Request<super::ListConsumersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListConsumersResponse>,
+            tonic::Status,
+        >;
+        /// Returns the state of one message, and the consumer that holds it. It leases nothing.
+        async fn describe_message(
+            &self,
+            request: tonic::Request<super::MessageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeMessageResponse>,
+            tonic::Status,
+        >;
+        /// Acknowledges messages whether they are leased, waiting or not yet delivered, and writes no dead
+        /// letters. Requires the grant Seek. If a transaction has reserved one of them, or its result is
+        /// being published, the call fails with the reason CONFLICT and skips none.
+        async fn skip(
+            &self,
+            request: tonic::Request<super::SkipRequest>,
+        ) -> std::result::Result<tonic::Response<super::SkipResponse>, tonic::Status>;
+        /// As AcknowledgeWithPublish with `give_back`, for a dead letter that need not be delivered first.
+        /// The subscription is a position from OpenRedrive.
+        async fn redrive(
+            &self,
+            request: tonic::Request<super::MessageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AcknowledgeWithPublishResponse>,
             tonic::Status,
         >;
     }
@@ -5385,6 +5798,184 @@ pub mod subscriber_server {
                     };
                     Box::pin(fut)
                 }
+                "/weir.v1.Subscriber/ListConsumers" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListConsumersSvc<T: Subscriber>(pub Arc<T>);
+                    impl<
+                        T: Subscriber,
+                    > tonic::server::UnaryService<super::ListConsumersRequest>
+                    for ListConsumersSvc<T> {
+                        type Response = super::ListConsumersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListConsumersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Subscriber>::list_consumers(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListConsumersSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Subscriber/DescribeMessage" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeMessageSvc<T: Subscriber>(pub Arc<T>);
+                    impl<
+                        T: Subscriber,
+                    > tonic::server::UnaryService<super::MessageRequest>
+                    for DescribeMessageSvc<T> {
+                        type Response = super::DescribeMessageResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::MessageRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Subscriber>::describe_message(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeMessageSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Subscriber/Skip" => {
+                    #[allow(non_camel_case_types)]
+                    struct SkipSvc<T: Subscriber>(pub Arc<T>);
+                    impl<T: Subscriber> tonic::server::UnaryService<super::SkipRequest>
+                    for SkipSvc<T> {
+                        type Response = super::SkipResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SkipRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Subscriber>::skip(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SkipSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Subscriber/Redrive" => {
+                    #[allow(non_camel_case_types)]
+                    struct RedriveSvc<T: Subscriber>(pub Arc<T>);
+                    impl<
+                        T: Subscriber,
+                    > tonic::server::UnaryService<super::MessageRequest>
+                    for RedriveSvc<T> {
+                        type Response = super::AcknowledgeWithPublishResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::MessageRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Subscriber>::redrive(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RedriveSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -5422,6 +6013,309 @@ pub mod subscriber_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "weir.v1.Subscriber";
     impl<T> tonic::server::NamedService for SubscriberServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Generated client implementations.
+pub mod connections_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The connections of clients, in all protocols.
+    #[derive(Debug, Clone)]
+    pub struct ConnectionsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl ConnectionsClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> ConnectionsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ConnectionsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            ConnectionsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Lists the connections to the called broker. Only administrators see those of other principals.
+        pub async fn list_connections(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListConnectionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListConnectionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Connections/ListConnections",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Connections", "ListConnections"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod connections_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with ConnectionsServer.
+    #[async_trait]
+    pub trait Connections: std::marker::Send + std::marker::Sync + 'static {
+        /// Lists the connections to the called broker. Only administrators see those of other principals.
+        async fn list_connections(
+            &self,
+            request: tonic::Request<super::ListConnectionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListConnectionsResponse>,
+            tonic::Status,
+        >;
+    }
+    /// The connections of clients, in all protocols.
+    #[derive(Debug)]
+    pub struct ConnectionsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> ConnectionsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for ConnectionsServer<T>
+    where
+        T: Connections,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/weir.v1.Connections/ListConnections" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListConnectionsSvc<T: Connections>(pub Arc<T>);
+                    impl<
+                        T: Connections,
+                    > tonic::server::UnaryService<super::ListConnectionsRequest>
+                    for ListConnectionsSvc<T> {
+                        type Response = super::ListConnectionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListConnectionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Connections>::list_connections(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListConnectionsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for ConnectionsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "weir.v1.Connections";
+    impl<T> tonic::server::NamedService for ConnectionsServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -15,6 +15,7 @@ mod change;
 mod consumers;
 mod demand;
 mod floating;
+mod intervention;
 mod lanes;
 mod leases;
 mod parked;
@@ -32,6 +33,7 @@ pub use consumers::{
     ConsumerId, CreditMode, ExclusiveConflict, Lease, Outstanding, Precedence, Sharing,
 };
 pub use demand::Stall;
+pub use intervention::{MessageState, MessageStatus};
 pub use policy::{
     Arrival, EXHAUSTED_MAX, Mode, OLDEST_EVERY, PRIORITY_AHEAD, PRIORITY_MAX, Policy, WAIT_MS_MAX,
 };

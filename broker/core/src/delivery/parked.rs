@@ -118,6 +118,24 @@ impl Parked {
         self.messages += 1;
     }
 
+    /// Removes messages from any lanes. It takes time for all parked messages.
+    pub(super) fn remove(&mut self, offsets: &BTreeSet<u64>) {
+        self.messages = 0;
+        self.bytes = 0;
+        self.by_lane.retain(|lane, queue| {
+            let mut former = std::mem::replace(queue, Queue::new());
+            while !former.unread().is_empty() {
+                let (offset, arrival) = former.pop(*lane);
+                if !offsets.contains(&offset) {
+                    queue.push(offset, arrival);
+                    self.messages += 1;
+                }
+            }
+            self.bytes += queue.unread().len();
+            !queue.unread().is_empty()
+        });
+    }
+
     pub(super) fn pop(&mut self, lane: u64) -> Option<(u64, Arrival)> {
         let queue = self.by_lane.get_mut(&lane)?;
         self.bytes -= queue.unread().len();

@@ -11,6 +11,7 @@
 //! | `wait` | `wait_for_metadata`, `wait_for_leaders`, `wait_for_handover`; `once_known` for new objects |
 //! | `lookup` | one topic or subscription, if the session may see it or manage it |
 //! | `cluster` | `cluster`: listings, leaders and status; `render_metrics` |
+//! | `connections` | the `connections` of clients |
 //! | `admin` | changes of topics, subscriptions, snapshots, brokers, policies and users; restores |
 //! | `grants` | `check_access`, `who_can`, `denials` |
 //! | `broker` | memory budget, quotas, metrics, settings and readiness |
@@ -18,7 +19,7 @@
 //! | field | requests |
 //! |---|---|
 //! | `authenticator` | `login`, `authenticate` and `renew` turn credentials into sessions |
-//! | `subscriptions` | `permit`, and then `attach`, `pull` or `settle`; `seek` |
+//! | `subscriptions` | `permit`, and then `attach`, `pull` or `settle`; `seek`, `skip`, `consumers` |
 //! | `schedules` | `cancel` a scheduled message |
 //! | `groups` | `find` the coordinator of a consumer group, and pass it a `request` |
 //! | `transactions` | `commit`, half messages, and the calls of Kafka's transactional producers |
@@ -28,6 +29,7 @@
 pub(crate) mod admin;
 pub(crate) mod broker;
 pub mod cluster;
+mod connections;
 pub mod fetch;
 pub mod grants;
 pub mod log;

@@ -12,10 +12,10 @@ use crate::runtime::calls::Calls;
 use crate::runtime::disconnect::DisconnectCause;
 use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
-use weir_security::Origin;
+use weir_security::{ClientInfo, ClientName, Origin};
 
 /// Limit of one response, in bytes; a larger message has one of its own. gRPC clients accept 4 MiB
 /// by default.
@@ -26,8 +26,6 @@ const ANSWER_BYTES_MIN: usize = 64 << 10;
 const ANSWER_SHARE: usize = 16;
 /// Time within which a client must return memory that others need.
 pub const STALLED_AFTER: Duration = Duration::from_secs(20);
-/// Limit of a name that a client has chosen, in the log, in characters.
-const CLIENT_NAME_CHARS_MAX: usize = 128;
 
 /// A connection: its origin, its calls, and its answers that are not written yet.
 #[derive(Debug, Default)]
@@ -40,7 +38,7 @@ pub struct Connection {
     pub disconnect: DisconnectCause,
     /// The client's TCP port, for the log.
     pub source_port: Option<u16>,
-    client_name: OnceLock<String>,
+    client_name: ClientName,
     pub(crate) last_login: LastLogin,
     /// Its places in the quotas of connections, by the id of the quota.
     pub(crate) counted: Mutex<HashMap<u64, Arc<()>>>,
@@ -69,7 +67,7 @@ impl Connection {
             calls: self.calls.clone(),
             disconnect: DisconnectCause::default(),
             source_port: None,
-            client_name: OnceLock::new(),
+            client_name: ClientName::default(),
             last_login: LastLogin::default(),
             counted: Mutex::default(),
             outcomes: within(&self.outcomes),
@@ -84,10 +82,16 @@ impl Connection {
         self.last_login.principal_name()
     }
 
-    /// Keeps the first name that the client gives itself, for the log.
+    /// Keeps the first name that the client gives itself, for the log and for later sessions.
     pub fn set_client_name(&self, name: &str) {
-        if !name.is_empty() {
-            self.client_name.get_or_init(|| name.chars().take(CLIENT_NAME_CHARS_MAX).collect());
+        self.client_name.set(name);
+    }
+
+    pub(crate) fn client_info(&self) -> ClientInfo {
+        ClientInfo {
+            name: self.client_name.clone(),
+            protocol: self.origin.protocol.into(),
+            port: self.source_port,
         }
     }
 
@@ -107,7 +111,7 @@ impl Connection {
         let address = peer.map(tracing::field::display);
         let principal = self.principal_name().map(tracing::field::display);
         let port = self.source_port;
-        let client = self.client_name.get().map(String::as_str);
+        let client = self.client_name.get();
         tracing::error_span!("connection", %protocol, %listener, address, port, principal, client)
     }
 

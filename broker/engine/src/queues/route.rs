@@ -10,6 +10,7 @@ use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::routing::{Routed, Way};
 use weir_core::machine::metadata::state::Topic;
 use weir_core::pattern::name::{encode, namespace};
+use weir_records::Record;
 use weir_security::{Action, Resource, Session};
 
 /// A topic that receives a message. Only [`Queues::route`] creates targets, so each one proves that
@@ -31,6 +32,18 @@ impl Target {
     /// Full name of the topic.
     pub fn topic(&self) -> &str {
         &self.topic
+    }
+
+    /// Refuses a message with a batch of `bytes` as the leaders of the topic would.
+    pub fn check_limits(&self, record: &Record, bytes: usize) -> Result<(), Error> {
+        let Self { topic, route, .. } = self;
+        route.check_keys(topic, std::slice::from_ref(record))?;
+        if bytes > route.batch_bytes_max {
+            let most = route.batch_bytes_max;
+            let text = format!("the message has {bytes} bytes, topic {topic} accepts {most}");
+            return Err(Error::new(ErrorKind::TooLarge, text));
+        }
+        Ok(())
     }
 
     /// Returns a copy of the publisher's session that may publish to this topic.

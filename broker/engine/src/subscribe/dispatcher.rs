@@ -27,7 +27,7 @@ mod unreadable;
 
 pub(crate) use command::ToReserve;
 pub use command::{AckOutcome, PullLease, Pulled, Question, Release, Standing, ToPublish, Update};
-pub(crate) use command::{ConsumerCommand, Probe, Running, SeekTo};
+pub(crate) use command::{ConsumerCommand, Holder, Probe, Running, SeekTo};
 pub use read_ahead::priority;
 pub(crate) use scope::Resolved;
 pub(super) use settle::check_rejections;
@@ -61,7 +61,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior};
 use unreadable::Unreadable;
 use weir_core::batch::HEADER_BYTES;
 use weir_core::delivery::{
-    Cause, ConsumerId, Delivery, DeliveryStatus, Grant, Policy, Return, disjoint,
+    Cause, ConsumerId, Delivery, DeliveryStatus, Grant, MessageState, Policy, Return, disjoint,
 };
 use weir_core::machine::metadata::state::SubscriptionSpec;
 use weir_core::machine::partition::cursor::OffsetRange;
@@ -476,6 +476,16 @@ impl Dispatcher {
                     inspection::obstacle(scope, delivery, are_stuck, conditions, is_settled);
                 let _ = reply.send(obstacle);
             }
+            ConsumerCommand::ListConsumers(reply) => drop(reply.send(consumers.holders(delivery))),
+            ConsumerCommand::Describe(offset, reply) => {
+                let status = delivery.describe(offset, scope.now_ms());
+                let holder = match status.state {
+                    MessageState::Leased(id) => consumers.holder(delivery, id),
+                    _ => None,
+                };
+                let _ = reply.send((status, holder));
+            }
+            ConsumerCommand::Skip { offsets, reply } => self.skip(&offsets, reply),
             ConsumerCommand::Update(id, update) => self.update(id, update),
             ConsumerCommand::Settle { items, reply } => self.settle(items, reply),
             ConsumerCommand::SettleRanges { ranges, reply } => {
@@ -580,6 +590,22 @@ impl Dispatcher {
         let end = scope.engine.view.partition(scope.group).map_or(0, |at| at.tail.stable_offset());
         self.questions.ask(scope, delivery, acks, id, question, end);
         self.limits.tick();
+    }
+
+    /// Acknowledges messages for an administrator, all or none.
+    fn skip(&mut self, offsets: &[u64], reply: oneshot::Sender<Result<u64, Error>>) {
+        let is_undecided =
+            |offset| self.delivery.is_reserved(offset) || self.results.is_pending(offset);
+        if let Some(offset) = offsets.iter().find(|offset| is_undecided(**offset)) {
+            let text = format!(
+                "a transaction or a result is acknowledging offset {offset}; retry after it has ended"
+            );
+            return drop(reply.send(Err(Error::new(ErrorKind::Conflict, text))));
+        }
+
+        let skipped = self.delivery.discard(offsets);
+        self.acks.confirm(Confirm::Acks(skipped.len() as u64, reply));
+        self.acks.extend(skipped);
     }
 
     /// Rejects leased messages; returns their number.

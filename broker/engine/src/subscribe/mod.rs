@@ -11,6 +11,8 @@ pub mod dead_letter;
 pub mod dispatcher;
 mod expiry;
 pub mod filter;
+pub mod holders;
+mod intervention;
 pub mod outlet;
 pub(crate) mod positions;
 pub mod rate_limit;
@@ -91,6 +93,12 @@ impl Permitted {
             name => format!("{name:?} ({principal})"),
         }
     }
+}
+
+/// Returns the name within the identity from [`Permitted::consumer`], with its escapes.
+fn consumer_name<'a>(identity: &'a str, session: &Session) -> &'a str {
+    let suffix = format!("\" ({})", session.principal);
+    identity.strip_prefix('"').and_then(|rest| rest.strip_suffix(&suffix)).unwrap_or_default()
 }
 
 /// Subscriptions in the partitions that this broker leads.

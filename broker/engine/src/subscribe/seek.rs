@@ -2,11 +2,10 @@
 
 use super::dispatcher::{ConsumerCommand, Resolved, SeekTo};
 use super::{Permitted, SubscriptionPartition, Subscriptions};
-use crate::auth::access::Caller;
 use crate::engine::check_range;
 use crate::error::{Error, ErrorKind};
 use weir_core::ids::SubscriptionId;
-use weir_security::{Action, Resource, Session};
+use weir_security::{Action, Session};
 
 /// New position of a subscription in one partition.
 #[derive(Clone, Debug)]
@@ -37,12 +36,7 @@ impl Subscriptions {
         place: SubscriptionPartition,
         target: Target,
     ) -> Result<Option<u64>, Error> {
-        self.engine.authorize(
-            session,
-            Action::Seek,
-            Resource::Subscription(&place.subscription),
-        )?;
-        let place = &Permitted(place, Caller { session: session.clone(), generation: 0 });
+        let place = &self.permit_action(session, Action::Seek, place)?;
         let SubscriptionPartition { subscription, partition, .. } = &place.0;
         let resource = format!("{subscription} partition {partition} to {target:?}");
         let act = self.engine.metrics.audit.act(session, "Seek", &resource);

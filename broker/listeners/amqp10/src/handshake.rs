@@ -124,6 +124,7 @@ pub(crate) async fn open(
         let open = read::Open::from(&expect(input, codes::OPEN).await?.fields);
         let container = mandatory(open.container_id, "container-id")?.to_owned();
         on.set_client_name(&container);
+        login.session.client.name.set(&container);
         let namespace = open.hostname.and_then(namespace_of);
         let mut common =
             QueueClient::open(&server.gateway, &server.transaction_ids, on, login, namespace)?;

@@ -35,6 +35,9 @@ use weir_security::Origin;
 
 /// Metadata of responses with the id of the session.
 const SESSION: HeaderName = HeaderName::from_static("weir-session");
+/// Metadata with which the clients of Weir and of RocketMQ name themselves.
+static CLIENT_NAMES: [HeaderName; 2] =
+    [HeaderName::from_static(weir_proto::CLIENT_NAME), HeaderName::from_static("x-mq-client-id")];
 
 /// Limit of open calls without a session on one connection. They are outside of all budgets.
 const WITHOUT_SESSION_MAX: usize = 4;
@@ -126,7 +129,8 @@ async fn call(
     let presented = header.as_ref().map_or(&[][..], |header| header.as_bytes());
     let login = broker.authenticator.login(connection, presented).await?;
     let _counted = count(broker, &login, connection, parts.uri.path(), method.is_stream)?;
-    parts.extensions.insert(login.session.clone());
+    let name = CLIENT_NAMES.iter().find_map(|header| parts.headers.get(header));
+    parts.extensions.insert(login.session.named(name.map_or(&[], |name| name.as_bytes())));
     parts.extensions.insert(login.clone());
     let body = Body::new(Requests { body, end: login.end() });
     let mut response = pin!(method.call(route, Request::from_parts(parts, body)));

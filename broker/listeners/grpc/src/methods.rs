@@ -47,10 +47,12 @@ pub(crate) fn needs(path: &str) -> Option<Needs> {
         | ("grpc.reflection.v1alpha.ServerReflection", "ServerReflectionInfo")
         => Needs::SessionThroughout,
 
-        ("weir.v1.Publisher", "Publish" | "CancelScheduled" | "AllocateProducerIds")
+        ("weir.v1.Publisher", "Publish" | "CancelScheduled" | "AllocateProducerIds" | "PublishToExchange")
         | ("weir.v1.Log", "ListOffsets" | "GetLatest" | "ListPending" | "DeleteRecords")
         | ("weir.v1.Subscriber", "Acknowledge" | "Nack" | "AcknowledgeWithPublish" | "GetPosition"
-            | "ExtendDeadline" | "Settle" | "Seek" | "AcknowledgeIds" | "NackIds" | "ExtendIds")
+            | "ExtendDeadline" | "Settle" | "Seek" | "AcknowledgeIds" | "NackIds" | "ExtendIds"
+            | "ListConsumers" | "DescribeMessage" | "Skip" | "Redrive")
+        | ("weir.v1.Connections", "ListConnections")
         | ("weir.v1.Requester", "Reply")
         | ("weir.v1.Transactions", "InitTransactions" | "Commit" | "Prepare" | "Decide"
             | "ListTransactions" | "GetTransaction" | "AbortTransaction" | "ResumeTransaction")

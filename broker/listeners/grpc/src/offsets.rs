@@ -68,6 +68,17 @@ pub(crate) fn place(
     })
 }
 
+fn published(outcome: AckOutcome) -> v1::AcknowledgeWithPublishResponse {
+    match outcome {
+        AckOutcome::Published(Published { partition, base_offset }) => {
+            v1::AcknowledgeWithPublishResponse { partition, base_offset, already: false }
+        }
+        AckOutcome::Already => {
+            v1::AcknowledgeWithPublishResponse { already: true, ..Default::default() }
+        }
+    }
+}
+
 impl GrpcContext {
     /// Returns the number of messages that are acknowledged or rejected now.
     async fn settle_ranges(
@@ -141,14 +152,26 @@ impl GrpcContext {
         let place = self.subscriptions.permit(session, place_of!(session, request)?)?;
         let outcome =
             self.subscriptions.acknowledge_with_publish(session, &place, offset, what).await;
-        Ok(match outcome? {
-            AckOutcome::Published(Published { partition, base_offset }) => {
-                v1::AcknowledgeWithPublishResponse { partition, base_offset, already: false }
-            }
-            AckOutcome::Already => {
-                v1::AcknowledgeWithPublishResponse { already: true, ..Default::default() }
-            }
-        })
+        outcome.map(published)
+    }
+
+    pub(crate) async fn redrive_here(
+        &self,
+        session: &Session,
+        request: &v1::MessageRequest,
+    ) -> Result<v1::AcknowledgeWithPublishResponse, Error> {
+        let place = self.subscriptions.permit(session, place_of!(session, request)?)?;
+        self.subscriptions.redrive(&place, request.offset).await.map(published)
+    }
+
+    pub(crate) async fn skip_here(
+        &self,
+        session: &Session,
+        request: &v1::SkipRequest,
+    ) -> Result<v1::SkipResponse, Error> {
+        let place = place_of!(session, request)?;
+        let skipped = self.subscriptions.skip(session, place, &request.offsets).await?;
+        Ok(v1::SkipResponse { skipped })
     }
 
     pub(crate) async fn seek_here(

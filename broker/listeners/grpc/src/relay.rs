@@ -32,6 +32,7 @@ const OF_LEADERS: &[&str] = &[
     "StreamingPull",
     "Settle",
     "GetPosition",
+    "ListConsumers",
     "Fetch",
     "FetchStream",
     "ListPending",

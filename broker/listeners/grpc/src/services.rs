@@ -7,11 +7,11 @@ use tonic_reflection::server::Error;
 use weir_engine::memory::budget::Requests;
 use weir_proto::v1::{
     access_server::AccessServer, admin_server::AdminServer, backup_server::BackupServer,
-    exchanges_server::ExchangesServer, groups_server::GroupsServer, log_server::LogServer,
-    metadata_server::MetadataServer, publisher_server::PublisherServer,
-    requester_server::RequesterServer, security_server::SecurityServer,
-    session_server::SessionServer, subscriber_server::SubscriberServer,
-    transactions_server::TransactionsServer,
+    connections_server::ConnectionsServer, exchanges_server::ExchangesServer,
+    groups_server::GroupsServer, log_server::LogServer, metadata_server::MetadataServer,
+    publisher_server::PublisherServer, requester_server::RequesterServer,
+    security_server::SecurityServer, session_server::SessionServer,
+    subscriber_server::SubscriberServer, transactions_server::TransactionsServer,
 };
 use weir_rpc::call_layer::CallLayer;
 use weir_rpc::response::Reserving;
@@ -26,7 +26,7 @@ impl GrpcContext {
     /// Builds the services of the client listener.
     pub fn client_services(&self) -> Result<Routes, Error> {
         let listed = "Publisher Subscriber Requester Log Groups Session Metadata Admin Security Access Backup \
-                      Transactions Exchanges";
+                      Transactions Exchanges Connections";
         Ok(self.for_clients(self.reflection(listed)?))
     }
 
@@ -51,6 +51,7 @@ impl GrpcContext {
             .add_service(self.layered(requester, requests))
             .add_service(self.layered(backup, requests))
             .add_service(self.layered(transactions, requests))
+            .add_service(self.layered(ConnectionsServer::new(self.clone()), requests))
             .add_service(self.layered(GroupsServer::new(self.clone()), requests))
             .add_service(self.layered(SessionServer::new(self.clone()), requests));
         self.authenticated(self.with_sasl(services))

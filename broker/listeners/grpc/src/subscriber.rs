@@ -135,6 +135,15 @@ fn encode(inlet: Inlet) -> impl Stream<Item = Result<EncodedResponse, Status>> +
     })
 }
 
+/// Converts the refusal of a leader, which may be too old for a call.
+fn from_leader(status: Status) -> Error {
+    if status.code() != tonic::Code::Unimplemented {
+        return from_peer(status);
+    }
+    let text = "the leader of the partition does not know this call; upgrade all brokers";
+    Error::new(ErrorKind::FeatureNotEnabled, text)
+}
+
 /// Handles a call about one partition with the method `here`, which also checks and authorizes it.
 /// If another broker leads the partition, the call is passed to its method `there`.
 macro_rules! at_leader {
@@ -153,7 +162,7 @@ macro_rules! at_leader {
                 return $context.$here(session, request).await;
             };
             let response = SubscriberClient::new(peer).$there(request.clone()).await;
-            response.map(Response::into_inner).map_err(from_peer)
+            response.map(Response::into_inner).map_err(from_leader)
         };
         let response = Box::pin($context.gateway.at_leader(session, &topic, at.partition, call));
         response.await.map(Response::new).or_status()
@@ -342,6 +351,32 @@ impl Subscriber for GrpcContext {
         let place = self.subscriptions.permit(&session, place).or_status()?;
         let offset = self.subscriptions.position(&place).await.or_status()?;
         Ok(Response::new(v1::GetPositionResponse { offset }))
+    }
+
+    async fn list_consumers(
+        &self,
+        request: Request<v1::ListConsumersRequest>,
+    ) -> RpcResult<v1::ListConsumersResponse> {
+        let listed = self.consumers_here(&self.session(&request), request.get_ref()).await;
+        Ok(self.charged(&request, listed.or_status()?).await)
+    }
+
+    async fn describe_message(
+        &self,
+        request: Request<v1::MessageRequest>,
+    ) -> RpcResult<v1::DescribeMessageResponse> {
+        at_leader!(self, request, Describe, describe_message_here, describe_message)
+    }
+
+    async fn skip(&self, request: Request<v1::SkipRequest>) -> RpcResult<v1::SkipResponse> {
+        at_leader!(self, request, Seek, skip_here, skip)
+    }
+
+    async fn redrive(
+        &self,
+        request: Request<v1::MessageRequest>,
+    ) -> RpcResult<v1::AcknowledgeWithPublishResponse> {
+        at_leader!(self, request, Consume, redrive_here, redrive)
     }
 
     async fn seek(&self, request: Request<v1::SeekRequest>) -> RpcResult<v1::SeekResponse> {

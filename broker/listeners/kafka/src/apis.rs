@@ -170,6 +170,7 @@ fn begin<R: Request>(
     // Clients begin with other requests, so messages need not pay for this.
     if R::KEY != ProduceRequest::KEY && R::KEY != FetchRequest::KEY {
         cx.connection.set_client_name(&header.client_id);
+        cx.session.client.name.set(&header.client_id);
     }
     cx.client_id = header.client_id;
     Ok((header.correlation_id, request))

@@ -80,7 +80,7 @@ impl Destination {
     /// Refuses a message that one of the topics would refuse. Returns the size of its batch.
     pub fn check(&self, record: &Record) -> Result<usize, Error> {
         let bytes = records::batch_bytes_max(std::slice::from_ref(record));
-        self.route.targets.iter().try_for_each(|target| check_limits(target, record, bytes))?;
+        self.route.targets.iter().try_for_each(|target| target.check_limits(record, bytes))?;
         Ok(if self.jms_topics.is_empty() { bytes } else { bytes + JMS_PRIORITY_BYTES })
     }
 
@@ -96,7 +96,7 @@ impl Destination {
         }
 
         let bytes = records::batch_bytes_max(std::slice::from_ref(record));
-        let refusal = |target| Some((target, check_limits(target, record, bytes).err()?));
+        let refusal = |target| Some((target, Target::check_limits(target, record, bytes).err()?));
         let refusals: Vec<(&Target, Error)> = targets.iter().filter_map(refusal).collect();
         let may_omit = refusals.iter().all(|(target, _)| target.is_optional);
         if !may_omit || refusals.is_empty() || refusals.len() == targets.len() {
@@ -106,7 +106,7 @@ impl Destination {
         for (target, error) in &refusals {
             metrics.missed_by(target.topic(), &error.message);
         }
-        self.only(|target| check_limits(target, record, bytes).is_ok())
+        self.only(|target| target.check_limits(record, bytes).is_ok())
     }
 
     /// The record that one of the topics stores.
@@ -117,19 +117,6 @@ impl Destination {
         }
         copy
     }
-}
-
-/// Refuses a message with a batch of `bytes` as the leaders of a topic would.
-fn check_limits(target: &Target, record: &Record, bytes: usize) -> Result<(), Error> {
-    let topic = target.topic();
-    let route = &target.route;
-    route.check_keys(topic, std::slice::from_ref(record))?;
-    if bytes > route.batch_bytes_max {
-        let most = route.batch_bytes_max;
-        let text = format!("the message has {bytes} bytes, topic {topic} accepts {most}");
-        return Err(Error::new(ErrorKind::TooLarge, text));
-    }
-    Ok(())
 }
 
 /// The copies of a message on their way. They are published even if this is dropped.

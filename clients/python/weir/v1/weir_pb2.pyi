@@ -9,6 +9,15 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class MessageState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    MESSAGE_STATE_PENDING: _ClassVar[MessageState]
+    MESSAGE_STATE_LEASED: _ClassVar[MessageState]
+    MESSAGE_STATE_BACKOFF: _ClassVar[MessageState]
+    MESSAGE_STATE_RESERVED: _ClassVar[MessageState]
+    MESSAGE_STATE_DEAD: _ClassVar[MessageState]
+    MESSAGE_STATE_ACKNOWLEDGED: _ClassVar[MessageState]
+
 class CleanupPolicy(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     CLEANUP_POLICY_DELETE: _ClassVar[CleanupPolicy]
@@ -35,6 +44,12 @@ class DiskState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     DISK_STATE_UNSPECIFIED: _ClassVar[DiskState]
     DISK_STATE_AVAILABLE: _ClassVar[DiskState]
     DISK_STATE_FULL: _ClassVar[DiskState]
+MESSAGE_STATE_PENDING: MessageState
+MESSAGE_STATE_LEASED: MessageState
+MESSAGE_STATE_BACKOFF: MessageState
+MESSAGE_STATE_RESERVED: MessageState
+MESSAGE_STATE_DEAD: MessageState
+MESSAGE_STATE_ACKNOWLEDGED: MessageState
 CLEANUP_POLICY_DELETE: CleanupPolicy
 CLEANUP_POLICY_COMPACT: CleanupPolicy
 CLEANUP_POLICY_COMPACT_AND_DELETE: CleanupPolicy
@@ -180,6 +195,26 @@ class MessagePosition(_message.Message):
     partition: int
     offset: int
     def __init__(self, partition: _Optional[int] = ..., offset: _Optional[int] = ...) -> None: ...
+
+class PublishToExchangeRequest(_message.Message):
+    __slots__ = ("exchange", "routing_key", "message", "message_id", "allow_unroutable")
+    EXCHANGE_FIELD_NUMBER: _ClassVar[int]
+    ROUTING_KEY_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_ID_FIELD_NUMBER: _ClassVar[int]
+    ALLOW_UNROUTABLE_FIELD_NUMBER: _ClassVar[int]
+    exchange: str
+    routing_key: str
+    message: Message
+    message_id: str
+    allow_unroutable: bool
+    def __init__(self, exchange: _Optional[str] = ..., routing_key: _Optional[str] = ..., message: _Optional[_Union[Message, _Mapping]] = ..., message_id: _Optional[str] = ..., allow_unroutable: bool = ...) -> None: ...
+
+class PublishToExchangeResponse(_message.Message):
+    __slots__ = ("copies",)
+    COPIES_FIELD_NUMBER: _ClassVar[int]
+    copies: int
+    def __init__(self, copies: _Optional[int] = ...) -> None: ...
 
 class CancelScheduledRequest(_message.Message):
     __slots__ = ("topic", "partition", "offset", "topic_id")
@@ -404,6 +439,116 @@ class GetLatestResponse(_message.Message):
     append_time_ms: int
     topic_id: int
     def __init__(self, message: _Optional[_Union[Message, _Mapping]] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., append_time_ms: _Optional[int] = ..., topic_id: _Optional[int] = ...) -> None: ...
+
+class ListConsumersRequest(_message.Message):
+    __slots__ = ("subscription",)
+    SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
+    subscription: str
+    def __init__(self, subscription: _Optional[str] = ...) -> None: ...
+
+class ListConsumersResponse(_message.Message):
+    __slots__ = ("consumers", "truncated", "has_hidden")
+    CONSUMERS_FIELD_NUMBER: _ClassVar[int]
+    TRUNCATED_FIELD_NUMBER: _ClassVar[int]
+    HAS_HIDDEN_FIELD_NUMBER: _ClassVar[int]
+    consumers: _containers.RepeatedCompositeFieldContainer[ConsumerStatus]
+    truncated: bool
+    has_hidden: bool
+    def __init__(self, consumers: _Optional[_Iterable[_Union[ConsumerStatus, _Mapping]]] = ..., truncated: bool = ..., has_hidden: bool = ...) -> None: ...
+
+class ConsumerStatus(_message.Message):
+    __slots__ = ("name", "connection", "partitions", "held")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    CONNECTION_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    HELD_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    connection: ClientConnection
+    partitions: int
+    held: int
+    def __init__(self, name: _Optional[str] = ..., connection: _Optional[_Union[ClientConnection, _Mapping]] = ..., partitions: _Optional[int] = ..., held: _Optional[int] = ...) -> None: ...
+
+class MessageRequest(_message.Message):
+    __slots__ = ("subscription", "partition", "offset", "topic", "topic_id", "subscription_id")
+    SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    SUBSCRIPTION_ID_FIELD_NUMBER: _ClassVar[int]
+    subscription: str
+    partition: int
+    offset: int
+    topic: str
+    topic_id: int
+    subscription_id: int
+    def __init__(self, subscription: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., topic: _Optional[str] = ..., topic_id: _Optional[int] = ..., subscription_id: _Optional[int] = ...) -> None: ...
+
+class DescribeMessageResponse(_message.Message):
+    __slots__ = ("state", "failures", "remaining_ms", "holder")
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    FAILURES_FIELD_NUMBER: _ClassVar[int]
+    REMAINING_MS_FIELD_NUMBER: _ClassVar[int]
+    HOLDER_FIELD_NUMBER: _ClassVar[int]
+    state: MessageState
+    failures: int
+    remaining_ms: int
+    holder: ConsumerStatus
+    def __init__(self, state: _Optional[_Union[MessageState, str]] = ..., failures: _Optional[int] = ..., remaining_ms: _Optional[int] = ..., holder: _Optional[_Union[ConsumerStatus, _Mapping]] = ...) -> None: ...
+
+class SkipRequest(_message.Message):
+    __slots__ = ("subscription", "partition", "offsets", "topic", "topic_id", "subscription_id")
+    SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    SUBSCRIPTION_ID_FIELD_NUMBER: _ClassVar[int]
+    subscription: str
+    partition: int
+    offsets: _containers.RepeatedScalarFieldContainer[int]
+    topic: str
+    topic_id: int
+    subscription_id: int
+    def __init__(self, subscription: _Optional[str] = ..., partition: _Optional[int] = ..., offsets: _Optional[_Iterable[int]] = ..., topic: _Optional[str] = ..., topic_id: _Optional[int] = ..., subscription_id: _Optional[int] = ...) -> None: ...
+
+class SkipResponse(_message.Message):
+    __slots__ = ("skipped",)
+    SKIPPED_FIELD_NUMBER: _ClassVar[int]
+    skipped: int
+    def __init__(self, skipped: _Optional[int] = ...) -> None: ...
+
+class ListConnectionsRequest(_message.Message):
+    __slots__ = ("contains",)
+    CONTAINS_FIELD_NUMBER: _ClassVar[int]
+    contains: str
+    def __init__(self, contains: _Optional[str] = ...) -> None: ...
+
+class ListConnectionsResponse(_message.Message):
+    __slots__ = ("connections", "truncated")
+    CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
+    TRUNCATED_FIELD_NUMBER: _ClassVar[int]
+    connections: _containers.RepeatedCompositeFieldContainer[ClientConnection]
+    truncated: bool
+    def __init__(self, connections: _Optional[_Iterable[_Union[ClientConnection, _Mapping]]] = ..., truncated: bool = ...) -> None: ...
+
+class ClientConnection(_message.Message):
+    __slots__ = ("client", "principal", "protocol", "address", "port", "broker", "listener")
+    CLIENT_FIELD_NUMBER: _ClassVar[int]
+    PRINCIPAL_FIELD_NUMBER: _ClassVar[int]
+    PROTOCOL_FIELD_NUMBER: _ClassVar[int]
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    PORT_FIELD_NUMBER: _ClassVar[int]
+    BROKER_FIELD_NUMBER: _ClassVar[int]
+    LISTENER_FIELD_NUMBER: _ClassVar[int]
+    client: str
+    principal: str
+    protocol: str
+    address: str
+    port: int
+    broker: str
+    listener: str
+    def __init__(self, client: _Optional[str] = ..., principal: _Optional[str] = ..., protocol: _Optional[str] = ..., address: _Optional[str] = ..., port: _Optional[int] = ..., broker: _Optional[str] = ..., listener: _Optional[str] = ...) -> None: ...
 
 class PullMessagesRequest(_message.Message):
     __slots__ = ("subscription", "partition", "consumer", "messages_max", "wait_ms", "topic", "lease_ms", "one_per_key", "probe")
@@ -1723,7 +1868,7 @@ class BindingStatus(_message.Message):
     def __init__(self, binding: _Optional[_Union[Binding, _Mapping]] = ..., listed: bool = ...) -> None: ...
 
 class ForwardedSession(_message.Message):
-    __slots__ = ("hello", "principal", "groups", "namespace", "method", "listener", "address", "counted", "authorized")
+    __slots__ = ("hello", "principal", "groups", "namespace", "method", "listener", "address", "counted", "authorized", "client", "protocol", "port")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     PRINCIPAL_FIELD_NUMBER: _ClassVar[int]
     GROUPS_FIELD_NUMBER: _ClassVar[int]
@@ -1733,6 +1878,9 @@ class ForwardedSession(_message.Message):
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     COUNTED_FIELD_NUMBER: _ClassVar[int]
     AUTHORIZED_FIELD_NUMBER: _ClassVar[int]
+    CLIENT_FIELD_NUMBER: _ClassVar[int]
+    PROTOCOL_FIELD_NUMBER: _ClassVar[int]
+    PORT_FIELD_NUMBER: _ClassVar[int]
     hello: PeerHello
     principal: str
     groups: _containers.RepeatedScalarFieldContainer[str]
@@ -1742,7 +1890,10 @@ class ForwardedSession(_message.Message):
     address: str
     counted: bool
     authorized: bool
-    def __init__(self, hello: _Optional[_Union[PeerHello, _Mapping]] = ..., principal: _Optional[str] = ..., groups: _Optional[_Iterable[str]] = ..., namespace: _Optional[str] = ..., method: _Optional[str] = ..., listener: _Optional[str] = ..., address: _Optional[str] = ..., counted: bool = ..., authorized: bool = ...) -> None: ...
+    client: str
+    protocol: str
+    port: int
+    def __init__(self, hello: _Optional[_Union[PeerHello, _Mapping]] = ..., principal: _Optional[str] = ..., groups: _Optional[_Iterable[str]] = ..., namespace: _Optional[str] = ..., method: _Optional[str] = ..., listener: _Optional[str] = ..., address: _Optional[str] = ..., counted: bool = ..., authorized: bool = ..., client: _Optional[str] = ..., protocol: _Optional[str] = ..., port: _Optional[int] = ...) -> None: ...
 
 class PassReplyRequest(_message.Message):
     __slots__ = ("hello", "address", "message")

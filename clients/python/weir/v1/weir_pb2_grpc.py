@@ -50,6 +50,11 @@ class PublisherStub(object):
                 request_serializer=weir_dot_v1_dot_weir__pb2.PublishMessagesRequest.SerializeToString,
                 response_deserializer=weir_dot_v1_dot_weir__pb2.PublishMessagesResponse.FromString,
                 _registered_method=True)
+        self.PublishToExchange = channel.unary_unary(
+                '/weir.v1.Publisher/PublishToExchange',
+                request_serializer=weir_dot_v1_dot_weir__pb2.PublishToExchangeRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_weir__pb2.PublishToExchangeResponse.FromString,
+                _registered_method=True)
         self.CancelScheduled = channel.unary_unary(
                 '/weir.v1.Publisher/CancelScheduled',
                 request_serializer=weir_dot_v1_dot_weir__pb2.CancelScheduledRequest.SerializeToString,
@@ -93,6 +98,15 @@ class PublisherServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def PublishToExchange(self, request, context):
+        """Publishes a copy of a message to each topic that an exchange selects, at any broker. Returns once
+        all copies are committed. If the call fails, some may be stored; `message_id` makes a repetition
+        safe.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def CancelScheduled(self, request, context):
         """Cancels a scheduled message. Fails with NOT_FOUND and the reason NOT_SCHEDULED if the message
         was already published or cancelled, and with the reason NEVER_SCHEDULED if no message was ever
@@ -126,6 +140,11 @@ def add_PublisherServicer_to_server(servicer, server):
                     servicer.PublishMessages,
                     request_deserializer=weir_dot_v1_dot_weir__pb2.PublishMessagesRequest.FromString,
                     response_serializer=weir_dot_v1_dot_weir__pb2.PublishMessagesResponse.SerializeToString,
+            ),
+            'PublishToExchange': grpc.unary_unary_rpc_method_handler(
+                    servicer.PublishToExchange,
+                    request_deserializer=weir_dot_v1_dot_weir__pb2.PublishToExchangeRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_weir__pb2.PublishToExchangeResponse.SerializeToString,
             ),
             'CancelScheduled': grpc.unary_unary_rpc_method_handler(
                     servicer.CancelScheduled,
@@ -220,6 +239,33 @@ class Publisher(object):
             '/weir.v1.Publisher/PublishMessages',
             weir_dot_v1_dot_weir__pb2.PublishMessagesRequest.SerializeToString,
             weir_dot_v1_dot_weir__pb2.PublishMessagesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PublishToExchange(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Publisher/PublishToExchange',
+            weir_dot_v1_dot_weir__pb2.PublishToExchangeRequest.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.PublishToExchangeResponse.FromString,
             options,
             channel_credentials,
             insecure,
@@ -703,6 +749,26 @@ class SubscriberStub(object):
                 request_serializer=weir_dot_v1_dot_weir__pb2.GetPositionRequest.SerializeToString,
                 response_deserializer=weir_dot_v1_dot_weir__pb2.GetPositionResponse.FromString,
                 _registered_method=True)
+        self.ListConsumers = channel.unary_unary(
+                '/weir.v1.Subscriber/ListConsumers',
+                request_serializer=weir_dot_v1_dot_weir__pb2.ListConsumersRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_weir__pb2.ListConsumersResponse.FromString,
+                _registered_method=True)
+        self.DescribeMessage = channel.unary_unary(
+                '/weir.v1.Subscriber/DescribeMessage',
+                request_serializer=weir_dot_v1_dot_weir__pb2.MessageRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_weir__pb2.DescribeMessageResponse.FromString,
+                _registered_method=True)
+        self.Skip = channel.unary_unary(
+                '/weir.v1.Subscriber/Skip',
+                request_serializer=weir_dot_v1_dot_weir__pb2.SkipRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_weir__pb2.SkipResponse.FromString,
+                _registered_method=True)
+        self.Redrive = channel.unary_unary(
+                '/weir.v1.Subscriber/Redrive',
+                request_serializer=weir_dot_v1_dot_weir__pb2.MessageRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_weir__pb2.AcknowledgeWithPublishResponse.FromString,
+                _registered_method=True)
 
 
 class SubscriberServicer(object):
@@ -806,6 +872,39 @@ class SubscriberServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListConsumers(self, request, context):
+        """Lists the consumers in the partitions that the called broker leads. To list all, call all
+        brokers. Those of other principals require the grant Manage, or Read on the topic if they belong
+        to the subscription's namespace.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DescribeMessage(self, request, context):
+        """Returns the state of one message, and the consumer that holds it. It leases nothing.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Skip(self, request, context):
+        """Acknowledges messages whether they are leased, waiting or not yet delivered, and writes no dead
+        letters. Requires the grant Seek. If a transaction has reserved one of them, or its result is
+        being published, the call fails with the reason CONFLICT and skips none.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Redrive(self, request, context):
+        """As AcknowledgeWithPublish with `give_back`, for a dead letter that need not be delivered first.
+        The subscription is a position from OpenRedrive.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_SubscriberServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -873,6 +972,26 @@ def add_SubscriberServicer_to_server(servicer, server):
                     servicer.GetPosition,
                     request_deserializer=weir_dot_v1_dot_weir__pb2.GetPositionRequest.FromString,
                     response_serializer=weir_dot_v1_dot_weir__pb2.GetPositionResponse.SerializeToString,
+            ),
+            'ListConsumers': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListConsumers,
+                    request_deserializer=weir_dot_v1_dot_weir__pb2.ListConsumersRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_weir__pb2.ListConsumersResponse.SerializeToString,
+            ),
+            'DescribeMessage': grpc.unary_unary_rpc_method_handler(
+                    servicer.DescribeMessage,
+                    request_deserializer=weir_dot_v1_dot_weir__pb2.MessageRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_weir__pb2.DescribeMessageResponse.SerializeToString,
+            ),
+            'Skip': grpc.unary_unary_rpc_method_handler(
+                    servicer.Skip,
+                    request_deserializer=weir_dot_v1_dot_weir__pb2.SkipRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_weir__pb2.SkipResponse.SerializeToString,
+            ),
+            'Redrive': grpc.unary_unary_rpc_method_handler(
+                    servicer.Redrive,
+                    request_deserializer=weir_dot_v1_dot_weir__pb2.MessageRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_weir__pb2.AcknowledgeWithPublishResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -1227,6 +1346,190 @@ class Subscriber(object):
             '/weir.v1.Subscriber/GetPosition',
             weir_dot_v1_dot_weir__pb2.GetPositionRequest.SerializeToString,
             weir_dot_v1_dot_weir__pb2.GetPositionResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListConsumers(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Subscriber/ListConsumers',
+            weir_dot_v1_dot_weir__pb2.ListConsumersRequest.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.ListConsumersResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DescribeMessage(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Subscriber/DescribeMessage',
+            weir_dot_v1_dot_weir__pb2.MessageRequest.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.DescribeMessageResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Skip(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Subscriber/Skip',
+            weir_dot_v1_dot_weir__pb2.SkipRequest.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.SkipResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Redrive(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Subscriber/Redrive',
+            weir_dot_v1_dot_weir__pb2.MessageRequest.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.AcknowledgeWithPublishResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+
+class ConnectionsStub(object):
+    """The connections of clients, in all protocols.
+    """
+
+    def __init__(self, channel):
+        """Constructor.
+
+        Args:
+            channel: A grpc.Channel.
+        """
+        self.ListConnections = channel.unary_unary(
+                '/weir.v1.Connections/ListConnections',
+                request_serializer=weir_dot_v1_dot_weir__pb2.ListConnectionsRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_weir__pb2.ListConnectionsResponse.FromString,
+                _registered_method=True)
+
+
+class ConnectionsServicer(object):
+    """The connections of clients, in all protocols.
+    """
+
+    def ListConnections(self, request, context):
+        """Lists the connections to the called broker. Only administrators see those of other principals.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+
+def add_ConnectionsServicer_to_server(servicer, server):
+    rpc_method_handlers = {
+            'ListConnections': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListConnections,
+                    request_deserializer=weir_dot_v1_dot_weir__pb2.ListConnectionsRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_weir__pb2.ListConnectionsResponse.SerializeToString,
+            ),
+    }
+    generic_handler = grpc.method_handlers_generic_handler(
+            'weir.v1.Connections', rpc_method_handlers)
+    server.add_generic_rpc_handlers((generic_handler,))
+    server.add_registered_method_handlers('weir.v1.Connections', rpc_method_handlers)
+
+
+ # This class is part of an EXPERIMENTAL API.
+class Connections(object):
+    """The connections of clients, in all protocols.
+    """
+
+    @staticmethod
+    def ListConnections(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Connections/ListConnections',
+            weir_dot_v1_dot_weir__pb2.ListConnectionsRequest.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.ListConnectionsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -20,6 +20,8 @@ subscriptions, with the reason SUBSCRIPTION_RECREATED.
 
 The namespace `weir-system` contains internal objects of the brokers. They can be listed, and
 read by offset. All other requests for them are refused with the reason INTERNAL.
+
+A client names itself with the metadata `weir-client`, of which brokers keep 128 characters.
 """
 
 import abc
@@ -92,6 +94,22 @@ _PublisherPublishMessagesType = typing_extensions.TypeVar(
     ],
 )
 
+_PublisherPublishToExchangeType = typing_extensions.TypeVar(
+    '_PublisherPublishToExchangeType',
+    grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.PublishToExchangeRequest,
+        weir.v1.weir_pb2.PublishToExchangeResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.PublishToExchangeRequest,
+        weir.v1.weir_pb2.PublishToExchangeResponse,
+    ],
+    default=grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.PublishToExchangeRequest,
+        weir.v1.weir_pb2.PublishToExchangeResponse,
+    ],
+)
+
 _PublisherCancelScheduledType = typing_extensions.TypeVar(
     '_PublisherCancelScheduledType',
     grpc.UnaryUnaryMultiCallable[
@@ -124,7 +142,7 @@ _PublisherAllocateProducerIdsType = typing_extensions.TypeVar(
     ],
 )
 
-class PublisherStub(typing.Generic[_PublisherPublishType, _PublisherPublishStreamType, _PublisherPublishMessagesType, _PublisherCancelScheduledType, _PublisherAllocateProducerIdsType]):
+class PublisherStub(typing.Generic[_PublisherPublishType, _PublisherPublishStreamType, _PublisherPublishMessagesType, _PublisherPublishToExchangeType, _PublisherCancelScheduledType, _PublisherAllocateProducerIdsType]):
     """Publishes messages to topics."""
 
     @typing.overload
@@ -140,6 +158,10 @@ class PublisherStub(typing.Generic[_PublisherPublishType, _PublisherPublishStrea
         grpc.StreamStreamMultiCallable[
             weir.v1.weir_pb2.PublishMessagesRequest,
             weir.v1.weir_pb2.PublishMessagesResponse,
+        ],
+        grpc.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.PublishToExchangeRequest,
+            weir.v1.weir_pb2.PublishToExchangeResponse,
         ],
         grpc.UnaryUnaryMultiCallable[
             weir.v1.weir_pb2.CancelScheduledRequest,
@@ -164,6 +186,10 @@ class PublisherStub(typing.Generic[_PublisherPublishType, _PublisherPublishStrea
         grpc.aio.StreamStreamMultiCallable[
             weir.v1.weir_pb2.PublishMessagesRequest,
             weir.v1.weir_pb2.PublishMessagesResponse,
+        ],
+        grpc.aio.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.PublishToExchangeRequest,
+            weir.v1.weir_pb2.PublishToExchangeResponse,
         ],
         grpc.aio.UnaryUnaryMultiCallable[
             weir.v1.weir_pb2.CancelScheduledRequest,
@@ -193,6 +219,12 @@ class PublisherStub(typing.Generic[_PublisherPublishType, _PublisherPublishStrea
     Requires feature level 11.
     """
 
+    PublishToExchange: _PublisherPublishToExchangeType
+    """Publishes a copy of a message to each topic that an exchange selects, at any broker. Returns once
+    all copies are committed. If the call fails, some may be stored; `message_id` makes a repetition
+    safe.
+    """
+
     CancelScheduled: _PublisherCancelScheduledType
     """Cancels a scheduled message. Fails with NOT_FOUND and the reason NOT_SCHEDULED if the message
     was already published or cancelled, and with the reason NEVER_SCHEDULED if no message was ever
@@ -214,6 +246,10 @@ PublisherAsyncStub: typing_extensions.TypeAlias = PublisherStub[
     grpc.aio.StreamStreamMultiCallable[
         weir.v1.weir_pb2.PublishMessagesRequest,
         weir.v1.weir_pb2.PublishMessagesResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.PublishToExchangeRequest,
+        weir.v1.weir_pb2.PublishToExchangeResponse,
     ],
     grpc.aio.UnaryUnaryMultiCallable[
         weir.v1.weir_pb2.CancelScheduledRequest,
@@ -259,6 +295,17 @@ class PublisherServicer(metaclass=abc.ABCMeta):
         unanswered requests unchanged and in order, on a new stream at any broker; their messages are
         stored once. A failure that a repetition may overcome ends the stream with UNAVAILABLE.
         Requires feature level 11.
+        """
+
+    @abc.abstractmethod
+    def PublishToExchange(
+        self,
+        request: weir.v1.weir_pb2.PublishToExchangeRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[weir.v1.weir_pb2.PublishToExchangeResponse, collections.abc.Awaitable[weir.v1.weir_pb2.PublishToExchangeResponse]]:
+        """Publishes a copy of a message to each topic that an exchange selects, at any broker. Returns once
+        all copies are committed. If the call fails, some may be stored; `message_id` makes a repetition
+        safe.
         """
 
     @abc.abstractmethod
@@ -792,7 +839,71 @@ _SubscriberGetPositionType = typing_extensions.TypeVar(
     ],
 )
 
-class SubscriberStub(typing.Generic[_SubscriberStreamingPullType, _SubscriberPullType, _SubscriberReceiveType, _SubscriberAcknowledgeIdsType, _SubscriberNackIdsType, _SubscriberExtendIdsType, _SubscriberAcknowledgeType, _SubscriberNackType, _SubscriberAcknowledgeWithPublishType, _SubscriberExtendDeadlineType, _SubscriberSettleType, _SubscriberSeekType, _SubscriberGetPositionType]):
+_SubscriberListConsumersType = typing_extensions.TypeVar(
+    '_SubscriberListConsumersType',
+    grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ListConsumersRequest,
+        weir.v1.weir_pb2.ListConsumersResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ListConsumersRequest,
+        weir.v1.weir_pb2.ListConsumersResponse,
+    ],
+    default=grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ListConsumersRequest,
+        weir.v1.weir_pb2.ListConsumersResponse,
+    ],
+)
+
+_SubscriberDescribeMessageType = typing_extensions.TypeVar(
+    '_SubscriberDescribeMessageType',
+    grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.MessageRequest,
+        weir.v1.weir_pb2.DescribeMessageResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.MessageRequest,
+        weir.v1.weir_pb2.DescribeMessageResponse,
+    ],
+    default=grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.MessageRequest,
+        weir.v1.weir_pb2.DescribeMessageResponse,
+    ],
+)
+
+_SubscriberSkipType = typing_extensions.TypeVar(
+    '_SubscriberSkipType',
+    grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.SkipRequest,
+        weir.v1.weir_pb2.SkipResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.SkipRequest,
+        weir.v1.weir_pb2.SkipResponse,
+    ],
+    default=grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.SkipRequest,
+        weir.v1.weir_pb2.SkipResponse,
+    ],
+)
+
+_SubscriberRedriveType = typing_extensions.TypeVar(
+    '_SubscriberRedriveType',
+    grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.MessageRequest,
+        weir.v1.weir_pb2.AcknowledgeWithPublishResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.MessageRequest,
+        weir.v1.weir_pb2.AcknowledgeWithPublishResponse,
+    ],
+    default=grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.MessageRequest,
+        weir.v1.weir_pb2.AcknowledgeWithPublishResponse,
+    ],
+)
+
+class SubscriberStub(typing.Generic[_SubscriberStreamingPullType, _SubscriberPullType, _SubscriberReceiveType, _SubscriberAcknowledgeIdsType, _SubscriberNackIdsType, _SubscriberExtendIdsType, _SubscriberAcknowledgeType, _SubscriberNackType, _SubscriberAcknowledgeWithPublishType, _SubscriberExtendDeadlineType, _SubscriberSettleType, _SubscriberSeekType, _SubscriberGetPositionType, _SubscriberListConsumersType, _SubscriberDescribeMessageType, _SubscriberSkipType, _SubscriberRedriveType]):
     """Delivers the messages of subscriptions. The leader of a partition delivers its messages."""
 
     @typing.overload
@@ -848,6 +959,22 @@ class SubscriberStub(typing.Generic[_SubscriberStreamingPullType, _SubscriberPul
         grpc.UnaryUnaryMultiCallable[
             weir.v1.weir_pb2.GetPositionRequest,
             weir.v1.weir_pb2.GetPositionResponse,
+        ],
+        grpc.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.ListConsumersRequest,
+            weir.v1.weir_pb2.ListConsumersResponse,
+        ],
+        grpc.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.MessageRequest,
+            weir.v1.weir_pb2.DescribeMessageResponse,
+        ],
+        grpc.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.SkipRequest,
+            weir.v1.weir_pb2.SkipResponse,
+        ],
+        grpc.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.MessageRequest,
+            weir.v1.weir_pb2.AcknowledgeWithPublishResponse,
         ],
     ], channel: grpc.Channel) -> None: ...
 
@@ -905,6 +1032,22 @@ class SubscriberStub(typing.Generic[_SubscriberStreamingPullType, _SubscriberPul
             weir.v1.weir_pb2.GetPositionRequest,
             weir.v1.weir_pb2.GetPositionResponse,
         ],
+        grpc.aio.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.ListConsumersRequest,
+            weir.v1.weir_pb2.ListConsumersResponse,
+        ],
+        grpc.aio.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.MessageRequest,
+            weir.v1.weir_pb2.DescribeMessageResponse,
+        ],
+        grpc.aio.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.SkipRequest,
+            weir.v1.weir_pb2.SkipResponse,
+        ],
+        grpc.aio.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.MessageRequest,
+            weir.v1.weir_pb2.AcknowledgeWithPublishResponse,
+        ],
     ], channel: grpc.aio.Channel) -> None: ...
 
     StreamingPull: _SubscriberStreamingPullType
@@ -956,6 +1099,26 @@ class SubscriberStub(typing.Generic[_SubscriberStreamingPullType, _SubscriberPul
 
     GetPosition: _SubscriberGetPositionType
     """Returns the position in one partition. Only the leader of the partition answers."""
+
+    ListConsumers: _SubscriberListConsumersType
+    """Lists the consumers in the partitions that the called broker leads. To list all, call all
+    brokers. Those of other principals require the grant Manage, or Read on the topic if they belong
+    to the subscription's namespace.
+    """
+
+    DescribeMessage: _SubscriberDescribeMessageType
+    """Returns the state of one message, and the consumer that holds it. It leases nothing."""
+
+    Skip: _SubscriberSkipType
+    """Acknowledges messages whether they are leased, waiting or not yet delivered, and writes no dead
+    letters. Requires the grant Seek. If a transaction has reserved one of them, or its result is
+    being published, the call fails with the reason CONFLICT and skips none.
+    """
+
+    Redrive: _SubscriberRedriveType
+    """As AcknowledgeWithPublish with `give_back`, for a dead letter that need not be delivered first.
+    The subscription is a position from OpenRedrive.
+    """
 
 SubscriberAsyncStub: typing_extensions.TypeAlias = SubscriberStub[
     grpc.aio.StreamStreamMultiCallable[
@@ -1009,6 +1172,22 @@ SubscriberAsyncStub: typing_extensions.TypeAlias = SubscriberStub[
     grpc.aio.UnaryUnaryMultiCallable[
         weir.v1.weir_pb2.GetPositionRequest,
         weir.v1.weir_pb2.GetPositionResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ListConsumersRequest,
+        weir.v1.weir_pb2.ListConsumersResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.MessageRequest,
+        weir.v1.weir_pb2.DescribeMessageResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.SkipRequest,
+        weir.v1.weir_pb2.SkipResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.MessageRequest,
+        weir.v1.weir_pb2.AcknowledgeWithPublishResponse,
     ],
 ]
 
@@ -1130,7 +1309,105 @@ class SubscriberServicer(metaclass=abc.ABCMeta):
     ) -> typing.Union[weir.v1.weir_pb2.GetPositionResponse, collections.abc.Awaitable[weir.v1.weir_pb2.GetPositionResponse]]:
         """Returns the position in one partition. Only the leader of the partition answers."""
 
+    @abc.abstractmethod
+    def ListConsumers(
+        self,
+        request: weir.v1.weir_pb2.ListConsumersRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[weir.v1.weir_pb2.ListConsumersResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ListConsumersResponse]]:
+        """Lists the consumers in the partitions that the called broker leads. To list all, call all
+        brokers. Those of other principals require the grant Manage, or Read on the topic if they belong
+        to the subscription's namespace.
+        """
+
+    @abc.abstractmethod
+    def DescribeMessage(
+        self,
+        request: weir.v1.weir_pb2.MessageRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[weir.v1.weir_pb2.DescribeMessageResponse, collections.abc.Awaitable[weir.v1.weir_pb2.DescribeMessageResponse]]:
+        """Returns the state of one message, and the consumer that holds it. It leases nothing."""
+
+    @abc.abstractmethod
+    def Skip(
+        self,
+        request: weir.v1.weir_pb2.SkipRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[weir.v1.weir_pb2.SkipResponse, collections.abc.Awaitable[weir.v1.weir_pb2.SkipResponse]]:
+        """Acknowledges messages whether they are leased, waiting or not yet delivered, and writes no dead
+        letters. Requires the grant Seek. If a transaction has reserved one of them, or its result is
+        being published, the call fails with the reason CONFLICT and skips none.
+        """
+
+    @abc.abstractmethod
+    def Redrive(
+        self,
+        request: weir.v1.weir_pb2.MessageRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[weir.v1.weir_pb2.AcknowledgeWithPublishResponse, collections.abc.Awaitable[weir.v1.weir_pb2.AcknowledgeWithPublishResponse]]:
+        """As AcknowledgeWithPublish with `give_back`, for a dead letter that need not be delivered first.
+        The subscription is a position from OpenRedrive.
+        """
+
 def add_SubscriberServicer_to_server(servicer: SubscriberServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...
+
+_ConnectionsListConnectionsType = typing_extensions.TypeVar(
+    '_ConnectionsListConnectionsType',
+    grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ListConnectionsRequest,
+        weir.v1.weir_pb2.ListConnectionsResponse,
+    ],
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ListConnectionsRequest,
+        weir.v1.weir_pb2.ListConnectionsResponse,
+    ],
+    default=grpc.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ListConnectionsRequest,
+        weir.v1.weir_pb2.ListConnectionsResponse,
+    ],
+)
+
+class ConnectionsStub(typing.Generic[_ConnectionsListConnectionsType]):
+    """The connections of clients, in all protocols."""
+
+    @typing.overload
+    def __init__(self: ConnectionsStub[
+        grpc.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.ListConnectionsRequest,
+            weir.v1.weir_pb2.ListConnectionsResponse,
+        ],
+    ], channel: grpc.Channel) -> None: ...
+
+    @typing.overload
+    def __init__(self: ConnectionsStub[
+        grpc.aio.UnaryUnaryMultiCallable[
+            weir.v1.weir_pb2.ListConnectionsRequest,
+            weir.v1.weir_pb2.ListConnectionsResponse,
+        ],
+    ], channel: grpc.aio.Channel) -> None: ...
+
+    ListConnections: _ConnectionsListConnectionsType
+    """Lists the connections to the called broker. Only administrators see those of other principals."""
+
+ConnectionsAsyncStub: typing_extensions.TypeAlias = ConnectionsStub[
+    grpc.aio.UnaryUnaryMultiCallable[
+        weir.v1.weir_pb2.ListConnectionsRequest,
+        weir.v1.weir_pb2.ListConnectionsResponse,
+    ],
+]
+
+class ConnectionsServicer(metaclass=abc.ABCMeta):
+    """The connections of clients, in all protocols."""
+
+    @abc.abstractmethod
+    def ListConnections(
+        self,
+        request: weir.v1.weir_pb2.ListConnectionsRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[weir.v1.weir_pb2.ListConnectionsResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ListConnectionsResponse]]:
+        """Lists the connections to the called broker. Only administrators see those of other principals."""
+
+def add_ConnectionsServicer_to_server(servicer: ConnectionsServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...
 
 _MetadataGetType = typing_extensions.TypeVar(
     '_MetadataGetType',

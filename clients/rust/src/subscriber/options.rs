@@ -1,12 +1,14 @@
 //! The options of a subscriber.
 
 use crate::consumer::PassedOver;
+use crate::transport::name;
 use tokio::sync::mpsc;
 
 /// Options of a subscriber.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Name of this consumer, unique within the subscription.
+    /// Name of this consumer, unique within the subscription. The default is `WEIR_CLIENT_NAME` or
+    /// the host name, with a random suffix.
     pub consumer: String,
     /// Number of messages of one partition that may be in flight or unanswered. The broker sends
     /// more as messages are acknowledged or returned.
@@ -26,7 +28,6 @@ pub struct Options {
 
 impl Default for Options {
     fn default() -> Self {
-        let consumer = format!("weir-{}-{:08x}", std::process::id(), fastrand::u32(..));
-        Self { consumer, credit: 1_000, max: None, passed_over: None }
+        Self { consumer: name::of_consumer(None), credit: 1_000, max: None, passed_over: None }
     }
 }

@@ -2,7 +2,7 @@
 //! open streams. Messages of a stream do not pass through this code.
 
 use super::reach::{CONNECT_WITHIN, Reach};
-use super::{Scheme, diagnosis, login};
+use super::{Scheme, diagnosis, login, name};
 use crate::credentials::Credential;
 use crate::error::Error;
 use crate::keyring::{Keyring, Keys};
@@ -17,12 +17,14 @@ use tokio::sync::Notify;
 use tonic::body::Body;
 use tonic::codegen::StdError;
 use tonic::codegen::http::header::AUTHORIZATION;
-use tonic::codegen::http::{HeaderValue, Request, Response};
+use tonic::codegen::http::{HeaderName, HeaderValue, Request, Response};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 use tower::ServiceExt as _;
 use weir_proto::v1;
 
+/// Metadata with the name of the client.
+const CLIENT_NAME: HeaderName = HeaderName::from_static(weir_proto::CLIENT_NAME);
 /// Open calls of a connection from which another one is used. A broker allows 1,024, and each
 /// partition needs a stream.
 const CALLS_MAX: usize = 1_000;
@@ -41,6 +43,7 @@ type Login = Shared<BoxFuture<'static, Result<HeaderValue, Status>>>;
 pub(super) struct Link {
     scheme: Scheme,
     endpoint: Endpoint,
+    client_name: HeaderValue,
     pub(super) reach: Reach,
     detour_reported: Once,
     /// Why the credential must not be sent to this address.
@@ -85,7 +88,9 @@ impl Link {
             _ => Ok(None),
         };
         let connector = weir_tls::dial::connector(keyring.sources.server_name.clone(), config);
+        let client_name = name::of_client(keyring.sources.client_name.as_deref());
         let link = Arc::new(Self {
+            client_name: client_name.try_into().expect("the name is printable"),
             scheme,
             reach: Reach::new(endpoint.uri().clone(), connector),
             detour_reported: Once::new(),
@@ -202,6 +207,7 @@ impl Link {
         login: Option<Login>,
         mut request: Request<Body>,
     ) -> Result<Response<Body>, Status> {
+        request.headers_mut().insert(CLIENT_NAME, self.client_name.clone());
         if let Some(login) = login {
             request.headers_mut().insert(AUTHORIZATION, login.await?);
         } else if let Some((header, _)) = &keys.credential {

@@ -2,6 +2,7 @@
 
 mod change;
 mod floating;
+mod intervention;
 mod limits;
 mod model;
 mod prefetch;

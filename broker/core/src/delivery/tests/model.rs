@@ -16,6 +16,7 @@ enum Op {
     Extend(u64, u64),
     Wait(u64),
     Remove(u64),
+    Discard(u64),
     /// Another deadline and limit of each consumer, and whether all messages are fed again.
     Change(u64, u64, bool),
     /// Feeds messages again.
@@ -42,6 +43,7 @@ fn op() -> impl Strategy<Value = Op> {
         2 => (0u64..30, 0u64..80).prop_map(|(at, delay)| Op::Nack(at, delay)),
         1 => (0u64..30, 1u64..200).prop_map(|(at, by)| Op::Extend(at, by)),
         1 => (0u64..12).prop_map(Op::Remove),
+        2 => (0u64..30).prop_map(Op::Discard),
         2 => (1u64..120).prop_map(Op::Wait),
         1 => (1u64..200, 1u64..9, any::<bool>()).prop_map(|(ms, n, all)| Op::Change(ms, n, all)),
         2 => (1u64..20).prop_map(Op::Refeed),
@@ -211,6 +213,15 @@ impl Model {
                 }
             }
             Op::Remove(number) => self.remove(d, number),
+            Op::Discard(offset) if offset >= self.keys.len() as u64 => {}
+            Op::Discard(offset) => {
+                let is_new = !self.reserved.contains(&offset) && self.acked.insert(offset);
+                prop_assert_eq!(
+                    d.discard(&[offset]).pop(),
+                    is_new.then_some(OffsetRange::one(offset))
+                );
+                self.leased.remove(&offset);
+            }
             Op::Change(ack_deadline_ms, leased_by_consumer_max, rereads) => {
                 let is_shared = self.policy.mode == Mode::Shared;
                 let priorities = self.policy.priorities ^ (rereads && is_shared);

@@ -183,6 +183,7 @@ impl Authenticator {
             let identity = self.identify(&mut attempt, credential, is_current).await;
             let identity = self.conclude(&mut attempt, identity).await?;
             let mut session = Session::new(identity.principal.clone(), connection.origin.clone());
+            session.client = Arc::new(connection.client_info());
             if let Some(mechanism) = identity.mechanism {
                 session.method = mechanism.name();
                 if let Some(namespace) = &listener(&attempt.trust, attempt.origin)?.namespace {

@@ -28,6 +28,11 @@ impl Authenticator {
         }
     }
 
+    /// Returns the sessions that are in use.
+    pub(crate) fn open_logins(&self) -> Vec<Arc<Login>> {
+        self.logins.open()
+    }
+
     /// Returns the end of a session's credential, ms since the epoch; `None` if it does not expire.
     pub fn until_ms(&self, login: &Login) -> Option<u64> {
         match &*login.identity() {

@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
-use weir_core::delivery::{ConsumerId, CreditMode, Lease, Outstanding};
+use weir_core::delivery::{ConsumerId, CreditMode, Lease, MessageStatus, Outstanding};
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::metadata::state::{Conditions, Obstacle};
 use weir_core::machine::partition::cursor::OffsetRange;
@@ -118,6 +118,15 @@ pub(crate) struct Probe {
     pub(crate) reply: oneshot::Sender<Result<bool, Error>>,
 }
 
+/// A consumer of one partition.
+pub(crate) struct Holder {
+    /// Its name with its principal.
+    pub(crate) identity: String,
+    pub(crate) session: Session,
+    /// Number of its leases.
+    pub(crate) held: u64,
+}
+
 /// Running dispatchers, by Raft group and subscription.
 pub(crate) type Running = Tasks<(RaftGroupId, SubscriptionId), ConsumerCommand>;
 
@@ -136,6 +145,12 @@ pub(crate) enum ConsumerCommand {
     Wake,
     /// Asks what stands against the deletion of the subscription.
     Inspect(Conditions, oneshot::Sender<Option<Obstacle>>),
+    /// Asks for the consumers, without passive ones that hold nothing.
+    ListConsumers(oneshot::Sender<Vec<Holder>>),
+    /// Asks for the state of the message at an offset.
+    Describe(u64, oneshot::Sender<(MessageStatus, Option<Holder>)>),
+    /// Acknowledges messages of the log in any state. The reply is that of `SettleRanges`.
+    Skip { offsets: Vec<u64>, reply: oneshot::Sender<Result<u64, Error>> },
     /// Request of an open stream: credit, acknowledgements, lease extensions and reports.
     Update(ConsumerId, Update),
     /// Ends a stream; `clean` if its consumer closed it, false if the connection was lost.
@@ -193,6 +208,7 @@ impl ConsumerCommand {
         match self {
             Self::Attach { reply, .. }
             | Self::SettleRanges { reply, .. }
+            | Self::Skip { reply, .. }
             | Self::Seek { reply, .. } => drop(reply.send(Err(failure))),
             Self::Pull { reply, .. } => drop(reply.send(Err(failure))),
             Self::Settle { reply, .. } => drop(reply.send(Err(failure))),
@@ -200,6 +216,8 @@ impl ConsumerCommand {
             Self::Reserve(_, reply) => drop(reply.send(Err(failure))),
             Self::Probe { probe, .. } => drop(probe.reply.send(Err(failure))),
             Self::Inspect(_, reply) => drop(reply),
+            Self::ListConsumers(reply) => drop(reply),
+            Self::Describe(_, reply) => drop(reply),
             Self::Large(command, _) => command.fail(failure),
             Self::Wake | Self::Update(..) | Self::Detach { .. } | Self::Release(..) => {}
         }
@@ -217,12 +235,15 @@ impl ConsumerCommand {
                     + RANGE_BYTES * (r.unreadable.len() + r.started.len() + r.reclaims.len())
             }
             Self::SettleRanges { ranges, .. } => of(ranges),
+            Self::Skip { offsets, .. } => RANGE_BYTES * offsets.len(),
             Self::Settle { items, .. } => items.iter().map(Settle::bytes).sum(),
             Self::AcknowledgeWithPublish { what, .. } => what.batch_bytes(),
             Self::Reserve(what, _) => RANGE_BYTES * (what.offsets.len() + what.leases.len()),
             Self::Attach { .. }
             | Self::Wake
             | Self::Inspect(..)
+            | Self::ListConsumers(_)
+            | Self::Describe(..)
             | Self::Detach { .. }
             | Self::Pull { .. }
             | Self::Probe { .. }
@@ -279,6 +300,8 @@ pub enum ToPublish {
     },
     /// The message itself, a dead letter, for its original topic.
     GiveBack,
+    /// As `GiveBack`, for a dead letter that need not be delivered.
+    Redrive,
 }
 
 impl ToPublish {
@@ -287,7 +310,7 @@ impl ToPublish {
     pub(super) fn batch_bytes(&self) -> usize {
         match self {
             Self::Result { records, .. } => records::batch_bytes_max(records),
-            Self::GiveBack => 0,
+            Self::GiveBack | Self::Redrive => 0,
         }
     }
 }

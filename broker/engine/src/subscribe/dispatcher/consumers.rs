@@ -1,6 +1,6 @@
 //! Consumers of a dispatcher: their streams, their pull calls and their probes.
 
-use super::command::{Probe, PullLease, Pulled, Release, Running, Standing};
+use super::command::{Holder, Probe, PullLease, Pulled, Release, Running, Standing};
 use super::scope::{READ_BYTES, Scope};
 use crate::auth::access::{Caller, Needs};
 use crate::error::{Error, ErrorKind};
@@ -126,6 +126,21 @@ impl Consumers {
     /// Session of a consumer.
     pub(super) fn session(&self, id: ConsumerId) -> Option<&Session> {
         self.attached.get(&id).map(|consumer| &consumer.caller.session)
+    }
+
+    /// Describes a consumer, unless it is passive and holds nothing.
+    pub(super) fn holder(&self, delivery: &Delivery, id: ConsumerId) -> Option<Holder> {
+        let held = delivery.leased_by(id);
+        let consumer = self.attached.get(&id).filter(|_| held > 0 || delivery.is_subscribed(id))?;
+        Some(Holder {
+            identity: consumer.name.clone(),
+            session: consumer.caller.session.clone(),
+            held,
+        })
+    }
+
+    pub(super) fn holders(&self, delivery: &Delivery) -> Vec<Holder> {
+        self.attached.keys().filter_map(|id| self.holder(delivery, *id)).collect()
     }
 
     /// Returns true if all consumers are open streams that have taken their responses.

@@ -66,6 +66,8 @@ impl Results {
     ) {
         match delivery.status(offset) {
             DeliveryStatus::Acked => return drop(reply.send(Ok(AckOutcome::Already))),
+            DeliveryStatus::Other
+                if matches!(what, ToPublish::Redrive) && !delivery.is_reserved(offset) => {}
             DeliveryStatus::Other => {
                 let text = "the message is not outstanding at this leader; it will be redelivered";
                 return drop(reply.send(Err(Error::new(ErrorKind::NotDelivered, text))));
@@ -98,7 +100,9 @@ impl Results {
                     },
                     () = reply.closed() => Err(Error::stopping()), // its caller has left
                 },
-                ToPublish::GiveBack => dead_letter::give_back(&engine, &session, origin).await,
+                ToPublish::GiveBack | ToPublish::Redrive => {
+                    dead_letter::give_back(&engine, &session, origin).await
+                }
             };
             ResultPublished { offset, published, reply }
         });
@@ -123,8 +127,8 @@ impl Results {
             Ok(at) => {
                 acks.ack(scope, delivery, &[OffsetRange::one(offset)]);
                 // if the lease expired in the meantime after the last allowed attempt, the message
-                // must not become a dead letter
-                acks.extend(delivery.dead_letter(offset));
+                // must not become a dead letter; a redriven one may not have been delivered at all
+                acks.extend(delivery.discard(&[offset]));
                 let outcome = at.map_or(AckOutcome::Already, AckOutcome::Published);
                 acks.confirm(Confirm::Result(outcome, reply));
                 acks.write(scope, delivery);

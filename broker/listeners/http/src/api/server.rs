@@ -299,6 +299,9 @@ impl Peer {
         let connection = self.connection.clone();
         let presented = credential(route, &request)?;
         let login = gateway.broker().authenticator.login(&connection, &presented).await?;
+        if let Some(name) = request.headers().get("weir-client") {
+            login.session.client.name.set(&String::from_utf8_lossy(name.as_bytes()));
+        }
         gateway.broker().quotas().count_connection(&login.session, &connection)?;
         let open = connection.calls.begin();
         let name = Names(&login.session.namespace).full(&name)?;

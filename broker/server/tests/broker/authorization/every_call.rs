@@ -80,6 +80,11 @@ async fn refusals(channel: Channel) -> BTreeMap<String, Vec<u8>> {
         partition: Some(0),
         offset: Some(0)
     }));
+    let routed = Some(v1::Message::default());
+    denied!(
+        publisher
+            .publish_to_exchange(PublishToExchangeRequest { exchange: name(), message: routed })
+    );
     denied!(publisher.allocate_producer_ids(AllocateProducerIdsRequest { count: 1 }));
     let open = Some(message!(PublishOpen { topic: name() }));
     denied!(publisher.publish_messages(iter([message!(PublishMessagesRequest { open: open })])));
@@ -156,6 +161,13 @@ async fn refusals(channel: Channel) -> BTreeMap<String, Vec<u8>> {
         partition: Some(0),
         to: Some(start)
     }));
+    denied!(subscriber.list_consumers(ListConsumersRequest { subscription: name() }));
+    denied!(subscriber.describe_message(MessageRequest { subscription: name() }));
+    denied!(subscriber.skip(SkipRequest { subscription: name(), offsets: vec![0] }));
+    denied!(subscriber.redrive(MessageRequest { subscription: name() }));
+
+    let mut connections = v1::connections_client::ConnectionsClient::new(channel.clone());
+    denied!(connections.list_connections(ListConnectionsRequest {}));
 
     let mut requester = v1::requester_client::RequesterClient::new(channel.clone());
     denied!(requester.inbox(InboxRequest {}));

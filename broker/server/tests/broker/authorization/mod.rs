@@ -9,6 +9,7 @@ macro_rules! message {
     }};
 }
 
+mod clients;
 mod every_call;
 mod listings;
 mod streams;

@@ -4,6 +4,8 @@ use crate::{Output, args, health, upgrade};
 use clap::Subcommand;
 use serde_json::json;
 use std::time::Duration;
+use weir_admin::clients::connections;
+use weir_admin::reports::clients::ConnectionList;
 use weir_admin::reports::cluster::ClusterStatus;
 use weir_admin::survey::Survey;
 use weir_client::{Client, Error};
@@ -16,6 +18,13 @@ pub(crate) enum Cluster {
     Status,
     /// Says whether the cluster is healthy, and otherwise what is wrong and what to do.
     Health(health::Health),
+    /// Lists the connections of clients to all brokers. Only administrators see other principals.
+    #[command(after_help = "Example: weir cluster connections --contains checkout")]
+    Connections {
+        /// Text that the name of the client, its principal or its IP address must contain.
+        #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+        contains: Option<String>,
+    },
     /// Registers a broker, which may then join. To keep a broker that is being drained, use `weir
     /// cluster drain ID --cancel`.
     #[command(after_help = "Example: weir cluster add b4")]
@@ -57,6 +66,10 @@ pub(crate) async fn cluster(
     match command {
         Cluster::Status => output.print(&ClusterStatus::new(&Survey::take(client).await?))?,
         Cluster::Health(health) => health::health(client, health, output).await?,
+        Cluster::Connections { contains } => {
+            let listed = connections(client, &contains.unwrap_or_default()).await?;
+            output.print(&ConnectionList::new(listed))?;
+        }
         Cluster::Add { name } => {
             let answer =
                 client.admin().await?.add_broker(v1::AddBrokerRequest { name: name.clone() }).await;

@@ -70,8 +70,8 @@ def test_markup_in_names_keys_headers_and_values_stays_text(served, page):
 
     for path in ("/topic", "/messages", "/message", "/publish"):
         assert check(path, topic=full, key=MARKUP, value=f"</textarea>{MARKUP}") == 200
-    for path in ("/subscription", "/seek", "/redrive"):
-        assert check(path, subscription=full, to="latest") == 200
+    for path in ("/subscription", "/seek", "/redrive", "/consumers", "/delivery"):
+        assert check(path, subscription=full, to="latest", offset=1, reason=f"rejected: {MARKUP}") == 200
     assert check("/group", group=full) == 200
     for path in ("/topics", "/subscriptions", "/groups", "/dead-letters"):
         assert check(path, q=MARKUP) == 200
@@ -129,6 +129,8 @@ def test_a_group_shows_its_lag_and_members_and_moves_only_without_them(served, p
     expect(figure(page, "Lag")).to_have_text("2")
     served.start("kcat", "-q", "-b", served.brokers[0]["kafka"], "-X", f"client.id={MARKUP}", "-G", name, name)
     expect(page.get_by_role("table", name="Partitions")).to_contain_text(MARKUP)
+    page.goto(f"{served.origin}/connections?q=injected")
+    expect(page.get_by_role("table", name="Connections").locator("td")).to_contain_text([MARKUP, "kafka"])
     page.goto(f"{served.origin}/seek?group={name}&to=earliest")
     page.get_by_role("button", name="Move 1 partition").click()
     expect(page.get_by_role("alert")).to_contain_text(re.compile("The seek has failed.*member"))

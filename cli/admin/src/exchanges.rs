@@ -1,6 +1,12 @@
-//! Exchanges and bindings in words.
+//! Exchanges and bindings in words, and publishing to an exchange.
 
-use weir_proto::v1;
+use crate::versions::or_too_old;
+use std::time::Duration;
+use weir_client::{Client, Error};
+use weir_proto::v1::{self, publisher_client::PublisherClient};
+
+/// Time within which all copies of a message must be stored.
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The types of exchanges, as they are written in manifests.
 pub const TYPES: [(&str, v1::ExchangeType); 4] = [
@@ -38,4 +44,17 @@ pub fn arguments_of(binding: &v1::Binding) -> String {
         None => name.clone(),
     };
     Vec::from_iter(binding.arguments.iter().map(shown)).join(", ")
+}
+
+/// Publishes a message to an exchange, and returns the number of its copies. It makes one attempt,
+/// because a failed one may have stored some copies.
+pub async fn publish(client: &Client, request: v1::PublishToExchangeRequest) -> Result<u64, Error> {
+    let mut broker = PublisherClient::new(client.any_broker().await?);
+    let call = tokio::time::timeout(PUBLISH_TIMEOUT, broker.publish_to_exchange(request));
+    let late = |_| Error::Deadline {
+        after: PUBLISH_TIMEOUT,
+        last: "some copies may be stored".to_owned(),
+    };
+    let response = call.await.map_err(late)?.map_err(|status| or_too_old(status.into()))?;
+    Ok(response.into_inner().copies.into())
 }

@@ -1,6 +1,9 @@
 //! What the command line and the console share.
 
 pub mod change;
+pub mod clients;
+pub mod dead_letters;
+pub mod delivery;
 pub mod exchanges;
 pub mod findings;
 pub mod groups;

@@ -35,36 +35,32 @@ impl Pending {
         of: &v1::Subscription,
         partition: Option<u32>,
     ) -> anyhow::Result<Self> {
-        anyhow::ensure!(
-            !of.topics.is_empty() || of.access_denied.is_empty(),
-            "{}",
-            of.access_denied
-        );
-        let mut asked = Vec::new();
-        for topic in &of.topics {
-            let topic = client.topic(topic, v1::Action::Read).await?;
-            let all = 0..topic.partitions.len() as u32;
-            for number in all.filter(|number| partition.is_none_or(|only| only == *number)) {
-                let request = v1::ListPendingRequest {
-                    topic: topic.name.clone(),
-                    topic_id: topic.id,
-                    partition: Some(number),
-                    subscription: of.name.clone(),
-                    offset: 0,
-                };
-                asked.push(list(client, request));
-            }
-        }
-        if let Some(number) = partition.filter(|_| asked.is_empty()) {
-            anyhow::bail!("{} reads no partition {number}", of.name);
-        }
-        let ranges: Ranges = stream::iter(asked).buffered(CONCURRENT_MAX).try_collect().await?;
+        let ranges = list_all(client, of, partition).await?;
         let unread = ranges.iter().map(|(log, ranges)| (*log, joined(ranges))).collect();
         let filter = Filter::of_subscription(of).map_err(anyhow::Error::msg)?;
         let filter = filter.and(move |message| is_pending(&ranges, message));
         let topic = of.spec.as_ref().map(|spec| spec.topic.clone()).unwrap_or_default();
         let query = Query { partition, filter, ..Query::new(topic) };
         Ok(Self { client: client.clone(), query, unread, round: None })
+    }
+
+    /// Reads all that a topic has now, for a subscription that does not exist yet.
+    pub(crate) async fn of_topic(
+        client: &Client,
+        topic: &str,
+        partition: Option<u32>,
+    ) -> Result<Self, Error> {
+        let query = Query { partition, ..Query::new(topic) };
+        let round = Some(Reader::open(client, &query, Options::default()).await?);
+        Ok(Self { client: client.clone(), query, unread: Ranges::new(), round })
+    }
+
+    /// Narrows the rounds that have not begun to one offset.
+    pub(crate) fn narrow_to(&mut self, offset: u64) {
+        for ranges in self.unread.values_mut() {
+            ranges.retain(|range| range.contains(&offset));
+            ranges.fill(offset..offset.saturating_add(1));
+        }
     }
 
     /// Returns the next message, or `None` after the last. Each partition is read in order.
@@ -90,6 +86,42 @@ impl Pending {
             self.round = Some(Reader::open(&self.client, &self.query, Options::default()).await?);
         }
     }
+}
+
+/// Returns a filter for the messages that a subscription has not acknowledged now.
+pub async fn unacknowledged(
+    client: &Client,
+    subscription: &v1::Subscription,
+) -> anyhow::Result<Filter> {
+    let ranges = list_all(client, subscription, None).await?;
+    Ok(Filter::default().and(move |message| is_pending(&ranges, message)))
+}
+
+async fn list_all(
+    client: &Client,
+    of: &v1::Subscription,
+    partition: Option<u32>,
+) -> anyhow::Result<Ranges> {
+    anyhow::ensure!(!of.topics.is_empty() || of.access_denied.is_empty(), "{}", of.access_denied);
+    let mut asked = Vec::new();
+    for topic in &of.topics {
+        let topic = client.topic(topic, v1::Action::Read).await?;
+        let all = 0..topic.partitions.len() as u32;
+        for number in all.filter(|number| partition.is_none_or(|only| only == *number)) {
+            let request = v1::ListPendingRequest {
+                topic: topic.name.clone(),
+                topic_id: topic.id,
+                partition: Some(number),
+                subscription: of.name.clone(),
+                offset: 0,
+            };
+            asked.push(list(client, request));
+        }
+    }
+    if let Some(number) = partition.filter(|_| asked.is_empty()) {
+        anyhow::bail!("{} reads no partition {number}", of.name);
+    }
+    Ok(stream::iter(asked).buffered(CONCURRENT_MAX).try_collect().await?)
 }
 
 async fn list(

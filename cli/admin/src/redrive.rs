@@ -38,14 +38,19 @@ pub struct Redriven {
 /// Returns the dead letters that were not redriven before, at most `max` of them. They are in the
 /// dead-letter topic of the subscription, and in the topics that were it earlier.
 pub async fn redrive(client: &Client, name: &str, max: u64) -> anyhow::Result<Redriven> {
-    let request = proto::OpenRedriveRequest { subscription: client.full_name(name) };
-    let opened = client.admin().await?.open_redrive(request).await.map_err(Error::from)?;
-    client.connect(ANSWER_WITHIN).await?;
     let mut done = Redriven::default();
-    for position in opened.into_inner().positions {
+    for position in open(client, name).await? {
         redrive_topic(client, name, &position, max, &mut done).await?;
     }
     Ok(done)
+}
+
+/// Returns the names of the positions that record redrives, and creates them if necessary.
+pub(crate) async fn open(client: &Client, name: &str) -> Result<Vec<String>, Error> {
+    let request = proto::OpenRedriveRequest { subscription: client.full_name(name) };
+    let opened = client.admin().await?.open_redrive(request).await?;
+    client.connect(ANSWER_WITHIN).await?;
+    Ok(opened.into_inner().positions)
 }
 
 /// Returns the dead letters of one topic. The brokers move each dead letter unchanged. `own` is an

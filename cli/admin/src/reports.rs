@@ -1,7 +1,9 @@
 //! The results of commands, one type for each. They are built from the brokers' responses without
 //! further calls. Their serialized fields are the JSON that programs rely on.
 
+pub mod clients;
 pub mod cluster;
+pub mod dead_letters;
 pub mod exchanges;
 pub mod groups;
 pub mod health;

@@ -4,6 +4,7 @@
 use crate::failure::Failure;
 use std::fmt::{Display, Formatter};
 use std::str::FromStr;
+use weir_admin::delivery::Place;
 use weir_client::consumer::From;
 
 #[derive(Clone, Debug)]
@@ -70,6 +71,13 @@ impl Address {
         let invalid =
             |_| Failure::invalid(format!("{name}: '{text}' is not a whole number from 0"));
         (!text.is_empty()).then(|| text.parse().map_err(invalid)).transpose()
+    }
+
+    /// Returns the message that the parameters `topic`, `partition` and `offset` name, if any.
+    pub(crate) fn place(&self) -> Result<Option<Place>, Failure> {
+        let topic = self.required("topic").ok().map(str::to_owned);
+        let partition = self.number("partition")?;
+        Ok(self.number("offset")?.map(|offset| Place { topic, partition, offset }))
     }
 
     /// Returns the position whose kind is the parameter `name`. The offset or the time is in `at`.

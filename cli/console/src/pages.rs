@@ -1,6 +1,8 @@
 //! The pages, and the changes that their forms make. `routes.rs` has their addresses.
 
+pub(crate) mod clients;
 pub(crate) mod dead_letters;
+pub(crate) mod delivery;
 pub(crate) mod exchanges;
 pub(crate) mod groups;
 pub(crate) mod message;

@@ -4,8 +4,8 @@ use crate::address::Address;
 use crate::failure::Failure;
 use crate::html::layout::{self, Page};
 use crate::pages::{
-    dead_letters, exchanges, groups, message, messages, overview, publish, seek, subscription,
-    subscriptions, topics, transactions,
+    clients, dead_letters, delivery, exchanges, groups, message, messages, overview, publish, seek,
+    subscription, subscriptions, topics, transactions,
 };
 use crate::visit::{Console, Visit};
 use axum::extract::{Request, State};
@@ -130,8 +130,12 @@ async fn show(visit: &Visit) -> Result<Response, Failure> {
         "/publish" => publish::form(visit, None)?,
         "/subscriptions" => subscriptions::list(visit)?,
         "/subscription" => subscription::show(visit).await?,
+        "/consumers" => clients::consumers(visit).await?,
+        "/delivery" => delivery::show(visit).await?,
+        "/connections" => clients::connections(visit).await?,
         "/exchanges" => exchanges::list(visit).await?,
         "/exchange" => exchanges::exchange(visit).await?,
+        "/route" => exchanges::publish_form(visit, None)?,
         "/groups" => groups::list(visit)?,
         "/group" => groups::group(visit).await?,
         "/transactions" => transactions::list(visit).await?,
@@ -157,6 +161,14 @@ async fn change(visit: &Visit) -> Result<Response, Failure> {
         },
         "/seek" => seek::apply(visit).await?,
         "/redrive" => dead_letters::redrive(visit).await?,
+        "/skip-dead-letters" => dead_letters::skip(visit).await?,
+        "/skip" => delivery::skip(visit).await?,
+        "/route" => match exchanges::publish(visit).await {
+            Ok(then) => then,
+            Err(failure) => {
+                return Ok(exchanges::publish_form(visit, Some(failure))?.respond(visit));
+            }
+        },
         _ => return Err(no_page()),
     };
     Ok(Redirect::to(&then.to_string()).into_response())

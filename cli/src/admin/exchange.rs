@@ -1,5 +1,7 @@
 //! `weir exchange`.
 
+mod publish;
+
 use super::apply::{Apply, apply_files};
 use super::common::deletion;
 use super::resource::{self, Resource};
@@ -87,6 +89,8 @@ pub(crate) enum Exchange {
     /// Removes a binding.
     #[command(after_help = "Example: weir exchange unbind events orders --key 'order.*'")]
     Unbind(Binding),
+    /// Publishes one message to the topics and queues that an exchange selects.
+    Publish(publish::Publish),
     /// Deletes an exchange with the bindings from it and to it.
     #[command(after_help = "Example: weir exchange delete events")]
     Delete {
@@ -280,6 +284,7 @@ pub(crate) async fn exchange(
         Exchange::Apply(apply) => apply_files(client, apply, output).await,
         Exchange::Bind(args) => set_binding(client, args.into_wire(client), true, output).await,
         Exchange::Unbind(args) => set_binding(client, args.into_wire(client), false, output).await,
+        Exchange::Publish(args) => publish::publish(client, args, output).await,
         Exchange::Delete { exchange, confirm } => {
             delete(client, &exchange.name, confirm, output).await
         }

@@ -1,6 +1,8 @@
 //! Runs the subcommands of `weir subscription`.
 
+mod dead_letters;
 mod flags;
+mod message;
 mod resources;
 mod seek;
 
@@ -15,10 +17,12 @@ use super::pause::set_paused;
 use super::peek::peek;
 use super::purge::purge;
 use super::{declare, removal};
-use crate::{Output, counted};
+use crate::Output;
 use serde_json::json;
 use weir_admin::change::await_version;
-use weir_admin::redrive::{read_by, redrive};
+use weir_admin::clients::{Listing, consumers};
+use weir_admin::redrive::read_by;
+use weir_admin::reports::clients::ConsumerList;
 use weir_admin::reports::subscriptions::{SnapshotList, SubscriptionDescription, SubscriptionList};
 use weir_admin::survey::Survey;
 use weir_client::Client;
@@ -103,39 +107,35 @@ pub(crate) async fn subscription(
         Subscription::Snapshots(SubscriptionName { name }) => {
             list_snapshots(client, &name, output).await?
         }
-        Subscription::Redrive { of: SubscriptionName { name }, max } => {
-            let done = redrive(client, &name, max).await?;
-            let json =
-                json!({"name": client.full_name(&name), "putBack": done.count, "left": done.left});
-            let text = format!("{} of {name} redriven", counted(done.count, "dead letter"));
-            let printed = output.done(text, json);
-            if output != Output::Json {
-                if done.of_predecessors > 0 {
-                    let letters = counted(done.of_predecessors, "dead letter");
-                    output.note(format_args!("passed over {letters} of an earlier {name}"));
-                }
-                done.left.iter().for_each(|left| output.note(format_args!("not redriven: {left}")));
-            }
-            let rest = if done.is_incomplete { ", and later ones were not tried" } else { "" };
-            anyhow::ensure!(
-                done.left.is_empty(),
-                "{} of {name} could not be redriven{rest}",
-                counted(done.left.len() as u64, "dead letter")
-            );
-            printed?;
+        Subscription::Message(flags) => message::describe(client, flags, output).await?,
+        Subscription::Skip { message, confirm } => {
+            message::skip(client, message, confirm, output).await?
         }
+        Subscription::DeadLetters(flags) => dead_letters::list(client, flags, output).await?,
+        Subscription::Redrive(flags) => dead_letters::redrive(client, flags, output).await?,
+        Subscription::SkipDeadLetters(flags) => dead_letters::skip(client, flags, output).await?,
     }
     Ok(())
 }
 
 async fn describe(client: &Client, name: &str, output: Output) -> anyhow::Result<()> {
     let subscription = client.subscription(name, v1::Action::Describe).await?;
-    let logs = read_by(client, &subscription).await?;
+    let (logs, consumers) =
+        tokio::join!(read_by(client, &subscription), consumers(client, &subscription.name));
+    let logs = logs?;
     let now_ms = weir_records::now_ms();
 
     let dead_letter_topic = subscription.spec.as_ref().map_or("", |spec| &spec.dead_letter_topic);
     let lacks_topic = is_missing(client, dead_letter_topic).await;
-    Ok(output.print(&SubscriptionDescription::new(&subscription, &logs, lacks_topic, now_ms))?)
+    let mut report = SubscriptionDescription::new(&subscription, &logs, lacks_topic, now_ms);
+
+    let unknown = |error| Listing {
+        rows: Vec::new(),
+        omissions: vec![format!("the consumers cannot be listed: {error}")],
+    };
+    report.consumers = ConsumerList::new(consumers.unwrap_or_else(unknown));
+    report.oldest_message = message::oldest(client, &subscription.name, &logs).await;
+    Ok(output.print(&report)?)
 }
 
 async fn list_snapshots(client: &Client, name: &str, output: Output) -> anyhow::Result<()> {

@@ -1,4 +1,4 @@
-//! Dead letters by subscription and by reason, and their redrive.
+//! Dead letters by subscription and by reason, and redriving or skipping them.
 
 use super::subscriptions;
 use crate::address::Address;
@@ -12,11 +12,13 @@ use crate::html::record;
 use crate::html::table::{Table, page_of};
 use crate::html::value::Notation;
 use crate::visit::Visit;
+use axum::http::StatusCode;
 use maud::{Markup, html};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
+use weir_admin::dead_letters::{self, Selection, belongs_to, reason};
 use weir_admin::messages::{Cursor, Direction, Filter, Limits, Message, Position, Query};
-use weir_admin::redrive::{self, FAILED};
+use weir_admin::pending::unacknowledged;
 use weir_admin::survey::Survey;
 use weir_admin::words::listed;
 use weir_proto::v1;
@@ -33,8 +35,8 @@ struct Source<'a> {
     from: Cursor,
     /// Messages from there on, also those of other subscriptions.
     messages: u64,
-    /// True if some of them were redriven while an earlier one could not be.
-    has_redriven: bool,
+    /// The position, if some of these were redriven or skipped before an earlier one.
+    with_gaps: Option<&'a v1::Subscription>,
 }
 
 /// Returns the sources of each subscription by its id: its dead-letter topic if that is visible,
@@ -50,11 +52,12 @@ fn sources(survey: &Survey) -> HashMap<u64, Vec<Source<'_>>> {
         for (log, status) in &position.positions {
             from.set(summary.topic.id, log.partition, status.position);
         }
+        let has_gaps = position.positions.iter().any(|(_, status)| status.acked_above > 0);
         all.entry(position.subscription.redrive_of).or_default().push(Source {
             topic: &summary.topic.name,
             from,
             messages: position.backlog,
-            has_redriven: position.positions.iter().any(|(_, status)| status.acked_above > 0),
+            with_gaps: has_gaps.then_some(position.subscription),
         });
     }
     for subscription in &survey.metadata.subscriptions {
@@ -63,7 +66,7 @@ fn sources(survey: &Survey) -> HashMap<u64, Vec<Source<'_>>> {
         let topic = summary.topic.name.as_str();
         if own.iter().all(|source| source.topic != topic) {
             let from = Cursor::default();
-            own.push(Source { topic, from, messages: summary.messages, has_redriven: false });
+            own.push(Source { topic, from, messages: summary.messages, with_gaps: None });
         }
     }
     all
@@ -123,16 +126,6 @@ pub(crate) fn list(visit: &Visit) -> Result<Page, Failure> {
     Ok(Page::new(DEAD_LETTERS, "Dead letters", body).live())
 }
 
-/// Returns why a message is a dead letter, with the text of its rejection.
-fn reason(message: &Message) -> String {
-    let header = |name| message.record.header(name).map(|text| String::from_utf8_lossy(text));
-    let reason = header("weir-dead-reason").unwrap_or("unknown".into());
-    match header("weir-dead-detail").filter(|detail| !detail.is_empty()) {
-        Some(detail) => format!("{reason}: {detail}"),
-        None => reason.into_owned(),
-    }
-}
-
 /// The newest dead letters of a subscription that were not redriven, newest first.
 struct Waiting {
     letters: Vec<Message>,
@@ -140,15 +133,25 @@ struct Waiting {
     at_most: Option<u64>,
 }
 
-async fn read(visit: &Visit, name: &str, sources: &[Source<'_>]) -> Result<Waiting, Failure> {
+async fn read(
+    visit: &Visit,
+    subscription: &v1::Subscription,
+    sources: &[Source<'_>],
+) -> Result<Waiting, Failure> {
     let mut letters = Vec::new();
     let mut is_complete = true;
     for source in sources {
-        let name = name.to_owned();
-        let is_own = move |m: &Message| m.record.header(FAILED).is_some_and(|of| *of == name);
+        let pending = match source.with_gaps {
+            Some(position) => unacknowledged(visit.client(), position)
+                .await
+                .map_err(|error| Failure::new(StatusCode::BAD_GATEWAY, format!("{error:#}")))?,
+            None => Filter::default(),
+        };
+        let subscription = subscription.clone();
+        let cluster_id = visit.view().survey.metadata.cluster_id.clone();
         let query = Query {
             from: Position::Cursor(source.from.clone()),
-            filter: Filter::default().and(is_own),
+            filter: pending.and(move |letter| belongs_to(letter, &subscription, &cluster_id)),
             ..Query::new(source.topic)
         };
         let page = visit.read(&query, Direction::Backward, READ).await?;
@@ -172,13 +175,13 @@ pub(crate) async fn of_subscription(visit: &Visit) -> Result<Page, Failure> {
             } }
         }),
         topic if sources.is_empty() => Err(Failure::missing("dead-letter topic", topic)),
-        _ => read(visit, name, &sources).await.and_then(|found| show(visit, &found, &sources)),
+        _ => read(visit, subscription, &sources).await.and_then(|found| show(visit, &found)),
     };
     let heading = subscriptions::heading(name, "Dead letters");
     Ok(Page::new(DEAD_LETTERS, name, heading).followed_by(result))
 }
 
-fn show(visit: &Visit, waiting: &Waiting, sources: &[Source<'_>]) -> Result<Markup, Failure> {
+fn show(visit: &Visit, waiting: &Waiting) -> Result<Markup, Failure> {
     let Waiting { letters, at_most } = waiting;
     if letters.is_empty() && at_most.is_none() {
         return Ok(html! { section.card { p.empty { "No dead letter waits for a redrive." } } });
@@ -196,38 +199,73 @@ fn show(visit: &Visit, waiting: &Waiting, sources: &[Source<'_>]) -> Result<Mark
             }
         }
     };
-    let rows = html! { @for letter in rows { (record::row(letter, Notation::Auto)) } };
+    let rows = html! {
+        @for letter in rows {
+            (record::decoded_row(letter, visit.schemas(), Notation::Auto))
+            (buttons(visit, letter))
+        }
+    };
     Ok(html! {
         @if let Some(at_most) = at_most {
             (parts::alert("note", &format!("These are the newest {} of up to {}.",
                 format::count(letters.len() as f64), counted(*at_most, "dead letter"))))
         }
-        @if sources.iter().any(|source| source.has_redriven) {
-            (parts::alert("note", "A redrive has left a dead letter behind. Later ones in its \
-                partition are listed even if they were redriven, and are not redriven twice."))
-        }
         div.pair.wide {
             (card("By reason", html! {}, reasons(address, letters)))
-            (card("Redrive", html! {}, html! {
-                form.stack method="post" action="/redrive" {
-                    input type="hidden" name="subscription" value=(address.get("subscription"));
-                    p.hint {
-                        "Returns dead letters of all reasons to their topic, oldest first. Plain \
-                         exclusive and failover subscriptions of that topic receive them again, too."
-                    }
-                    div.row {
-                        label.short {
-                            "At most"
-                            input name="max" inputmode="numeric" required autocomplete="off"
-                                value=(at_most.unwrap_or(letters.len() as u64));
-                        }
-                        (parts::submit("Redrive", visit.allows_changes()))
-                    }
-                }
-            }))
+            (card("Redrive", html! {}, forms(visit, at_most.unwrap_or(shown.len() as u64))))
         }
         (card(&counted(shown.len() as u64, "dead letter"), tools, html! { (record::list(rows)) (pager) }))
     })
+}
+
+/// Shows the forms for all dead letters, or for those with the chosen reason.
+fn forms(visit: &Visit, count: u64) -> Markup {
+    let reason = visit.address.get("reason");
+    let selected =
+        Address::of("subscription", visit.address.get("subscription")).with("reason", reason);
+    html! {
+        form.stack method="post" action="/redrive" {
+            (parts::hidden(&selected))
+            p.hint {
+                "Returns dead letters "
+                @if reason.is_empty() { "of all reasons" }
+                @else { "with the reason " strong.name { (format::visible(reason)) } }
+                " to their topic, oldest first. Plain exclusive and failover subscriptions of that \
+                 topic receive them again, too."
+            }
+            div.row {
+                label.short {
+                    "At most"
+                    input name="max" inputmode="numeric" required autocomplete="off" value=(count);
+                }
+                (parts::submit("Redrive", visit.allows_changes()))
+            }
+        }
+        @if !reason.is_empty() {
+            details.more {
+                summary { "Skip them instead…" }
+                form.actions method="post" action="/skip-dead-letters" {
+                    (parts::hidden(&selected.with("max", count)))
+                    p.hint { "They stay in the dead-letter topic, but no redrive will return them." }
+                    button disabled[!visit.allows_changes()] { "Skip all with this reason" }
+                }
+            }
+        }
+    }
+}
+
+/// Shows the buttons of one dead letter, which are visible while its row is unfolded.
+fn buttons(visit: &Visit, letter: &Message) -> Markup {
+    let place = record::address(&letter.topic, letter.partition, letter.offset);
+    let selected = place.with("subscription", visit.address.get("subscription")).with("max", 1);
+    let is_read_only = !visit.allows_changes();
+    html! {
+        form.actions.more method="post" action="/redrive" {
+            (parts::hidden(&selected))
+            button disabled[is_read_only] { "Redrive this one" }
+            button disabled[is_read_only] formaction="/skip-dead-letters" { "Skip this one" }
+        }
+    }
 }
 
 fn reasons(address: &Address, letters: &[Message]) -> Markup {
@@ -253,15 +291,43 @@ fn reasons(address: &Address, letters: &[Message]) -> Markup {
     html! { (table) @if others > 0 { p.more.hint { "And " (counted(others, "rarer reason")) "." } } }
 }
 
-/// Starts a redrive. It needs a limit, or it would not end while the messages fail again at once.
-pub(crate) async fn redrive(visit: &Visit) -> Result<Address, Failure> {
-    let name = visit.name("subscription")?;
-    let max = visit.address.number::<u64>("max")?.filter(|max| *max > 0);
+/// Returns the dead letters that a form selects, and their limit. Without one, a redrive would not
+/// end while the messages fail again at once.
+fn selection(form: &Address) -> Result<(Selection, u64), Failure> {
+    let max = form.number::<u64>("max")?.filter(|max| *max > 0);
     let max = max.ok_or_else(|| Failure::invalid("max: use a whole number from 1"))?;
+    let selection = match (form.place()?, form.get("reason")) {
+        (Some(place), _) => Selection::One(place),
+        (None, "") => Selection::All,
+        (None, reason) => Selection::Reason(reason.to_owned()),
+    };
+    Ok((selection, max))
+}
+
+pub(crate) async fn skip(visit: &Visit) -> Result<Address, Failure> {
+    let name = visit.name("subscription")?;
+    let (selection, max) = selection(&visit.address)?;
+    if matches!(selection, Selection::All) {
+        return Err(Failure::invalid("choose a reason or one dead letter"));
+    }
+
     let then = Address::of("subscription", &name).at("/redrive");
     let client = visit.client().clone();
     let work = async move {
-        let done = redrive::redrive(&client, &name, max).await;
+        let skipped = dead_letters::skip(&client, &name, &selection, max).await;
+        let skipped = skipped.map_err(|error| format!("Skipping has failed: {error:#}"))?;
+        Ok(format!("Skipped {}.", counted(skipped, "dead letter")))
+    };
+    Ok(visit.change("The dead letters are being skipped.", work, &then).await)
+}
+
+pub(crate) async fn redrive(visit: &Visit) -> Result<Address, Failure> {
+    let name = visit.name("subscription")?;
+    let (selection, max) = selection(&visit.address)?;
+    let then = Address::of("subscription", &name).at("/redrive");
+    let client = visit.client().clone();
+    let work = async move {
+        let done = dead_letters::redrive(&client, &name, &selection, max).await;
         let done = done.map_err(|error| format!("The redrive has failed: {error:#}"))?;
         let redriven = format!("Redrove {}.", counted(done.count, "dead letter"));
         match done.left.len() as u64 {

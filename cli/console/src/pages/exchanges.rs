@@ -1,15 +1,20 @@
-//! The list of exchanges, and the bindings of one.
+//! The list of exchanges, the bindings of one, and publishing to it.
 
+use super::publish::{ENCODINGS, record, value_and_headers};
+use crate::address::Address;
 use crate::failure::Failure;
 use crate::html::format;
 use crate::html::layout::{EXCHANGES, Page};
 use crate::html::parts::{self, card, link};
 use crate::html::table::Table;
+use crate::notices::Notice;
 use crate::visit::Visit;
 use maud::html;
 use weir_admin::exchanges::{arguments_of, declarer_of, destination_kind, type_of};
 use weir_admin::versions::or_too_old;
 use weir_proto::v1;
+
+const TABS: [(&str, &str); 2] = [("Overview", "/exchange"), ("Publish", "/route")];
 
 /// A binding with the text in which a search looks: its destination and its key.
 struct Row {
@@ -73,11 +78,45 @@ pub(crate) async fn exchange(visit: &Visit) -> Result<Page, Failure> {
         ("autoDelete", flag(spec.auto_delete)),
     ];
     let body = html! {
-        (parts::heading("exchange", &name, &[("Overview", "/exchange")], "Overview"))
+        (parts::heading("exchange", &name, &TABS, "Overview"))
         div.pair.wide {
             (card("Bindings", html! {}, table))
             (card("Settings", html! {}, parts::settings(&settings, &[])))
         }
     };
     Ok(Page::new(EXCHANGES, &name, body))
+}
+
+/// Shows the form for a message. After a failure, it has what the user has entered.
+pub(crate) fn publish_form(visit: &Visit, failure: Option<Failure>) -> Result<Page, Failure> {
+    let name = visit.name("exchange")?;
+    let form = &visit.address;
+    let body = html! {
+        (parts::heading("exchange", &name, &TABS, "Publish"))
+        form.card.stack method="post" action="/route" {
+            input type="hidden" name="exchange" value=(name);
+            div.row {
+                label.grow { "Routing key" input name="routing_key" value=(form.get("routing_key")) autocomplete="off"; }
+                label { "Ordering key" input name="key" value=(form.get("key")) placeholder="none" autocomplete="off"; }
+                label { "Encoding" (parts::select(form, "encoding", &ENCODINGS[1..])) }
+            }
+            (value_and_headers(form))
+            (parts::submit("Publish", visit.allows_changes()))
+        }
+    };
+    Ok(Page::new(EXCHANGES, &name, body).followed_by(failure.map_or(Ok(html! {}), Err)))
+}
+
+pub(crate) async fn publish(visit: &Visit) -> Result<Address, Failure> {
+    let name = visit.name("exchange")?;
+    let request = v1::PublishToExchangeRequest {
+        exchange: name.clone(),
+        routing_key: visit.address.get("routing_key").to_owned(),
+        message: Some(record(&visit.address)?.into()),
+        ..Default::default()
+    };
+    let copies = weir_admin::exchanges::publish(visit.client(), request).await?;
+
+    let done = format!("Published to {}.", format::counted(copies, "topic"));
+    Ok(Address::of("exchange", &name).with("notice", visit.console.notices.add(Notice::Done(done))))
 }

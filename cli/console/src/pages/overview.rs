@@ -74,7 +74,7 @@ pub(crate) fn overview(visit: &Visit) -> Result<Page, Failure> {
         }
         div.pair {
             (card("Busiest topics", all("/topics", topics.len()), busiest(visit)))
-            (card("Brokers", html! {}, brokers_table(visit)))
+            (card("Brokers", html! { a href="/connections" { "Connections" } }, brokers_table(visit)))
         }
     };
     Ok(Page::new(OVERVIEW, "Overview", body).live())

@@ -1,5 +1,6 @@
 //! The page that tells why a subscription lags.
 
+use super::delivery;
 use super::subscriptions::{at_least, heading, named};
 use crate::address::Address;
 use crate::failure::Failure;
@@ -10,11 +11,10 @@ use crate::html::layout::{Page, SUBSCRIPTIONS};
 use crate::html::parts::{self, badge, card, link, tile};
 use crate::html::record;
 use crate::html::table::Table;
-use crate::html::value::Notation;
 use crate::visit::Visit;
 use maud::{Markup, html};
 use std::time::Duration;
-use weir_admin::messages::{Direction, Limits, Position, Query};
+use tokio::time::timeout;
 use weir_admin::modes::{adopted_group, mode_of, when_full};
 use weir_admin::rates::SubscriptionRate;
 use weir_admin::survey::SubscriptionSummary;
@@ -22,8 +22,6 @@ use weir_proto::{limits, v1};
 
 /// Time after which the page is shown without the oldest message.
 const OLDEST_WITHIN: Duration = Duration::from_millis(500);
-/// Bytes of the value of the oldest message.
-const OLDEST_BYTES_MAX: usize = 4 << 10;
 
 pub(crate) async fn show(visit: &Visit) -> Result<Page, Failure> {
     let summary = named(visit)?;
@@ -90,35 +88,32 @@ pub(crate) fn trend(backlog: u64, rate: SubscriptionRate) -> String {
 
 /// Shows the oldest unacknowledged message, which is often the one that a consumer fails on.
 async fn oldest(visit: &Visit, summary: &SubscriptionSummary<'_>) -> Option<Markup> {
-    let waiting = summary.positions.iter().filter(|(_, s)| s.backlog > 0 && s.oldest_ms.is_some());
-    let &(log, status) = waiting.min_by_key(|(_, s)| s.oldest_ms)?;
-    let (partition, offset) = (log.partition, status.position);
-    let query = Query {
-        partition: Some(partition),
-        from: Position::Offset(offset),
-        ..Query::new(log.topic.as_str())
+    let message = weir_admin::delivery::oldest(&summary.positions)?;
+    let (content, status) = tokio::join!(
+        timeout(OLDEST_WITHIN, delivery::content(visit, &message)),
+        timeout(OLDEST_WITHIN, weir_admin::delivery::describe(visit.client(), &message)),
+    );
+    let body = html! {
+        @if let Ok(Ok(status)) = &status { (delivery::state(status)) }
+        @if let Ok(content) = content { (content) } @else { p.empty { "It was not read in time." } }
     };
-    let read = visit.read(&query, Direction::Forward, Limits { messages: 1, ..Limits::default() });
-    let read = tokio::time::timeout(OLDEST_WITHIN, read).await;
-    let content = match &read {
-        Ok(Ok(page)) => record::details(page.messages.first()?, Notation::Auto, OLDEST_BYTES_MAX),
-        Ok(Err(failure)) => html! { p.empty { (format::sentence(&failure.message)) } },
-        Err(_) => html! { p.empty { "It was not read in time." } },
-    };
-    let seek = Address::of("subscription", &summary.subscription.name).at("/seek");
-    let seek = seek.with("topic", &log.topic).with("partition", partition).with("to", "offset");
+
+    let v1::MessageRequest { ref topic, offset, .. } = message;
+    let partition = message.partition();
+    let seek = Address::of("subscription", &message.subscription).at("/seek");
+    let seek = seek.with("topic", topic).with("partition", partition).with("to", "offset");
     let tools = html! {
         span.links {
-            @if status.oldest_failures > 0 {
-                (badge("warning", &format!("Failed {}", counted(status.oldest_failures.into(), "time"))))
-            }
-            a href=(record::address(&log.topic, partition, offset)) {
+            a href=(record::address(topic, partition, offset)) {
                 "Partition " (partition) ", offset " (offset)
+            }
+            @if adopted_group(summary.subscription).is_none() {
+                a href=(delivery::address(&message)) { "Skip it…" }
             }
             a href=(seek.with("at", offset + 1)) { "Seek past it…" }
         }
     };
-    Some(card("Oldest unacknowledged message", tools, content))
+    Some(card("Oldest unacknowledged message", tools, body))
 }
 
 fn partitions(visit: &Visit, summary: &SubscriptionSummary<'_>) -> Result<Markup, Failure> {

@@ -12,7 +12,12 @@ use maud::{Markup, html};
 use weir_admin::survey::SubscriptionSummary;
 
 pub(crate) fn heading(name: &str, current: &str) -> Markup {
-    let tabs = [("Overview", "/subscription"), ("Seek", "/seek"), ("Dead letters", "/redrive")];
+    let tabs = [
+        ("Overview", "/subscription"),
+        ("Consumers", "/consumers"),
+        ("Seek", "/seek"),
+        ("Dead letters", "/redrive"),
+    ];
     parts::heading("subscription", name, &tabs, current)
 }
 

@@ -1,5 +1,7 @@
 //! The subcommands and flags of `weir subscription`.
 
+use super::dead_letters::{ListDeadLetters, Redrive, SkipDeadLetters};
+use super::message::MessageFlags;
 use crate::admin::apply::Apply;
 use crate::admin::common::Listed;
 use crate::admin::declare::Declare;
@@ -22,7 +24,7 @@ pub(crate) enum Subscription {
     /// Lists all subscriptions with their backlogs.
     #[command(after_help = "Example: weir subscription list")]
     List(Listed),
-    /// Prints a subscription with its position and backlog in each partition.
+    /// Prints a subscription with its consumers, and its position and backlog in each partition.
     #[command(after_help = "Example: weir subscription describe mail")]
     Describe(SubscriptionName),
     /// Creates a subscription. Fails if it exists.
@@ -45,6 +47,17 @@ pub(crate) enum Subscription {
     /// Prints the oldest unacknowledged messages, including those that consumers hold. Delivery is
     /// not affected.
     Peek(Peek),
+    /// Says who holds a message, or what it waits for.
+    #[command(after_help = "Example: weir subscription message mail --partition 3 --offset 17")]
+    Message(MessageFlags),
+    /// Discards one message, also if a consumer holds it. It stays in the topic.
+    #[command(after_help = "Example: weir subscription skip mail --partition 3 --offset 17 --yes")]
+    Skip {
+        #[command(flatten)]
+        message: MessageFlags,
+        #[command(flatten)]
+        confirm: Confirm,
+    },
     /// Discards all unacknowledged messages of a subscription. They stay in the topic.
     #[command(after_help = "Example: weir subscription purge mail --yes")]
     Purge {
@@ -106,16 +119,12 @@ A time in the future is refused, because all messages would be skipped.")]
     /// Lists the snapshots of a subscription with the size of the records that they retain.
     #[command(after_help = "Example: weir subscription snapshots mail")]
     Snapshots(SubscriptionName),
+    /// Lists the dead letters that wait for a redrive, with their reasons.
+    DeadLetters(ListDeadLetters),
     /// Returns the dead letters of a subscription to the topic from which they came.
-    #[command(after_help = "Example: weir subscription redrive recommendation --max 10")]
-    Redrive {
-        #[command(flatten)]
-        of: SubscriptionName,
-        /// Largest number of dead letters to return. Default: all.
-        #[arg(long, default_value_t = u64::MAX, hide_default_value = true)]
-        #[arg(value_parser = args::count)]
-        max: u64,
-    },
+    Redrive(Redrive),
+    /// Marks dead letters so that no redrive returns them. They stay in the dead-letter topic.
+    SkipDeadLetters(SkipDeadLetters),
 }
 
 impl Subscription {

@@ -3,6 +3,7 @@
 use super::list::or_zero;
 use super::spec::{spec_json, spec_lines};
 use crate::modes::when_full;
+use crate::reports::clients::{ConsumerList, MessageDescription};
 use crate::reports::{Report, labelled, non_empty};
 use crate::survey::positions_of;
 use crate::table::{Column, Layout, Table};
@@ -31,6 +32,9 @@ pub struct SubscriptionDescription<'a> {
     push_error_ms: Option<u64>,
     push_failing: bool,
     partitions: Vec<PartitionRow<'a>>,
+    #[serde(flatten)]
+    pub consumers: ConsumerList,
+    pub oldest_message: Option<MessageDescription>,
     #[serde(skip)]
     push_refusal: Option<&'a str>,
     #[serde(skip)]
@@ -120,6 +124,8 @@ impl<'a> SubscriptionDescription<'a> {
             push_error_ms: last_failed_push.and_then(|status| status.push_error_ms),
             push_failing: statuses().any(|status| status.push_failing),
             partitions: rows.collect(),
+            consumers: ConsumerList::default(),
+            oldest_message: None,
             push_refusal: statuses().find_map(|status| non_empty(&status.push_refusal)),
             spec,
             queue: subscription.queue.as_ref(),
@@ -220,6 +226,9 @@ impl Report for SubscriptionDescription<'_> {
             fields.push(("queue", Vec::from_iter(BTreeSet::from_iter(arguments)).join(", ")));
         }
         fields.extend(self.limit_lines());
+        fields.extend(
+            self.oldest_message.as_ref().map(|message| ("oldest", message.sentence.clone())),
+        );
         for (label, text) in fields {
             lines.push(labelled(label, &text.replace(['\n', '\r'], " ")));
         }
@@ -235,6 +244,7 @@ impl Report for SubscriptionDescription<'_> {
             lines.push(words::missing_dead_letter_topic(&self.spec.dead_letter_topic));
         }
 
+        lines.extend(self.consumers.lines(layout));
         lines.extend(self.partition_lines(layout));
         lines
     }

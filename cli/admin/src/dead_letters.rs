@@ -1,0 +1,246 @@
+//! Lists, redrives and skips chosen dead letters. They are read without leases, and then named by
+//! their offsets, so the other dead letters are not touched.
+
+use crate::delivery::{self, Place};
+use crate::messages::{Event, Message};
+use crate::pending::Pending;
+use crate::redrive::{self, FAILED, Redriven};
+use crate::words::counted;
+use anyhow::Context as _;
+use tonic::Code;
+use weir_client::{Client, Error};
+use weir_filter::redrive::Owner;
+use weir_proto::v1;
+
+/// Number of dead letters that one call can skip.
+const SKIPPED_MAX: usize = 1_000;
+/// Number of dead letters that cannot be returned after which a redrive ends.
+const LEFT_MAX: usize = 1_000;
+
+/// Which dead letters of a subscription are meant.
+#[derive(Clone, Debug)]
+pub enum Selection {
+    All,
+    /// Those with exactly this [`reason`].
+    Reason(String),
+    /// Those whose [`reason`] contains this text.
+    ReasonContaining(String),
+    /// The one at a place of the dead-letter topic.
+    One(Place),
+}
+
+impl Selection {
+    fn matches(&self, letter: &Message) -> bool {
+        match self {
+            Self::All => true,
+            Self::Reason(text) => reason(letter) == *text,
+            Self::ReasonContaining(text) => reason(letter).contains(text),
+            Self::One(place) => letter.offset == place.offset,
+        }
+    }
+}
+
+/// Returns why a message is a dead letter, with the consumer's last error. It is one line, because
+/// forms and terminals would change control characters.
+pub fn reason(letter: &Message) -> String {
+    let header = |name| {
+        letter
+            .record
+            .header(name)
+            .filter(|text| !text.is_empty())
+            .map(|text| String::from_utf8_lossy(text))
+    };
+    let reason = header("weir-dead-reason").unwrap_or("unknown".into());
+    let text = match header("weir-dead-detail") {
+        Some(detail) => format!("{reason}: {detail}"),
+        None => reason.into_owned(),
+    };
+    text.replace(char::is_control, " ")
+}
+
+/// Returns true for a dead letter of a subscription, and not of an earlier one with its name.
+pub fn belongs_to(letter: &Message, subscription: &v1::Subscription, cluster_id: &str) -> bool {
+    let owner = Owner { cluster_id, topic_id: letter.topic_id, subscription_id: subscription.id };
+    letter.record.header(FAILED).is_some_and(|name| *name == subscription.name)
+        && !owner.disowns(&letter.record)
+}
+
+/// A reader of the selected dead letters that wait for a redrive. It returns none that arrive later.
+pub struct DeadLetters {
+    subscription: v1::Subscription,
+    cluster_id: String,
+    selection: Selection,
+    /// The positions of redrives, one for each present or former dead-letter topic.
+    positions: Vec<v1::Subscription>,
+    /// The last is read first.
+    readers: Vec<Pending>,
+}
+
+impl DeadLetters {
+    /// Changes nothing, and needs no grant to do so.
+    pub async fn open(client: &Client, name: &str, selection: &Selection) -> anyhow::Result<Self> {
+        let subscription = client.subscription(name, v1::Action::Describe).await?;
+        let cluster = client.cluster();
+        let all = cluster.metadata.subscriptions.iter();
+        let mut positions =
+            Vec::from_iter(all.filter(|other| other.redrive_of == subscription.id).cloned());
+        positions.sort_by_key(|position| position.id);
+
+        let mut topics =
+            Vec::from_iter(positions.iter().flat_map(|position| position.topics.clone()));
+        let present = subscription.spec.clone().unwrap_or_default().dead_letter_topic;
+        if !present.is_empty() && !topics.contains(&present) {
+            topics.push(present);
+        }
+        anyhow::ensure!(!topics.is_empty(), "subscription {name} has no dead-letter topic");
+
+        let mut partition = None;
+        if let Selection::One(place) = selection {
+            let (topic, number) = place.among(client, &topics)?;
+            topics = vec![topic.name];
+            partition = Some(number);
+        }
+
+        let mut readers = Vec::new();
+        while let Some(topic) = topics.pop() {
+            let mut reader = match position_in(&positions, &topic) {
+                Some(position) => Pending::open(client, position, partition).await?,
+                None => Pending::of_topic(client, &topic, partition).await?,
+            };
+            if let Selection::One(place) = selection {
+                reader.narrow_to(place.offset);
+            }
+            readers.push(reader);
+        }
+        let cluster_id = cluster.metadata.cluster_id.clone();
+        Ok(Self { subscription, cluster_id, selection: selection.clone(), positions, readers })
+    }
+
+    /// As [`Self::open`], and creates the positions that record a change.
+    async fn open_for_change(
+        client: &Client,
+        name: &str,
+        selection: &Selection,
+    ) -> anyhow::Result<Self> {
+        for position in redrive::open(client, name).await? {
+            redrive::progress(client, &position).await?; // waits until its leaders know it
+        }
+        Self::open(client, name, selection).await
+    }
+
+    /// Returns the next dead letter, oldest first in each partition.
+    pub async fn next(&mut self) -> Result<Option<Message>, Error> {
+        while let Some(reader) = self.readers.last_mut() {
+            match reader.next().await? {
+                Some(Event::Message(letter)) if self.selects(&letter) => return Ok(Some(letter)),
+                Some(_) => {}
+                None => drop(self.readers.pop()),
+            }
+        }
+        Ok(None)
+    }
+
+    fn selects(&self, letter: &Message) -> bool {
+        belongs_to(letter, &self.subscription, &self.cluster_id) && self.selection.matches(letter)
+    }
+
+    async fn next_request(&mut self) -> anyhow::Result<Option<v1::MessageRequest>> {
+        let Some(letter) = self.next().await? else { return Ok(None) };
+        let topic = letter.topic.to_string();
+        let position = position_in(&self.positions, &topic)
+            .context("the dead-letter topic has changed; retry")?;
+        Ok(Some(v1::MessageRequest {
+            subscription: position.name.clone(),
+            subscription_id: position.id,
+            topic,
+            topic_id: letter.topic_id,
+            partition: Some(letter.partition),
+            offset: letter.offset,
+        }))
+    }
+}
+
+fn position_in<'a>(
+    positions: &'a [v1::Subscription],
+    topic: &String,
+) -> Option<&'a v1::Subscription> {
+    positions.iter().find(|position| position.topics.contains(topic))
+}
+
+/// The error for a selection without dead letters, which may be a typing mistake.
+pub fn none_selected(name: &str) -> Error {
+    let message = format!(
+        "no such dead letter waits for a redrive; see `weir subscription dead-letters {name}`"
+    );
+    Error::Refused { code: Code::NotFound, reason: "NOT_FOUND".to_owned(), message }
+}
+
+/// Returns at most `max` of the selected dead letters to their topic.
+pub async fn redrive(
+    client: &Client,
+    name: &str,
+    selection: &Selection,
+    max: u64,
+) -> anyhow::Result<Redriven> {
+    if matches!(selection, Selection::All) {
+        return redrive::redrive(client, name, max).await;
+    }
+
+    let mut letters = DeadLetters::open_for_change(client, name, selection).await?;
+    let mut done = Redriven::default();
+    while done.count < max
+        && !done.is_incomplete
+        && let Some(letter) = letters.next_request().await?
+    {
+        match delivery::redrive(client, &letter).await {
+            Ok(()) => done.count += 1,
+            Err(error) => {
+                let is_too_old = matches!(error, Error::Refused { code: Code::Unimplemented, .. });
+                if is_too_old && done.count == 0 {
+                    return Err(error.into());
+                }
+                done.left.push(format!("{}: {error}", delivery::place_text(&letter)));
+                done.is_incomplete =
+                    is_too_old || error.is_unavailable() || done.left.len() == LEFT_MAX;
+            }
+        }
+    }
+    anyhow::ensure!(done.count > 0 || !done.left.is_empty(), none_selected(name));
+    Ok(done)
+}
+
+/// Marks at most `max` of the selected dead letters, so that no redrive returns them. They stay in
+/// their topic. Returns their number.
+pub async fn skip(
+    client: &Client,
+    name: &str,
+    selection: &Selection,
+    max: u64,
+) -> anyhow::Result<u64> {
+    let mut letters = DeadLetters::open_for_change(client, name, selection).await?;
+    let mut selected = 0;
+    let mut skipped = 0;
+    loop {
+        let mut batch = Vec::new();
+        while selected < max
+            && batch.len() < SKIPPED_MAX
+            && let Some(letter) = letters.next_request().await?
+        {
+            batch.push(letter);
+            selected += 1;
+        }
+        if batch.is_empty() {
+            anyhow::ensure!(selected > 0, none_selected(name));
+            return Ok(skipped);
+        }
+
+        let partition = |letter: &v1::MessageRequest| (letter.topic_id, letter.partition);
+        batch.sort_by_key(partition);
+        let parts: Vec<_> = batch.chunk_by(|a, b| partition(a) == partition(b)).collect();
+        for part in parts {
+            let outcome = delivery::skip(client, part).await;
+            skipped += outcome
+                .with_context(|| format!("stopped after {}", counted(skipped, "dead letter")))?;
+        }
+    }
+}

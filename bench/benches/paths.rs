@@ -8,7 +8,7 @@ use weir_bench::{Embedded, PATHS, RECORDS, VALUE_BYTES, grants, publish_to_disk}
 use weir_core::eraftpb::Entry;
 use weir_core::ids::RaftGroupId;
 use weir_core::storage::{Store as _, WriteOp};
-use weir_engine::subscribe::filter::{Filter, WORK_MAX};
+use weir_engine::subscribe::filter::{Filter, Verdict, WORK_MAX};
 use weir_records::Record;
 use weir_store::rocks::RocksStore;
 
@@ -158,9 +158,33 @@ fn filters(criterion: &mut Criterion) {
     }
 }
 
+/// Filters that read JSON, each with the longest value for which it is still evaluated. None should
+/// take much longer than [`WORK_MAX`] ns.
+fn value_filters(criterion: &mut Criterion) {
+    let mut group = criterion.benchmark_group("filters");
+    group.sample_size(10);
+    for (name, expression, element) in [
+        ("elements-skipped", "has(value.list)", "[0],"),
+        ("fields-skipped", "value.other == 1", r#"],"\n":["#),
+        ("objects-read", "size(value.list) == 0", r#"{"a":{"b":""}},"#),
+        ("objects-copied", "value.list + value.list + value.list > 0", r#"{"a":{"b":""}},"#),
+    ] {
+        let filter = Filter::compile(expression).expect("it is valid").expect("it is not empty");
+        let with_elements = |count: usize| Record {
+            value: Some(format!(r#"{{"list":[{}0]}}"#, element.repeat(count)).into()),
+            ..Default::default()
+        };
+
+        let counts = std::iter::successors(Some(2_000_000), |count| Some(count * 9 / 10));
+        let is_evaluated = |record: &Record| filter.verdict(record) != Verdict::TooCostly;
+        let record = counts.map(with_elements).find(is_evaluated).expect("a short value fits");
+        group.bench_function(name, |bencher| bencher.iter(|| filter.verdict(black_box(&record))));
+    }
+}
+
 criterion_group! {
     name = all;
     config = Criterion::default().sample_size(20);
-    targets = paths, authorization, filters, disk, replicated, in_process
+    targets = paths, authorization, filters, value_filters, disk, replicated, in_process
 }
 criterion_main!(all);

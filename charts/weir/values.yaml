@@ -201,6 +201,18 @@ console:
   from: []
   # CPU and memory of the console. Empty: those of the operator.
   resources: {}
+  schemaRegistry:
+    # URL of a schema registry with Confluent's API, with which the console decodes and publishes Protobuf and Avro.
+    url: ""
+    # Secret whose key `credentials` has USER:PASSWORD or a bearer token for the registry.
+    credentialsSecret: ""
+    # ConfigMap whose key `ca.crt` has the CA certificates of the registry. Empty: the public CAs.
+    caConfigMap: ""
+  schemas:
+    # ConfigMap with .proto files, descriptor sets or .avsc files.
+    configMap: ""
+    # The file of that ConfigMap for each topic or pattern, such as [shop/orders=order.proto#Order].
+    topics: []
 
 monitoring:
   # Namespaces, besides the release's, from which the NetworkPolicy admits Prometheus to the brokers' metrics; "*" for all.

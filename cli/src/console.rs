@@ -1,7 +1,7 @@
 //! `weir console`: serves the web console with the credentials of the command line.
 
 use crate::Output;
-use crate::consume::Stop;
+use crate::consume::{SchemaFlags, Stop};
 use crate::context::Connection;
 use anyhow::Context as _;
 use serde_json::json;
@@ -34,6 +34,8 @@ pub(crate) struct Console {
     /// File with the token that browsers need, which is then not printed. Default: a random token.
     #[arg(long, value_name = "FILE")]
     console_token_file: Option<PathBuf>,
+    #[command(flatten)]
+    schemas: SchemaFlags,
 }
 
 fn listen_address(text: &str) -> Result<SocketAddr, &'static str> {
@@ -85,6 +87,7 @@ pub(crate) async fn run(
         }
         connected => drop(connected?),
     }
+    let schemas = console.schemas.open(&client)?;
     if !console.listen.ip().is_loopback() {
         output.note(
             "the console has no TLS; let other machines reach it only through a proxy with TLS",
@@ -96,7 +99,9 @@ pub(crate) async fn run(
     let mode = if access.allows_changes { "" } else { " (read-only)" };
     output.done(format!("console{mode}: {url}"), json!({"console": url}))?;
     tokio::select! {
-        ended = weir_console::serve(listener, client, access, Surveys::FromStart) => Ok(ended?),
+        ended = weir_console::serve(listener, client, access, schemas, Surveys::FromStart) => {
+            Ok(ended?)
+        }
         () = stop.requested() => Ok(()),
     }
 }

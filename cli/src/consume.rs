@@ -1,9 +1,11 @@
 //! `weir consume`: prints the messages of a topic or a subscription.
 
 mod printer;
+mod schemas;
 mod template;
 
-pub(crate) use printer::{print, print_bytes};
+pub(crate) use printer::{print, print_bytes, print_decoded};
+pub(crate) use schemas::SchemaFlags;
 
 use crate::redrive::{self, Progress};
 use crate::{Output, args, held_back, position, usage};
@@ -14,7 +16,7 @@ use std::time::Duration;
 use template::Template;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
-use weir_admin::messages::{Cause, Event, Filter, Gap, Options, Position, Query, Reader};
+use weir_admin::messages::{Cause, Event, Filter, Gap, Options, Position, Query, Reader, Schemas};
 use weir_client::consumer::{From, PassedOver};
 use weir_client::proto::SubscriptionSpec;
 use weir_client::subscriber::{self, Subscriber};
@@ -31,6 +33,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(200);
 #[command(after_help = "Examples:
   weir consume orders --last 10
   weir consume orders --since 1h --filter \"headers.region == 'eu'\"
+  weir consume orders --schema-registry http://registry:8081 --filter 'value.total > 100'
   weir consume orders --partition 3 --from 17 --max 1
   weir consume 'orders.*' --format '%t %k %v'
   weir consume orders --until-end -o json
@@ -104,10 +107,12 @@ pub(crate) struct Consume {
     /// delivered again, and become dead letters after `deadLetter.maxDeliveries`.
     #[arg(long, conflicts_with_all = ["topic", "name"])]
     nack: bool,
+    #[command(flatten)]
+    schemas: SchemaFlags,
 }
 
 impl Consume {
-    fn printer(&self, topic: &str, output: Output) -> Printer {
+    fn printer(&self, topic: &str, schemas: Schemas, output: Output) -> Printer {
         let line = match &self.format {
             Some(template) => Line::Custom(template.clone()),
             None if self.name.is_some() || std::io::stdout().is_terminal() => Line::Full,
@@ -116,12 +121,13 @@ impl Consume {
         Printer {
             output,
             line,
+            schemas,
             delimiter: self.delimiter.clone(),
             has_topics: weir_proto::is_pattern(topic),
         }
     }
 
-    fn query(&self, topic: &str) -> anyhow::Result<Query> {
+    fn query(&self, topic: &str, schemas: Schemas) -> anyhow::Result<Query> {
         let from = self.from.or(self.since);
         if let (Some(From::Time(from)), Some(From::Time(until)))
         | (Some(From::Offset(from)), Some(From::Offset(until))) = (from, self.until)
@@ -130,7 +136,7 @@ impl Consume {
             return Err(usage("--until is before the start, so nothing would be read; swap them"));
         }
         let text = |text: &Option<String>| text.clone().unwrap_or_default();
-        let filter = Filter::default().containing(&text(&self.contains));
+        let filter = Filter::default().decoding(schemas).containing(&text(&self.contains));
         let filter = filter.expression(&text(&self.filter)).map_err(usage)?;
         let is_of_past = self.until_end || self.until.is_some() || self.last.is_some();
         Ok(Query {
@@ -172,7 +178,8 @@ pub(crate) async fn consume(client: &Client, args: Consume, output: Output) -> a
         return consume_subscription(client, subscription, &args, output).await;
     }
     let topic = args.name.as_ref().or(args.topic.as_ref()).expect("clap requires one");
-    let query = args.query(topic)?;
+    let schemas = args.schemas.open(client)?;
+    let query = args.query(topic, schemas.clone())?;
     let options = Options { last: args.last, follow: args.follows(), per_second_max: None };
     let mut reader = Reader::open(client, &query, options).await?;
     if query.selects_nothing(&client.cluster()) {
@@ -187,7 +194,7 @@ pub(crate) async fn consume(client: &Client, args: Consume, output: Output) -> a
         position::check_partition(client, topic, args.partition, from, output).await?;
     }
     held_back::note(reader.held_back(), output);
-    let printer = args.printer(topic, output);
+    let printer = args.printer(topic, schemas, output);
     let mut left = args.max.unwrap_or(u64::MAX);
     while left > 0
         && let Some(event) = reader.next().await?
@@ -263,7 +270,7 @@ async fn consume_subscription(
     if let Some(found) = client.cluster().subscription(name).filter(|_| args.until_end) {
         held_back::note_of(client, &found.topics, None, output).await;
     }
-    let printer = args.printer(&spec.topic, output);
+    let printer = args.printer(&spec.topic, args.schemas.open(client)?, output);
     let (passed_over, mut skipped) = mpsc::channel(SKIPPED_MAX);
     let options =
         subscriber::Options { max: args.max, passed_over: Some(passed_over), ..Default::default() };
@@ -324,6 +331,7 @@ async fn print_subscription(
         };
         let Some(next) = next else { break };
         let delivered = next?;
+        printer.schemas.load(std::slice::from_ref(&delivered.message)).await;
         printer.print(&delivered.message)?;
         if args.nack { delivered.nack(None) } else { delivered.ack() }
     }

@@ -1,5 +1,6 @@
 //! `weir publish`: publishes a value, lines or a file, now or later.
 
+mod encoder;
 mod input;
 mod line;
 
@@ -10,6 +11,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use clap::builder::{NonEmptyStringValueParser, OsStringValueParser, TypedValueParser as _};
 use clap::{Args, ValueEnum};
+use encoder::{Encoder, EncoderFlags};
 use input::Input;
 use line::Syntax;
 use std::ffi::OsString;
@@ -29,11 +31,13 @@ use weir_stderr::output::{self, Unwritten};
   printf 'alice:Rome\\nbob:Oslo\\n' | weir publish addresses --key-separator :
   weir publish addresses --key bob --tombstone
   weir consume orders --until-end -o json | weir publish copy --format json
+  weir publish orders '{\"total\": 120}' --schema order.proto
   weir publish pictures --file cat.png
   weir publish reminders 'call back' --delay 1h30m -o json
 Without VALUE or --file, each line of standard input is one message. It may have any bytes except a
 line feed; a carriage return at the end of the line is part of the message. Lines with keys or JSON
 may end with CRLF and begin with a byte order mark, and empty ones are skipped.
+With --schema or --schema-registry, each value is JSON, and is published in the schema's format.
 An invalid line ends the command, after the lines before it are published.")]
 pub(crate) struct Publish {
     /// Name of the topic.
@@ -74,6 +78,8 @@ pub(crate) struct Publish {
     /// Let each message expire this long after it is due, such as 10m.
     #[arg(long, value_parser = args::lifetime, allow_hyphen_values = true)]
     expires_in: Option<Duration>,
+    #[command(flatten)]
+    encoder: EncoderFlags,
 }
 
 /// Format of the lines of standard input.
@@ -87,7 +93,7 @@ enum Format {
 }
 
 impl Publish {
-    fn input(&self) -> anyhow::Result<Input> {
+    fn input(&self, encoder: &Encoder) -> anyhow::Result<Input> {
         if let Some(file) = &self.file {
             let name = format!("--file {}", file.display());
             let value = read_value(std::fs::File::open(file), &name)?;
@@ -101,6 +107,7 @@ impl Publish {
             Some(separator) => Syntax::Keyed(separator.replace(r"\t", "\t")),
             None if self.tombstone => Syntax::Key,
             None if self.format == Some(Format::Json) => Syntax::Json,
+            None if encoder.is_active() => Syntax::Document,
             None => Syntax::Value,
         }))
     }
@@ -138,10 +145,11 @@ pub(crate) fn note_headers(headers: &[args::Header], output: Output) {
 pub(crate) async fn publish(client: &Client, args: Publish, output: Output) -> anyhow::Result<()> {
     note_headers(&args.header, output);
     let key = args.key.clone().map(|key| Bytes::from(key.into_vec()));
-    let record = |read: Record| args.complete(read, key.clone());
-    let mut input = args.input()?;
+    let encoder = args.encoder.open(client, &args.topic).await?;
+    let complete = |read: Record| encoder.encode(args.complete(read, key.clone()));
+    let mut input = args.input(&encoder)?;
     if let Some(delay) = args.delay {
-        return publish_later(client, &args.topic, input, record, delay, output).await;
+        return publish_later(client, &args.topic, input, complete, delay, output).await;
     }
     let producer = Producer::open(client, &args.topic, Options::default()).await?;
     let topic = client.topic(&args.topic, weir_proto::v1::Action::Publish).await?;
@@ -153,13 +161,13 @@ pub(crate) async fn publish(client: &Client, args: Publish, output: Output) -> a
             let next = tokio::select! {
                 biased;
                 () = outcomes.closed() => break false,
-                next = input.next() => next,
+                next = input.next(&complete) => next,
             };
-            let Some((number, read)) = next? else { break true };
+            let Some((number, record)) = next? else { break true };
             let unsent = || format!("{} was not published", input.place(number, number));
             let receipt = match args.partition {
-                Some(partition) => producer.send_to(partition, record(read)).await,
-                None => producer.send(record(read)).await,
+                Some(partition) => producer.send_to(partition, record).await,
+                None => producer.send(record).await,
             };
             let receipt = receipt.with_context(unsent)?;
             if outcomes.send((number, receipt)).await.is_err() {
@@ -234,7 +242,7 @@ async fn publish_later(
     client: &Client,
     topic: &str,
     mut input: Input,
-    record: impl Fn(Record) -> Record,
+    complete: impl Fn(Record) -> anyhow::Result<Record>,
     delay: Duration,
     output: Output,
 ) -> anyhow::Result<()> {
@@ -253,8 +261,8 @@ async fn publish_later(
                 Some(next) => next,
                 None => {
                     let wait = if list.is_empty() { Duration::MAX } else { LATER_WAIT };
-                    match tokio::time::timeout(wait, input.next()).await {
-                        Ok(Ok(Some((number, read)))) => (number, record(read)),
+                    match tokio::time::timeout(wait, input.next(&complete)).await {
+                        Ok(Ok(Some(next))) => next,
                         Ok(end) => {
                             ended = Some(end); // the lines before an invalid one are scheduled
                             break;

@@ -175,8 +175,9 @@ pub struct SubscriptionSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub push: Option<Push>,
     /// Deliver only messages for which this CEL expression is true. Its variables are `key` (a
-    /// string), `headers` (a map of strings), `timestamp` and `size` (bytes of the value). It is
-    /// false if a header is missing. Example: `headers.kind == "signup" && size < 10000`.
+    /// string), `headers` (a map of strings), `timestamp`, `value` (read as JSON) and `size` (bytes
+    /// of the value). It is false if a header or a field is missing. Example:
+    /// `headers.kind == "order" && value.total > 100`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = limits::FILTER.min, max = limits::FILTER.max))]
     pub filter: Option<String>,

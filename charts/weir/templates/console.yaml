@@ -12,11 +12,29 @@
 {{- $command := list "/usr/local/bin/weir" "console" (printf "--listen=%s:7429" (empty $console.hosts | ternary "127.0.0.1" "[::]")) }}
 {{- if $console.allowChanges }}{{ $command = append $command "--allow-changes" }}{{ end }}
 {{- range $console.hosts }}{{ $command = append $command (print "--allowed-host=" .) }}{{ end }}
+{{- $volumes := dict }}
 {{- with $console.tokenSecret }}
 {{- $command = append $command "--console-token-file=/var/run/secrets/console/token" }}
-{{- $secret := dict "secretName" . "items" (list (dict "key" "token" "path" "token")) }}
-{{- $_ := set $pod "volumes" (append ($pod.volumes | default list) (dict "name" "console" "secret" $secret)) }}
-{{- $mount := dict "name" "console" "mountPath" "/var/run/secrets/console" "readOnly" true }}
+{{- $_ := set $volumes "console" (dict "secret" (dict "secretName" . "items" (list (dict "key" "token" "path" "token")))) }}
+{{- end }}
+{{- $registry := $console.schemaRegistry | default dict }}
+{{- if and (or $registry.credentialsSecret $registry.caConfigMap) (not $registry.url) }}{{ fail "console.schemaRegistry needs its url" }}{{ end }}
+{{- with $registry.url }}{{ $command = append $command (print "--schema-registry=" .) }}{{ end }}
+{{- with $registry.credentialsSecret }}
+{{- $command = append $command "--schema-registry-credentials-file=/var/run/secrets/registry/credentials" }}
+{{- $_ := set $volumes "registry" (dict "secret" (dict "secretName" .)) }}
+{{- end }}
+{{- with $registry.caConfigMap }}
+{{- $command = append $command "--schema-registry-ca-file=/var/run/secrets/registry-ca/ca.crt" }}
+{{- $_ := set $volumes "registry-ca" (dict "configMap" (dict "name" .)) }}
+{{- end }}
+{{- $schemas := $console.schemas | default dict }}
+{{- if ne (empty $schemas.configMap) (empty $schemas.topics) }}{{ fail "console.schemas needs both configMap and topics" }}{{ end }}
+{{- with $schemas.configMap }}{{ $_ := set $volumes "schemas" (dict "configMap" (dict "name" .)) }}{{ end }}
+{{- range $schemas.topics }}{{ $command = append $command (print "--schema=" (replace "=" "=/var/run/secrets/schemas/" .)) }}{{ end }}
+{{- range $volume, $source := $volumes }}
+{{- $_ := set $pod "volumes" (append ($pod.volumes | default list) (set $source "name" $volume)) }}
+{{- $mount := dict "name" $volume "mountPath" (print "/var/run/secrets/" $volume) "readOnly" true }}
 {{- $_ := set $container "volumeMounts" (append ($container.volumeMounts | default list) $mount) }}
 {{- end }}
 {{- $_ := set $container "command" $command }}

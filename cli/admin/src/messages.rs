@@ -11,6 +11,7 @@ mod paging;
 mod query;
 mod reader;
 mod sampler;
+mod schemas;
 mod tail;
 
 pub use cursor::Cursor;
@@ -21,4 +22,5 @@ pub use merge::Direction;
 pub use paging::{Limits, Page, detached, page};
 pub use query::{Position, Query, check_partition};
 pub use reader::{Options, Reader};
+pub use schemas::{Decoded, SchemaFile, Schemas, default_subject};
 pub use weir_client::consumer::Message;

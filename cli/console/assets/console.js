@@ -19,6 +19,13 @@ function focusSearch(event) {
   }
 }
 
+function showExample({ target }) {
+  const field = target.form?.querySelector("input[data-examples]");
+  if (target.name === "kind" && field) {
+    field.placeholder = JSON.parse(field.dataset.examples)[target.selectedIndex];
+  }
+}
+
 // A double click must not publish or redrive twice.
 function submitOnce(event) {
   const form = event.target;
@@ -29,6 +36,7 @@ function submitOnce(event) {
 
 document.getElementById("theme")?.addEventListener("click", switchTheme);
 document.addEventListener("keydown", focusSearch);
+document.addEventListener("change", showExample);
 document.addEventListener("submit", submitOnce);
 addEventListener("pageshow", () => {
   for (const form of document.forms) form.ariaBusy = null;

@@ -18,6 +18,7 @@ pub use self::guard::{Access, check_host, check_token, random_token};
 use self::visit::Console;
 use std::sync::Arc;
 use tokio::net::TcpListener;
+use weir_admin::messages::Schemas;
 use weir_client::Client;
 
 /// Time from which the console surveys the cluster, and so has a history.
@@ -33,9 +34,10 @@ pub async fn serve(
     listener: TcpListener,
     client: Client,
     access: Access,
+    schemas: Schemas,
     surveys: Surveys,
 ) -> std::io::Result<()> {
-    let console = Arc::new(Console::new(client, access));
+    let console = Arc::new(Console::new(client, access, schemas));
     if surveys == Surveys::FromStart {
         console.monitor.start();
     }

@@ -8,7 +8,7 @@ use crate::notices::{Notice, Notices};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
-use weir_admin::messages::{self, Direction, Limits, Query};
+use weir_admin::messages::{self, Direction, Limits, Query, Schemas};
 use weir_client::Client;
 
 /// Number of pages that read messages at one time. Each holds up to 16 MiB of them.
@@ -20,6 +20,7 @@ const CHANGE_WAIT: Duration = Duration::from_secs(5);
 pub(crate) struct Console {
     pub(crate) client: Client,
     pub(crate) access: Access,
+    pub(crate) schemas: Schemas,
     pub(crate) monitor: Arc<Monitor>,
     pub(crate) notices: Notices,
     pub(crate) tails: Arc<Semaphore>,
@@ -27,11 +28,12 @@ pub(crate) struct Console {
 }
 
 impl Console {
-    pub(crate) fn new(client: Client, access: Access) -> Self {
+    pub(crate) fn new(client: Client, access: Access, schemas: Schemas) -> Self {
         Self {
             monitor: Monitor::new(client.clone()),
             client,
             access,
+            schemas,
             notices: Notices::default(),
             tails: Arc::new(Semaphore::new(TAILS_MAX)),
             reads: Semaphore::new(READS_MAX),
@@ -67,6 +69,10 @@ impl Visit {
         &self.console.client
     }
 
+    pub(crate) fn schemas(&self) -> &Schemas {
+        &self.console.schemas
+    }
+
     pub(crate) fn allows_changes(&self) -> bool {
         self.console.access.allows_changes
     }
@@ -76,6 +82,7 @@ impl Visit {
         Ok(self.client().full_name(self.address.required(kind)?))
     }
 
+    /// Reads a page of messages, and loads their schemas.
     pub(crate) async fn read(
         &self,
         query: &Query,
@@ -83,7 +90,9 @@ impl Visit {
         limits: Limits,
     ) -> Result<messages::Page, Failure> {
         let _permit = self.console.reads.acquire().await;
-        Ok(messages::page(self.client(), query, direction, limits).await?)
+        let page = messages::page(self.client(), query, direction, limits).await?;
+        self.schemas().load(&page.messages).await;
+        Ok(page)
     }
 
     /// Makes a change, which continues if the browser leaves. Returns `then` with its notice.

@@ -20,11 +20,14 @@ pub(crate) struct Peek {
     /// Look only at this partition, instead of all.
     #[arg(long, value_parser = args::partition, allow_hyphen_values = true)]
     partition: Option<u32>,
+    #[command(flatten)]
+    schemas: consume::SchemaFlags,
 }
 
 pub(super) async fn peek(client: &Client, args: Peek, output: Output) -> anyhow::Result<()> {
     let found = client.subscription(&args.name, v1::Action::Describe).await?;
     let has_topics = found.spec.as_ref().is_some_and(|spec| weir_proto::is_pattern(&spec.topic));
+    let schemas = args.schemas.open(client)?;
     let mut pending = Pending::open(client, &found, args.partition).await?;
     let mut printed = 0;
     while printed < args.max
@@ -32,7 +35,8 @@ pub(super) async fn peek(client: &Client, args: Peek, output: Output) -> anyhow:
     {
         match event {
             Event::Message(message) => {
-                consume::print(&message, output, has_topics)?;
+                schemas.load(std::slice::from_ref(&message)).await;
+                consume::print_decoded(&message, schemas.clone(), output, has_topics)?;
                 printed += 1;
             }
             Event::Gap(gap) => output.note(gap),

@@ -3,7 +3,7 @@
 use super::template::{self, Template};
 use crate::Output;
 use bytes::Bytes;
-use weir_admin::messages::{Cause, Gap, to_json};
+use weir_admin::messages::{Cause, Decoded, Gap, Schemas, to_json};
 use weir_client::consumer::Message;
 use weir_stderr::output::{self, Unwritten};
 
@@ -23,11 +23,22 @@ pub(super) struct Printer {
     pub(super) delimiter: Option<String>,
     /// Whether text names the topic, because several are read.
     pub(super) has_topics: bool,
+    pub(super) schemas: Schemas,
 }
 
 /// Prints a message. Text has the name of its topic only if several topics are read.
 pub(crate) fn print(message: &Message, output: Output, has_topics: bool) -> Result<(), Unwritten> {
-    Printer { output, line: Line::Full, delimiter: None, has_topics }.print(message)
+    print_decoded(message, Schemas::default(), output, has_topics)
+}
+
+/// Like [`print`], for a message whose schemas are loaded.
+pub(crate) fn print_decoded(
+    message: &Message,
+    schemas: Schemas,
+    output: Output,
+    has_topics: bool,
+) -> Result<(), Unwritten> {
+    Printer { output, line: Line::Full, delimiter: None, has_topics, schemas }.print(message)
 }
 
 /// Prints bytes and a line feed. Only `-o raw` leaves control characters as they are.
@@ -39,11 +50,49 @@ pub(crate) fn print_bytes(bytes: &[u8], output: Output) -> Result<(), Unwritten>
     }
 }
 
+/// Adds the decoded parts to the stored ones, so that `publish --format json` still copies a message.
+fn decoded_json(message: &Message, decoded: &Decoded) -> String {
+    let mut object = to_json(message);
+    if let Some(error) = decoded.error() {
+        object["decodeError"] = error.into();
+    }
+
+    // appended as text, which keeps the order of fields and all digits
+    let mut line = object.to_string();
+    let value = decoded.value.as_ref().and_then(|value| value.as_ref().ok());
+    for (name, json) in [("decodedKey", decoded.key.as_ref()), ("decodedValue", value)] {
+        if let Some(json) = json {
+            line.insert_str(line.len() - 1, &format!(",\"{name}\":{json}"));
+        }
+    }
+    line
+}
+
 impl Printer {
+    /// Prints a message whose schemas are loaded.
     pub(super) fn print(&self, message: &Message) -> Result<(), Unwritten> {
+        let decoded = self.schemas.decode(message);
+        if self.output == Output::Json {
+            return output::line(decoded_json(message, &decoded));
+        }
+        if decoded.key.is_none() && decoded.value.is_none() {
+            return self.print_text(message);
+        }
+
+        let mut record = decoded.apply(&message.record).into_owned();
+        if let Some(error) = decoded.error() {
+            let Message { topic, partition, offset, .. } = message;
+            self.output.note(format!("cannot decode {topic}/{partition}/{offset}: {error}"));
+            if self.output != Output::Raw {
+                record.value = record.value.map(|bytes| format!("0x{}", hex::encode(bytes)).into());
+            }
+        }
+        self.print_text(&Message { record, ..message.clone() })
+    }
+
+    fn print_text(&self, message: &Message) -> Result<(), Unwritten> {
         let record = &message.record;
         match (self.output, &self.line) {
-            (Output::Json, _) => output::line(to_json(message)),
             (_, Line::Custom(template)) => self.delimited(&template.render(message)),
             (Output::Raw, _) => self.delimited(record.value.as_deref().unwrap_or_default()),
             (_, Line::Short) => output::line(self.short(message)),

@@ -47,8 +47,18 @@ impl Input {
         Self::Lines(Lines { reader, syntax, begun: Vec::new(), count: 0 })
     }
 
-    /// Returns the next message with the number of its line. This function is cancellation-safe.
-    pub(super) async fn next(&mut self) -> anyhow::Result<Option<(u64, Record)>> {
+    /// Returns the next message, as `complete` makes it, with the number of its line. This function
+    /// is cancellation-safe.
+    pub(super) async fn next(
+        &mut self,
+        complete: impl Fn(Record) -> anyhow::Result<Record>,
+    ) -> anyhow::Result<Option<(u64, Record)>> {
+        let Some((number, record)) = self.read().await? else { return Ok(None) };
+        let record = complete(record).with_context(|| self.place(number, number))?;
+        Ok(Some((number, record)))
+    }
+
+    async fn read(&mut self) -> anyhow::Result<Option<(u64, Record)>> {
         match self {
             Self::One(value, _) => Ok(value.take().map(|value| {
                 (1, Record { value, timestamp_ms: now_ms() as i64, ..Default::default() })

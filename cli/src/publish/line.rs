@@ -16,6 +16,8 @@ const FIELDS: [&str; 8] =
 pub(super) enum Syntax {
     /// Any bytes, which are the value.
     Value,
+    /// JSON that a schema encodes to the value.
+    Document,
     /// A key, this separator, and the value.
     Keyed(String),
     /// The key of a tombstone.
@@ -47,6 +49,7 @@ impl Syntax {
                 }
             }
             _ if text.trim_ascii().is_empty() => Ok(None),
+            Self::Document => Ok(record(None, Some(text))),
             Self::Key => Ok(record(Some(text), None)),
             Self::Json => from_json(&text, now_ms).map(Some),
         }

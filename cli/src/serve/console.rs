@@ -5,6 +5,7 @@ use super::secrets::ClientFiles;
 use anyhow::Context as _;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
+use weir_admin::messages::Schemas;
 use weir_client::Client;
 use weir_console::{Access, Surveys, random_token};
 
@@ -50,7 +51,8 @@ pub(super) fn start(
     let client = client.build(&servers.join(","))?;
     let served = async move {
         let listener = tokio::net::TcpListener::from_std(listener)?;
-        weir_console::serve(listener, client, access, Surveys::FromFirstVisit).await
+        weir_console::serve(listener, client, access, Schemas::default(), Surveys::FromFirstVisit)
+            .await
     };
     std::thread::Builder::new().name("weir-console".to_owned()).spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

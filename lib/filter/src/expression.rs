@@ -1,13 +1,18 @@
-//! Subscription filters: CEL expressions over the key, headers, time and size of a message. An
-//! expression and its patterns are compiled once. Its largest possible cost is known before
-//! evaluation and is bounded.
+//! Subscription filters: CEL expressions over the key, headers, time, size and JSON value of a
+//! message. An expression and its patterns are compiled once. Its largest possible cost is known
+//! before evaluation and is bounded.
 
+mod arithmetic;
 mod cost;
+mod fields;
+mod json;
 mod types;
 
 use crate::error::Error;
 use cel::{Context, Env, IdedExpr, Value};
 use cost::{Linear, MATCH};
+use fields::{Fields, VALUE};
+use json::ReadError;
 use regex::Regex;
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
@@ -48,6 +53,8 @@ pub struct Filter {
     /// whether the expression uses the key and the headers
     key: bool,
     headers: bool,
+    /// what the expression reads of the value, if anything
+    fields: Option<Fields>,
     /// stack that the evaluation may need, in bytes
     stack_bytes: usize,
     mistake: Option<String>,
@@ -107,7 +114,7 @@ impl Filter {
         })?;
         let mut expression = program.expression().clone();
         let checked = cost::check(&mut expression)?;
-        const KNOWN: [&str; 4] = ["key", "headers", "timestamp", "size"];
+        const KNOWN: [&str; 5] = ["key", "headers", "timestamp", "size", VALUE];
         let asked = program.references();
         if let Some(unknown) = asked.variables().into_iter().find(|v| !KNOWN.contains(v)) {
             let column = text.find(unknown).map_or(1, |at| text[..at].chars().count() + 1);
@@ -127,7 +134,9 @@ impl Filter {
             let before = text.char_indices().take_while(|(at, _)| *at < offset as usize).count();
             wrong(before as isize + 1, &mistake.message).message
         });
-        let stack_bytes = (checked.depth + 2) * LEVEL_STACK_BYTES;
+        let fields = Fields::prepare(&mut expression);
+        let value_stack_bytes = if fields.is_some() { json::STACK_BYTES } else { 0 };
+        let stack_bytes = (checked.depth + 2) * LEVEL_STACK_BYTES + value_stack_bytes;
         Ok(Self {
             expression,
             patterns,
@@ -135,6 +144,7 @@ impl Filter {
             env,
             key,
             headers,
+            fields,
             stack_bytes,
             mistake,
         })
@@ -146,7 +156,17 @@ impl Filter {
         self.mistake.as_deref()
     }
 
-    /// Bytes of text that the expression can see in a message.
+    /// Returns true if the expression uses `value`, which brokers before version 0.3.0 lack.
+    pub fn reads_value(&self) -> bool {
+        self.fields.is_some()
+    }
+
+    /// The value of a message, if the expression reads it.
+    fn json<'a>(&self, record: &'a Record) -> Option<&'a [u8]> {
+        self.reads_value().then(|| record.value.as_deref().unwrap_or(b"null"))
+    }
+
+    /// Bytes of text that the expression can see in the key and the headers.
     fn text_bytes(&self, record: &Record) -> usize {
         let key = record.key.as_ref().filter(|_| self.key).map_or(0, |key| key.len());
         let headers = if self.headers { &record.headers[..] } else { &[] };
@@ -162,17 +182,34 @@ impl Filter {
     }
 
     /// Highest cost of evaluating a message, in steps of about 1 ns. It includes copying the key
-    /// and all headers, even if the expression uses only one of them.
+    /// and all headers, even if the expression uses only one of them, and all of the value.
     pub fn work(&self, record: &Record) -> u64 {
+        let field_bytes = self.json(record).map_or(0, json::bytes_max) as u64;
+        self.base_work(record).saturating_add(field_bytes.saturating_mul(self.byte_work()))
+    }
+
+    /// Cost of each byte in the fields that are read from the value.
+    fn byte_work(&self) -> u64 {
+        self.work.per_byte().saturating_add(BYTE_WORK)
+    }
+
+    /// Cost of finding the fields in the value.
+    fn scan_work(&self, record: &Record) -> u64 {
+        self.json(record).map_or(0, |json| json::SCAN_WORK * json.len() as u64)
+    }
+
+    /// Highest cost without that of the value's fields, whose size is only known after the scan.
+    fn base_work(&self, record: &Record) -> u64 {
         let text_bytes = self.text_bytes(record);
         let copying = self.header_work(record) + BYTE_WORK * text_bytes as u64;
-        self.work.of(text_bytes).saturating_add(copying)
+        self.work.of(text_bytes).saturating_add(copying + self.scan_work(record))
     }
 
     /// Returns true if a message should be evaluated on a separate thread.
     pub fn is_costly(&self, record: &Record) -> bool {
-        // the text of very many headers is not measured on the calling thread
-        self.header_work(record) > WORK_INLINE_MAX || self.work(record) > WORK_INLINE_MAX
+        // very many headers and a long value are not measured on the calling thread
+        self.header_work(record) + self.scan_work(record) > WORK_INLINE_MAX
+            || self.work(record) > WORK_INLINE_MAX
     }
 
     /// Creates an evaluator for several messages.
@@ -187,12 +224,39 @@ impl Filter {
         };
         // the only possible error is a name that is in use, and this one cannot be
         let _ = context.add_function(MATCH, is_match);
+        if self.reads_value() {
+            arithmetic::declare(&mut context);
+        }
         Evaluator { filter: self, context }
     }
 
     /// Evaluates one message; see [`Evaluator::verdict`].
     pub fn verdict(&self, record: &Record) -> Verdict {
         self.evaluator().verdict(record)
+    }
+
+    /// Evaluates the expression in a context that has all variables except `value`.
+    fn evaluate(&self, context: &Context<'_, '_>, record: &Record, work_left: u64) -> Verdict {
+        let Some((fields, json)) = self.fields.as_ref().zip(self.json(record)) else {
+            return self.resolve(context);
+        };
+
+        let mut scope = context.new_inner_scope();
+        match json::read(json, fields, (work_left / self.byte_work()) as usize) {
+            Ok(value) => scope.add_variable_from_value(VALUE, value),
+            Err(ReadError::OverBudget) => return Verdict::TooCostly,
+            // `value` stays undefined, and another operand of `||` may still be true
+            Err(ReadError::NotJson) => {}
+        }
+        self.resolve(&scope)
+    }
+
+    fn resolve(&self, context: &Context<'_, '_>) -> Verdict {
+        match Value::resolve(&self.expression, context) {
+            Ok(Value::Bool(true)) => Verdict::Wanted,
+            Ok(Value::Bool(false)) => Verdict::Unwanted,
+            _ => Verdict::Failed,
+        }
     }
 }
 
@@ -205,9 +269,14 @@ pub struct Evaluator<'a> {
 impl Evaluator<'_> {
     /// Evaluates a message.
     pub fn verdict(&mut self, record: &Record) -> Verdict {
-        if self.filter.work(record) > WORK_MAX {
+        self.verdict_with_size(record, record.value.as_ref().map_or(0, |value| value.len()))
+    }
+
+    /// Evaluates a message whose value was decoded to JSON from `size` bytes.
+    pub fn verdict_with_size(&mut self, record: &Record, size: usize) -> Verdict {
+        let Some(work_left) = WORK_MAX.checked_sub(self.filter.base_work(record)) else {
             return Verdict::TooCostly;
-        }
+        };
         let context = &mut self.context;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let of_text = |bytes: &[u8]| Value::from(text(bytes));
@@ -227,16 +296,11 @@ impl Evaluator<'_> {
         let time_ms = record.timestamp_ms.clamp(*TIMES_MS.start(), *TIMES_MS.end());
         let at = chrono::DateTime::from_timestamp_millis(time_ms).unwrap_or_default();
         context.add_variable_from_value("timestamp", Value::Timestamp(at.fixed_offset()));
-        let size = record.value.as_ref().map_or(0, |v| v.len() as i64);
-        context.add_variable_from_value("size", size);
+        context.add_variable_from_value("size", size as i64);
         // A panic counts as an expression that cannot be evaluated. Otherwise a single message
         // would end every dispatcher that reaches it.
-        let resolve = AssertUnwindSafe(|| Value::resolve(&self.filter.expression, context));
-        let evaluate = || match catch_unwind(resolve) {
-            Ok(Ok(Value::Bool(true))) => Verdict::Wanted,
-            Ok(Ok(Value::Bool(false))) => Verdict::Unwanted,
-            _ => Verdict::Failed,
-        };
+        let resolve = AssertUnwindSafe(|| self.filter.evaluate(context, record, work_left));
+        let evaluate = || catch_unwind(resolve).unwrap_or(Verdict::Failed);
         // only an expression that is too deep for the stack of this thread gets one of its own
         stacker::maybe_grow(self.filter.stack_bytes, self.filter.stack_bytes, evaluate)
     }
@@ -345,7 +409,7 @@ mod tests {
         assert_eq!(
             refused("key == 'a' && nope == 1"),
             "filter, column 15: unknown variable `nope`; \
-             available are key, headers, timestamp, size"
+             available are key, headers, timestamp, size, value"
         );
         assert_eq!(refused("headers.region = 'eu'"), "filter, column 16: use == to compare");
         let said = refused("key == ");

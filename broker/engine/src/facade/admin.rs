@@ -12,9 +12,11 @@ use crate::engine::placements;
 use crate::error::{Error, ErrorKind};
 use crate::facade::broker::Broker;
 use crate::queues::visibility;
+use crate::subscribe::filter::Filter;
+use std::sync::Arc;
 use tokio::sync::MutexGuard;
 use weir_core::effects::Refusal;
-use weir_core::features::{LEVEL_KAFKA, LEVEL_PAUSE, LEVEL_QUEUES};
+use weir_core::features::{LEVEL_KAFKA, LEVEL_PAUSE, LEVEL_QUEUES, LEVEL_SAFEGUARDS};
 use weir_core::machine::metadata::command::{
     ApplySubscription, ApplyTopic, Command, CommandKind, Delete, MetadataError, OpenRedrive,
     RaiseFeatureLevel, SetPhase, TakeSnapshot,
@@ -371,10 +373,22 @@ impl Broker {
         self.engine.admit_declaration(session, &change.name, &change.owner_uid, object).await
     }
 
+    /// Compiles a filter, unless a broker of the cluster might be unable to evaluate it.
+    async fn compile_filter(&self, text: &str) -> Result<Option<Arc<Filter>>, Error> {
+        let filter = self.subscriptions.filters.get(text).await?;
+        let level = self.engine.view.metadata().feature_level();
+        if level < LEVEL_SAFEGUARDS && filter.as_deref().is_some_and(Filter::reads_value) {
+            let refusal = Refusal::FeatureNotEnabled { level: level.number() };
+            let message = format!("the filter reads `value`, so {refusal}");
+            return Err(self.engine.not_found(ErrorKind::FeatureNotEnabled, message));
+        }
+        Ok(filter)
+    }
+
     /// Refuses an invalid filter, and a new one with a mistake. A subscription that already has the
     /// filter keeps it, so that its other fields can change.
     async fn check_filter(&self, change: &ApplySubscription) -> Result<(), Error> {
-        let filter = self.subscriptions.filters.get(&change.spec.filter).await?;
+        let filter = self.compile_filter(&change.spec.filter).await?;
         let Some(mistake) = filter.as_ref().and_then(|filter| filter.mistake()) else {
             return Ok(());
         };

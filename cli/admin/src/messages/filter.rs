@@ -1,5 +1,6 @@
 //! Conditions for the messages that are read.
 
+use super::schemas::Schemas;
 use serde_json::Value;
 use std::sync::Arc;
 use weir_client::consumer::Message;
@@ -27,14 +28,23 @@ fn has_string(json: &Value, text: &str) -> bool {
     }
 }
 
-type Condition = Arc<dyn Fn(&Message) -> bool + Send + Sync>;
+type Condition = Arc<dyn Fn(&Message, &Schemas) -> bool + Send + Sync>;
 
 /// Conditions that a message must all meet. An empty text adds no condition. Errors are texts for
 /// users, with the column of the mistake.
 #[derive(Clone, Default)]
-pub struct Filter(Vec<Condition>);
+pub struct Filter {
+    conditions: Vec<Condition>,
+    pub(super) schemas: Schemas,
+}
 
 impl Filter {
+    /// Lets expressions and searched texts see decoded keys and values. Whatever reads with this
+    /// filter also loads the schemas of the messages that it returns.
+    pub fn decoding(self, schemas: Schemas) -> Self {
+        Self { schemas, ..self }
+    }
+
     /// Returns the conditions by which brokers select the messages of a subscription.
     pub fn of_subscription(subscription: &v1::Subscription) -> Result<Self, String> {
         let spec = subscription.spec.clone().unwrap_or_default();
@@ -68,8 +78,17 @@ impl Filter {
 
     fn compiled(self, filter: Option<expression::Filter>) -> Self {
         let Some(filter) = filter else { return self };
-        self.and(move |message| {
-            matches!(filter.verdict(&message.record), Verdict::Wanted | Verdict::TooCostly)
+        self.and_decoding(move |message, schemas| {
+            let decoded = schemas.decode(message);
+            // Hiding such a message would make an unreachable registry look like an empty result.
+            let may_match = filter.reads_value() && decoded.error().is_some();
+
+            let size = message.record.value.as_ref().map_or(0, |value| value.len());
+            match filter.evaluator().verdict_with_size(&decoded.apply(&message.record), size) {
+                Verdict::Wanted | Verdict::TooCostly => true,
+                Verdict::Unwanted => false,
+                Verdict::Failed => may_match,
+            }
         })
     }
 
@@ -87,7 +106,8 @@ impl Filter {
             return self;
         }
         let text = text.to_owned();
-        self.and(move |Message { record, .. }| {
+        self.and_decoding(move |message, schemas| {
+            let record = schemas.decode(message).apply(&message.record);
             let values = record.headers.iter().map(|(_, value)| value);
             let mut parts = values.chain([&record.key, &record.value]).flatten();
             parts.any(|part| contains(&String::from_utf8_lossy(part), &text))
@@ -96,13 +116,20 @@ impl Filter {
     }
 
     /// Adds any condition.
-    pub fn and(mut self, condition: impl Fn(&Message) -> bool + Send + Sync + 'static) -> Self {
-        self.0.push(Arc::new(condition));
+    pub fn and(self, condition: impl Fn(&Message) -> bool + Send + Sync + 'static) -> Self {
+        self.and_decoding(move |message, _| condition(message))
+    }
+
+    fn and_decoding(
+        mut self,
+        condition: impl Fn(&Message, &Schemas) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.conditions.push(Arc::new(condition));
         self
     }
 
     /// Returns true if a message meets all conditions.
     pub fn matches(&self, message: &Message) -> bool {
-        self.0.iter().all(|condition| condition(message))
+        self.conditions.iter().all(|condition| condition(message, &self.schemas))
     }
 }

@@ -68,6 +68,7 @@ pub async fn page(
             page.gaps.push(gap);
             Vec::new()
         });
+        query.filter.schemas.load(&messages).await;
         for message in messages {
             if is_full(&page, bytes) {
                 return Ok(Page { rest: Some(cursor), ..page });

@@ -4,6 +4,7 @@ use super::gap::Event;
 use super::merge::{Direction, Merge};
 use super::query::{Query, Span};
 use super::tail::Tail;
+use weir_client::consumer::Message;
 use weir_client::{Client, Error};
 
 /// How a range is read.
@@ -23,6 +24,8 @@ pub struct Reader {
     stored: Merge,
     tail: Option<Tail>,
     held_back: u64,
+    /// Stored messages whose schemas are being loaded.
+    unfiltered: Vec<Message>,
     ready: std::vec::IntoIter<Event>,
 }
 
@@ -36,7 +39,14 @@ impl Reader {
         }
         let stored = Merge::new(client, &spans, Direction::Forward);
         let held_back = spans.iter().map(|span| span.held_back).sum();
-        Ok(Self { query: query.clone(), stored, tail, held_back, ready: Vec::new().into_iter() })
+        Ok(Self {
+            query: query.clone(),
+            stored,
+            tail,
+            held_back,
+            unfiltered: Vec::new(),
+            ready: Vec::new().into_iter(),
+        })
     }
 
     /// Returns the number of stored records that open transactions hid when the reader was opened.
@@ -50,11 +60,16 @@ impl Reader {
             if let Some(event) = self.ready.next() {
                 return Ok(Some(event));
             }
+            if !self.unfiltered.is_empty() {
+                self.ready = self.filter_stored().await.into_iter();
+                continue;
+            }
+
             let stored = self.stored.next().await?.map(|chunk| chunk.messages);
             let events = match (stored, &mut self.tail) {
-                (Some(Ok(mut messages)), _) => {
-                    messages.retain(|message| self.query.filter.matches(message));
-                    messages.into_iter().map(Event::Message).collect()
+                (Some(Ok(messages)), _) => {
+                    self.unfiltered = messages;
+                    continue;
                 }
                 (Some(Err(gap)), _) => vec![Event::Gap(gap)],
                 (None, Some(tail)) => tail.next().await?,
@@ -62,6 +77,14 @@ impl Reader {
             };
             self.ready = events.into_iter();
         }
+    }
+
+    async fn filter_stored(&mut self) -> Vec<Event> {
+        let filter = &self.query.filter;
+        filter.schemas.load(&self.unfiltered).await;
+
+        let matching = self.unfiltered.drain(..).filter(|message| filter.matches(message));
+        matching.map(Event::Message).collect()
     }
 }
 
@@ -80,7 +103,9 @@ async fn keep_last(
     while count > 0
         && let Some(chunk) = merge.next().await?
     {
-        for message in chunk.messages.iter().flatten() {
+        let messages = chunk.messages.unwrap_or_default();
+        query.filter.schemas.load(&messages).await;
+        for message in &messages {
             if count > 0 && query.filter.matches(message) {
                 spans[chunk.span].offsets.start = message.offset;
                 count -= 1;

@@ -78,6 +78,7 @@ impl Tail {
         for (log, offset) in std::mem::take(&mut self.new) {
             self.fetch(log, offset, None);
         }
+        self.load_schemas().await;
         if let Some(answer) = self.answer.take() {
             return Ok(self.read(answer));
         }
@@ -109,6 +110,18 @@ impl Tail {
             }
         }
         Ok(Vec::new())
+    }
+
+    /// Loads the schemas of the next batch, which stays in place in case the caller is cancelled.
+    async fn load_schemas(&self) {
+        let schemas = &self.query.filter.schemas;
+        if schemas.registry().is_some()
+            && let Some(answer) = &self.answer
+            && let Some(batch) = answer.batches.front()
+            && let Ok(messages) = answer.log.decode(batch, &(answer.offset..end_of(batch)))
+        {
+            schemas.load(&messages).await;
+        }
     }
 
     /// Reads the next batch of an answer, or fetches the next answer.

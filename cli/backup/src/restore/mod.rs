@@ -23,6 +23,7 @@ use std::sync::Arc;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use weir_client::{Client, Error};
+use weir_filter::expression::Filter;
 use weir_proto::{levels, v1};
 
 /// Limit of the parts of one log in flight. A leader holds each until the earlier ones are written.
@@ -85,6 +86,7 @@ pub async fn restore(
          upgrade all brokers, and finalize the upgrade",
         levels::QUEUES
     );
+    check_filters(&catalog, client.cluster().metadata.feature_level)?;
     let rest = rest::split_off(&mut catalog);
     paused.apply(&mut catalog);
     if options.only_finishes {
@@ -464,4 +466,23 @@ impl Restore<'_> {
         let ids: BTreeSet<u64> = self.staged_ids.values().copied().collect();
         Ok(cluster.metadata.topics.iter().any(|t| !t.internal && ids.contains(&t.id)))
     }
+}
+
+/// Refuses filters that the brokers would refuse only after all messages have been copied.
+fn check_filters(catalog: &Catalog, feature_level: u32) -> anyhow::Result<()> {
+    if feature_level >= levels::SAFEGUARDS {
+        return Ok(());
+    }
+
+    for subscription in &catalog.subscriptions {
+        let filter = Filter::compile(&subscription.spec.filter).ok().flatten();
+        ensure!(
+            !filter.is_some_and(|filter| filter.reads_value()),
+            "the filter of subscription {} reads `value`, which needs feature level {}; upgrade \
+             all brokers, and finalize the upgrade",
+            subscription.name,
+            levels::SAFEGUARDS
+        );
+    }
+    Ok(())
 }

@@ -4,7 +4,7 @@ use super::format;
 use super::value::{self, Notation};
 use crate::address::Address;
 use maud::{Markup, html};
-use weir_admin::messages::Message;
+use weir_admin::messages::{Decoded, Message, Schemas};
 
 /// Bytes of a value in an unfolded row. The page of the message has more.
 const ROW_BYTES_MAX: usize = 4 << 10;
@@ -29,8 +29,18 @@ pub(crate) fn list(rows: Markup) -> Markup {
     }
 }
 
-pub(crate) fn row(message: &Message, notation: Notation) -> Markup {
-    let Message { topic, partition, offset, record, .. } = message;
+/// Text and hex show the stored bytes.
+fn decode(message: &Message, schemas: &Schemas, notation: Notation) -> Decoded {
+    match notation {
+        Notation::Auto | Notation::Json => schemas.decode(message),
+        Notation::Text | Notation::Hex => Decoded::default(),
+    }
+}
+
+pub(crate) fn decoded_row(message: &Message, schemas: &Schemas, notation: Notation) -> Markup {
+    let Message { topic, partition, offset, .. } = message;
+    let decoded = decode(message, schemas, notation);
+    let record = decoded.apply(&message.record);
     let time = format::time(message.append_time_ms);
     let key = record.key.as_ref().map(|key| value::line(key, Notation::Auto, LINE_BYTES_MAX));
     html! {
@@ -40,24 +50,37 @@ pub(crate) fn row(message: &Message, notation: Notation) -> Markup {
                 time datetime=(time) { (time.trim_end_matches('Z').replace('T', " ")) }
                 span.key { (key.unwrap_or_default()) }
                 span.preview {
+                    @if decoded.error().is_some() { em { "not decoded" } " " }
                     @if let Some(bytes) = &record.value { (value::line(bytes, notation, LINE_BYTES_MAX)) }
                     @else { em { "tombstone" } }
                 }
             }
-            (details(message, notation, ROW_BYTES_MAX))
+            (all_parts(message, &decoded, notation, ROW_BYTES_MAX))
             p.more { a href=(address(topic, *partition, *offset)) { "Open this message" } }
         }
     }
 }
 
 /// Shows all parts of a message. Its value is cut after `limit` bytes, and other parts earlier.
-pub(crate) fn details(message: &Message, notation: Notation, limit: usize) -> Markup {
-    let record = &message.record;
+pub(crate) fn decoded_details(
+    message: &Message,
+    schemas: &Schemas,
+    notation: Notation,
+    limit: usize,
+) -> Markup {
+    all_parts(message, &decode(message, schemas, notation), notation, limit)
+}
+
+fn all_parts(message: &Message, decoded: &Decoded, notation: Notation, limit: usize) -> Markup {
+    let record = decoded.apply(&message.record);
     let line = |bytes: &[u8]| value::line(bytes, Notation::Auto, limit / 16);
     let omitted = record.headers.len().saturating_sub(HEADERS_MAX);
     html! {
         div.record {
             div {
+                @if let Some(error) = decoded.error() {
+                    p.hint { "The value does not decode: " (format::visible(error)) "." }
+                }
                 @if let Some(bytes) = &record.value { (value::block(bytes, notation, limit)) }
                 @else { p.hint { "This message is a tombstone: it has no value." } }
             }
@@ -68,7 +91,7 @@ pub(crate) fn details(message: &Message, notation: Notation, limit: usize) -> Ma
                         dt { "Timestamp" } dd { (format::time(ms)) }
                     }
                     dt { "Appended" } dd { (format::time(message.append_time_ms)) }
-                    @if let Some(bytes) = &record.value {
+                    @if let Some(bytes) = &message.record.value {
                         dt { "Size" } dd { (format::bytes(bytes.len() as f64)) }
                     }
                 }

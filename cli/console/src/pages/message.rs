@@ -51,7 +51,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Page, Failure> {
     let title = format!("Partition {partition}, offset {offset}");
     let body = html! {
         (heading(topic, "Messages"))
-        (card(&title, tools, record::details(&message, notation, SHOWN_BYTES_MAX)))
+        (card(&title, tools, record::decoded_details(&message, visit.schemas(), notation, SHOWN_BYTES_MAX)))
     };
     Ok(Page::new(TOPICS, topic, body))
 }

@@ -35,6 +35,12 @@ const STARTS: [(&str, &str); 4] = [
 ];
 const FILTERS: [(&str, &str); 3] =
     [("", "Contains"), ("cel", "CEL filter"), ("sql", "SQL selector")];
+/// The placeholder of the filter, for each of [`FILTERS`].
+const EXAMPLES: [&str; 3] = [
+    "text in the key, the value or a header",
+    "value.total > 100 && headers.region == 'eu'",
+    "region = 'eu' AND seats > 100",
+];
 
 /// Returns the query for all messages that an address selects, wherever they are in the log.
 fn selection(visit: &Visit) -> Result<Query, Failure> {
@@ -46,9 +52,10 @@ fn selection(visit: &Visit) -> Result<Query, Failure> {
         "sql" => Filter::default().selector(text),
         other => Err(format!("its kind '{other}' is unknown; use cel or sql")),
     };
+    let filter = filter.map_err(|why| Failure::invalid(format!("the filter is invalid: {why}")))?;
     Ok(Query {
         partition: visit.address.number("partition")?,
-        filter: filter.map_err(|why| Failure::invalid(format!("the filter is invalid: {why}")))?,
+        filter: filter.decoding(visit.schemas().clone()),
         ..Query::new(visit.name("topic")?.as_str())
     })
 }
@@ -62,6 +69,7 @@ fn cursor(address: &Address) -> Result<Option<Position>, Failure> {
 pub(crate) async fn browse(visit: &Visit) -> Result<Page, Failure> {
     let name = visit.name("topic")?;
     let address = &visit.address;
+    let kind = FILTERS.iter().position(|(kind, _)| *kind == address.get("kind")).unwrap_or(0);
     let body = html! {
         (heading(&name, "Messages"))
         form.card.row action="/messages" {
@@ -73,7 +81,7 @@ pub(crate) async fn browse(visit: &Visit) -> Result<Page, Failure> {
             label.grow {
                 "Filter"
                 input name="filter" value=(address.get("filter")) autocomplete="off"
-                    spellcheck="false" placeholder="text, or headers.region == 'eu'";
+                    spellcheck="false" placeholder=(EXAMPLES[kind]) data-examples=(json!(EXAMPLES));
             }
             label { "Format" (select(address, "format", &NOTATIONS)) }
             div.actions {
@@ -83,6 +91,22 @@ pub(crate) async fn browse(visit: &Visit) -> Result<Page, Failure> {
         }
     };
     Ok(Page::new(TOPICS, &name, body).followed_by(results(visit).await))
+}
+
+/// Offers to apply an expression as a filter, if it was searched for as a text.
+fn expression_hint(address: &Address) -> Markup {
+    let text = address.get("filter");
+    let is_expression = address.get("kind").is_empty()
+        && text.contains(['.', '=', '<', '>'])
+        && Filter::default().expression(text).is_ok();
+    html! {
+        @if is_expression {
+            p.alert.warning {
+                "“Contains” searches for this exact text. "
+                a href=(address.without(&["cursor"]).with("kind", "cel")) { "Use it as a CEL filter" }
+            }
+        }
+    }
 }
 
 async fn results(visit: &Visit) -> Result<Markup, Failure> {
@@ -114,6 +138,7 @@ async fn results(visit: &Visit) -> Result<Markup, Failure> {
     let is_filtered = !address.get("filter").is_empty();
     let tail = is_live.then(|| address.at("/tail").with("cursor", &page.origin));
     Ok(html! {
+        @if page.messages.is_empty() { (expression_hint(address)) }
         @for gap in page.gaps.iter().take(GAPS_MAX) { (parts::alert("warning", &gap.to_string())) }
         @if page.gaps.len() > GAPS_MAX {
             (parts::alert("warning", &counted((page.gaps.len() - GAPS_MAX) as u64, "further gap")))
@@ -130,7 +155,9 @@ async fn results(visit: &Visit) -> Result<Markup, Failure> {
                     }
                 }
             }
-            (record::list(html! { @for message in &page.messages { (record::row(message, notation)) } }))
+            (record::list(html! {
+                @for message in &page.messages { (record::decoded_row(message, visit.schemas(), notation)) }
+            }))
             @if tail.is_none() && (page.rest.is_some() || !address.get("cursor").is_empty()) {
                 nav.pager aria-label="Pages" {
                     a.button href=(address.without(&["cursor"])) { "First page" }
@@ -154,12 +181,13 @@ pub(crate) async fn tail(visit: &Visit) -> Result<Response, Failure> {
     let query = Query { from, ..selection(visit)? };
     let options = Options { follow: true, per_second_max: Some(TAIL_RATE_MAX), last: None };
     let reader = Reader::open(visit.client(), &query, options).await?;
-    let events = futures::stream::unfold(Some((reader, permit)), move |open| async move {
-        let (mut reader, permit) = open?;
+    let state = (reader, visit.schemas().clone(), permit);
+    let events = futures::stream::unfold(Some(state), move |open| async move {
+        let (mut reader, schemas, permit) = open?;
         let next = reader.next().await.transpose()?;
         let data = match &next {
             Ok(Event::Message(message)) => {
-                json!({"row": record::row(message, notation).into_string()})
+                json!({"row": record::decoded_row(message, &schemas, notation).into_string()})
             }
             Ok(Event::Gap(gap)) if matches!(gap.cause, Cause::Sampled) => {
                 json!({"skipped": gap.count()})
@@ -168,7 +196,7 @@ pub(crate) async fn tail(visit: &Visit) -> Result<Response, Failure> {
             Err(error) => json!({"error": error.to_string()}),
         };
         let event = sse::Event::default().data(data.to_string());
-        Some((Ok::<_, Infallible>(event), next.is_ok().then_some((reader, permit))))
+        Some((Ok::<_, Infallible>(event), next.is_ok().then_some((reader, schemas, permit))))
     });
 
     // Without this header, nginx holds events back until its buffer is full.

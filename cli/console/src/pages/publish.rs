@@ -8,20 +8,32 @@ use crate::html::parts::{self, select};
 use crate::html::record;
 use crate::notices::Notice;
 use crate::visit::Visit;
-use maud::html;
+use maud::{Markup, html};
 use std::time::Duration;
+use weir_admin::messages::default_subject;
 use weir_client::Record;
 use weir_client::producer::{Options, Position, Producer};
 
 /// Time within which the message must be acknowledged.
 const PUBLISH_WITHIN: Duration = Duration::from_secs(10);
 
-const ENCODINGS: [(&str, &str); 3] = [("", "Text"), ("hex", "Hex"), ("none", "None (tombstone)")];
+const SCHEMA: &str = "schema";
+/// The first is offered only if the topic may have a schema.
+pub(super) const ENCODINGS: [(&str, &str); 4] =
+    [(SCHEMA, "JSON, by the schema"), ("", "Text"), ("hex", "Hex"), ("none", "None (tombstone)")];
 
 /// Shows the form. After a failure, it has what the user has entered.
 pub(crate) fn form(visit: &Visit, failure: Option<Failure>) -> Result<Page, Failure> {
     let name = visit.name("topic")?;
-    let form = &visit.address;
+    let has_file = visit.schemas().file(&name).is_some();
+    let has_subject = !has_file && visit.schemas().registry().is_some();
+    let encodings = if has_file || has_subject { &ENCODINGS[..] } else { &ENCODINGS[1..] };
+
+    // Plain text would break the consumers of a topic with a schema, so it is not the default there.
+    let form = &match failure {
+        None => visit.address.with("encoding", encodings[0].0),
+        Some(_) => visit.address.clone(),
+    };
     let body = html! {
         (heading(&name, "Publish"))
         form.card.stack method="post" action="/publish" {
@@ -29,27 +41,40 @@ pub(crate) fn form(visit: &Visit, failure: Option<Failure>) -> Result<Page, Fail
             div.row {
                 label.grow { "Key" input name="key" value=(form.get("key")) placeholder="none" autocomplete="off"; }
                 (parts::partition_field(form, "by key"))
-                label { "Encoding" (select(form, "encoding", &ENCODINGS)) }
-            }
-            // A browser drops the first line feed of a text area.
-            label { "Value" textarea name="value" rows="8" spellcheck="false" { "\n" (form.get("value")) } }
-            label {
-                "Headers"
-                textarea name="headers" rows="3" spellcheck="false" placeholder="name=value, one on each line" {
-                    (form.get("headers"))
+                label { "Encoding" (select(form, "encoding", encodings)) }
+                @if has_subject {
+                    label {
+                        "Subject"
+                        input name="subject" value=(form.get("subject"))
+                            placeholder=(default_subject(&name)) autocomplete="off";
+                    }
                 }
             }
+            (value_and_headers(form))
             (parts::submit("Publish", visit.allows_changes()))
         }
     };
     Ok(Page::new(TOPICS, &name, body).followed_by(failure.map_or(Ok(html! {}), Err)))
 }
 
-fn record(form: &Address) -> Result<Record, Failure> {
+pub(super) fn value_and_headers(form: &Address) -> Markup {
+    html! {
+        // A browser drops the first line feed of a text area.
+        label { "Value" textarea name="value" rows="8" spellcheck="false" { "\n" (form.get("value")) } }
+        label {
+            "Headers"
+            textarea name="headers" rows="3" spellcheck="false" placeholder="name=value, one on each line" {
+                (form.get("headers"))
+            }
+        }
+    }
+}
+
+pub(super) fn record(form: &Address) -> Result<Record, Failure> {
     // A browser sends each line feed of a text area after a carriage return.
     let text = form.get("value").replace("\r\n", "\n");
     let value = match form.get("encoding") {
-        "" => Some(text.into_bytes()),
+        "" | SCHEMA => Some(text.into_bytes()),
         "hex" => {
             let digits = String::from_iter(text.trim().trim_start_matches("0x").split_whitespace());
             let message = "the value is not hex; use pairs of digits, such as 00 ff";
@@ -71,10 +96,24 @@ fn record(form: &Address) -> Result<Record, Failure> {
     Ok(Record { key: key.map(Into::into), value: value.map(Into::into), headers, timestamp_ms })
 }
 
+async fn encode(visit: &Visit, topic: &str, json: &[u8]) -> Result<Vec<u8>, Failure> {
+    let subject = Some(visit.address.get("subject").trim()).filter(|subject| !subject.is_empty());
+    let codec = visit.schemas().codec(topic, subject).await.map_err(|error| {
+        Failure::invalid(format!("{error:#}; for a topic without a schema, choose Text"))
+    })?;
+    codec
+        .encode(json)
+        .map_err(|error| Failure::invalid(format!("cannot encode the value: {error:#}")))
+}
+
 /// Publishes the message of the form, and returns the address of its page.
 pub(crate) async fn publish(visit: &Visit) -> Result<Address, Failure> {
     let topic = visit.name("topic")?;
-    let record = record(&visit.address)?;
+    let mut record = record(&visit.address)?;
+    if let Some(value) = record.value.as_mut().filter(|_| visit.address.get("encoding") == SCHEMA) {
+        *value = encode(visit, &topic, value).await?.into();
+    }
+
     let warnings =
         record.headers.iter().filter_map(|(name, _)| weir_admin::words::header_warning(name));
     let notes = String::from_iter(warnings.map(|warning| format!(" Note: {warning}.")));

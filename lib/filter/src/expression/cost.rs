@@ -2,6 +2,7 @@
 //! of work: a byte that is read or copied, or a node that is evaluated. The cost is computed once,
 //! when the filter is compiled; unknown functions are refused.
 
+use super::fields::VALUE;
 use crate::error::Error;
 use cel::IdedExpr;
 use cel::common::ast::{EntryExpr, Expr, LiteralValue};
@@ -49,6 +50,11 @@ impl Linear {
     pub(super) fn of(self, bytes: usize) -> u64 {
         self.fixed.saturating_add(self.per_byte.saturating_mul(bytes as u64))
     }
+
+    /// Further steps for each byte of text.
+    pub(super) fn per_byte(self) -> u64 {
+        self.per_byte
+    }
 }
 
 /// Bounds of a value that are known in advance.
@@ -69,6 +75,8 @@ pub(super) struct Checked {
     pub(super) work: Linear,
     /// Levels below the root of the expression.
     pub(super) depth: usize,
+    /// Mentions of `value` so far.
+    value_count: usize,
 }
 
 /// Function that replaces calls of `matches` with a literal pattern. Expressions cannot contain
@@ -88,6 +96,17 @@ fn refused(what: &str) -> Error {
 
 impl Checked {
     fn estimate(&mut self, e: &mut IdedExpr, depth: usize) -> Result<Estimate, Error> {
+        let value_count = self.value_count;
+        let mut estimate = self.estimate_node(e, depth)?;
+
+        // A part of `value` can have any type, and an operation that fails copies its operands.
+        if self.value_count > value_count {
+            estimate.work = estimate.work.and(estimate.size);
+        }
+        Ok(estimate)
+    }
+
+    fn estimate_node(&mut self, e: &mut IdedExpr, depth: usize) -> Result<Estimate, Error> {
         if depth > DEPTH_MAX {
             return Err(refused(&format!("more than {DEPTH_MAX} nested operations")));
         }
@@ -101,8 +120,9 @@ impl Checked {
             )),
             Expr::Struct(_) | Expr::Unspecified => Err(refused("message types are not supported")),
             Expr::Ident(name) => {
+                self.value_count += usize::from(name == VALUE);
                 let size = match name.as_str() {
-                    "key" | "headers" => Linear { fixed: 64, per_byte: 1 },
+                    "key" | "headers" | VALUE => Linear { fixed: 64, per_byte: 1 },
                     _ => scalar,
                 };
                 Ok(Estimate { size, work: node })

@@ -278,7 +278,7 @@ impl Broker {
     ) -> Result<u64, Error> {
         self.authorize_backup(session)?;
         for change in &commit.subscriptions {
-            self.subscriptions.filters.get(&change.spec.filter).await?;
+            self.compile_filter(&change.spec.filter).await?;
             crate::subscribe::selector::Selector::parse(&change.spec.selector)?;
         }
         let act = self.act(session, "CommitRestore", &format!("restore {restore}"));

@@ -80,7 +80,9 @@ impl World {
             let ticket = self.ticket(to, Asked::Publish(at));
             if let Some(node) = self.node(to) {
                 node.publish(ticket, group, Bytes::from(data), &header);
-                self.pump(to);
+                if !self.shares_turns {
+                    self.pump(to);
+                }
             }
         }
     }

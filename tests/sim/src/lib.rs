@@ -149,6 +149,8 @@ pub struct World {
     pub read_ms: u64,
     /// Whether brokers find damaged entries that nobody reads.
     pub scrubs: bool,
+    /// Whether a batch shares its turn with the further inputs of its broker, as under load.
+    pub shares_turns: bool,
     /// What all brokers have done since a test has last taken this.
     pub work: Work,
     /// Number of faults of each kind.
@@ -317,6 +319,7 @@ impl World {
             raised: false,
             newer: Vec::new(),
             read_ms: 20,
+            shares_turns: false,
             scrubs: true,
             work: Work::default(),
             faults: BTreeMap::new(),

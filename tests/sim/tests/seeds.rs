@@ -91,6 +91,19 @@ fn setting(seed: u64) -> (u64, Faults) {
 }
 
 #[test]
+fn acknowledged_records_survive_when_batches_share_turns() {
+    let acknowledged = schedules(runs().div_ceil(4), |seed| {
+        let (brokers, faults) = setting(seed);
+        let mut world = World::new(seed, brokers, 3);
+        world.shares_turns = true;
+        world.run(20_000, faults);
+        world.finish();
+        world.history.acknowledged()
+    });
+    assert!(acknowledged.iter().any(|count| *count > 0));
+}
+
+#[test]
 fn acknowledged_records_survive_whatever_breaks() {
     let results = schedules(runs(), |seed| {
         let world = run(seed);

@@ -2,7 +2,7 @@
 //! append times, and answers each request once its entry is applied.
 
 use crate::effects::{Effects, Fetch, LeaderAnnouncement, Refusal, Reply, TransferCause};
-use crate::entry::{Control, EntryContext, EntryKind};
+use crate::entry::{Control, EntryContext, EntryKind, entry_bytes};
 use crate::features::Unsupported;
 use crate::ids::{ReplicaId, Ticket};
 use crate::machine::channel::{ChannelMessage, Content};
@@ -12,7 +12,10 @@ use crate::replica::leader_state::{LeaderState, Waiter};
 use crate::storage::StoreError;
 use bytes::Bytes;
 use raft::Progress;
-use raft::eraftpb::{Entry, Message, MessageType};
+use raft::eraftpb::Entry;
+
+/// Limit of the batches of one turn that share a message to a follower, in bytes.
+const SHARED_BYTES_MAX: u64 = 64 << 10;
 
 /// Leadership and the progress of followers.
 impl Replica {
@@ -113,6 +116,7 @@ impl Replica {
             append_time_ms: stamps.fold(self.applied.log_totals.append_time_ms, u64::max),
             serves: false,
             membership_barrier: 0,
+            unsent_bytes: 0,
             partition: self.build_partition_leader(&pending)?,
             coordinator: None,
         })
@@ -155,23 +159,46 @@ impl Replica {
         Ok(())
     }
 
-    /// Appends an entry to the leader's log; returns its index.
+    /// Appends an entry to the leader's log; returns its index. Small batches are sent together at
+    /// the end of the turn. Other entries are sent at once, since a follower with a full disk
+    /// refuses every message that has a batch.
     pub(super) fn propose(&mut self, context: &EntryContext, data: Bytes) -> Result<u64, Refusal> {
         if self.raft.raft.lead_transferee.is_some() {
             return Err(Refusal::NotLeader);
         }
         self.wake(0);
-        let mut message = Message { from: self.replica.0, ..Default::default() };
-        message.set_msg_type(MessageType::MsgPropose);
-        // `RawNode::propose` takes a `Vec` and would copy the batch.
-        message.set_entries(
-            vec![Entry { data, context: context.encode(), ..Default::default() }].into(),
-        );
-        self.raft.raft.step(message).map_err(|_| Refusal::Overloaded)?;
+        // Raft's conditions for `MsgPropose`, which would send a message for each entry.
+        if !self.is_leader() || self.raft.raft.prs().get(self.replica.0).is_none() {
+            return Err(Refusal::Overloaded);
+        }
+
+        let entry = Entry { data, context: context.encode(), ..Default::default() };
+        let bytes = entry_bytes(&entry);
+        let may_wait = context.kind == EntryKind::Batch
+            && self.lead.as_ref().is_some_and(|l| l.unsent_bytes + bytes <= SHARED_BYTES_MAX);
+        if !may_wait {
+            self.send_proposed();
+        }
+        if !self.raft.raft.append_entry(&mut [entry]) {
+            return Err(Refusal::Overloaded);
+        }
+
         if let Some(lead) = &mut self.lead {
             lead.append_time_ms = context.append_time_ms;
+            lead.unsent_bytes += if may_wait { bytes } else { 0 };
+        }
+        if !may_wait {
+            self.raft.raft.bcast_append();
         }
         Ok(self.last_index())
+    }
+
+    /// Sends the batches that [`Self::propose`] has held back, unless leadership was lost since.
+    pub(super) fn send_proposed(&mut self) {
+        let unsent = self.lead.as_mut().map_or(0, |lead| std::mem::take(&mut lead.unsent_bytes));
+        if unsent > 0 && self.is_leader() {
+            self.raft.raft.bcast_append();
+        }
     }
 
     /// Answers all requests whose entries are applied.

@@ -22,6 +22,8 @@ pub(super) struct LeaderState {
     /// Index of the first entry that was proposed after the current membership was applied; 0 if
     /// there is no such entry.
     pub(super) membership_barrier: u64,
+    /// Bytes of the batches that are in the log, and wait for a shared message to the followers.
+    pub(super) unsent_bytes: u64,
     /// `None` if the group is not a partition.
     pub(super) partition: Option<PartitionLeader>,
     /// `None` if the group is not a coordinator, and until that has started.

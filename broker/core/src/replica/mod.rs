@@ -465,6 +465,7 @@ impl Replica {
             self.send_heartbeats(out); // a leader's messages wait for nothing
         }
         while self.raft.has_ready() {
+            self.send_proposed();
             let mut ready = self.raft.ready();
             let number = ready.number();
             self.send(ready.take_messages(), out);

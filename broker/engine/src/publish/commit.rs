@@ -4,7 +4,7 @@ use super::check::Checked;
 use crate::engine::{Appended, Engine, Found};
 use crate::error::Error;
 use crate::metrics::Metrics;
-use crate::runtime::driver::{AckTo, Append, Committed};
+use crate::runtime::driver::{AckTo, Append, Committed, Permit};
 use bytes::Bytes;
 use std::iter::once;
 use std::time::Instant;
@@ -79,6 +79,13 @@ pub(super) async fn append(
     }
 }
 
+/// Reserves for a client's batch if others are in flight, which makes further ones likely.
+fn permit_among_others(engine: &Engine, batch: &Payload, memory: Memory) -> Option<Permit> {
+    let pool = &engine.budget.publishes;
+    let has_others = matches!(memory, Memory::Reserve) && pool.free() < pool.limit();
+    has_others.then(|| engine.try_reserve(batch.group, batch.data.len()))?
+}
+
 /// Appends one batch. Returns once it is committed.
 pub(super) async fn one(
     engine: &Engine,
@@ -87,6 +94,12 @@ pub(super) async fn one(
 ) -> Result<Appended, Error> {
     let (payload, in_flight) = begin(batch);
     let (to, outcome) = AckTo::promise();
-    append(engine, once((payload, to)), memory).await;
+    match permit_among_others(engine, &payload, memory) {
+        Some(permit) => {
+            let Payload { group, header, data } = payload;
+            engine.driver.append_with_others(Append { group, data, header, to, permit }).await;
+        }
+        None => append(engine, once((payload, to)), memory).await,
+    }
     Ok(in_flight.end(&engine.metrics, outcome.await?))
 }

@@ -2,6 +2,37 @@
 
 use super::*;
 
+/// Ends the turn, and returns the number of entries in each append to the second replica.
+fn appends(first: &mut First) -> Vec<usize> {
+    let sent = first.node.drain().sent.into_iter();
+    let appends = sent.filter(|m| m.msg_type == MessageType::MsgAppend && m.to == first.ids[1]);
+    appends.map(|message| message.entries.len()).collect()
+}
+
+#[test]
+fn small_batches_of_one_turn_share_a_message_and_nothing_waits_for_the_next_turn() {
+    let mut first = First::leading(Limits::default());
+    for (ticket, bytes) in (1..).zip([10, 10, 10, 1 << 20, 10, 10]) {
+        first.node.produce(ticket, 1, &vec![0; bytes]);
+    }
+    first.node.control(Ticket(7), first.group, &Control::default());
+    first.node.produce(8, 1, b"last");
+    assert_eq!(appends(&mut first), [3, 1, 2, 1, 1]);
+
+    let last = first.replica().last_index();
+    assert_eq!(first.react_to(1, MessageType::MsgAppendResponse, last).0.len(), 8);
+}
+
+#[test]
+fn a_leader_that_is_deposed_within_a_turn_sends_no_batch_in_the_new_term() {
+    let mut first = First::leading(Limits::default());
+    first.node.produce(1, 1, b"value");
+    first.term += 1;
+    first.receive(2, MessageType::MsgHeartbeat, 0);
+
+    assert!(appends(&mut first).is_empty());
+}
+
 #[test]
 fn a_backlog_quota_counts_batches_that_are_not_committed_yet() {
     let mut meta = formed(1, TopicSpec::default());

@@ -22,6 +22,11 @@ impl Driver {
         self.send(batches.into_iter().map(Event::Append));
     }
 
+    /// Appends a batch in one turn with those of the other tasks that can run now.
+    pub(crate) fn append_with_others(&self, batch: Append) -> impl Future<Output = ()> {
+        self.send_with_others(Event::Append(batch))
+    }
+
     /// Proposes a control record, which is refused in another term. Returns once it is committed.
     pub fn control(&self, at: Leadership, record: Control) -> Promise<()> {
         self.request(|to| Event::Control(at, record, to))

@@ -76,6 +76,16 @@ impl Driver {
         self.wake_if_pending();
     }
 
+    /// Adds an event at once, but lets the other runnable tasks add theirs before the turn. If the
+    /// caller is cancelled, the event waits for the next turn, which a tick starts at the latest.
+    pub(super) fn send_with_others(&self, event: Event) -> impl Future<Output = ()> {
+        self.enqueue([event]);
+        async {
+            tokio::task::yield_now().await;
+            self.send([]);
+        }
+    }
+
     /// Wakes the core's thread for events that arrived while the core was running here.
     fn wake_if_pending(&self) {
         if !self.inbox().events.is_empty() {

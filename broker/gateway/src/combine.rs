@@ -1,8 +1,8 @@
 //! Group commit of small calls for partitions that are led here. A call that is alone is published
-//! at once. The calls of the same client that arrive before its commit become one batch, and so one
-//! Raft entry. A call therefore waits for at most one earlier batch, and never for a timer.
+//! at once. The calls of the same principal that arrive before its commit become one batch, and so
+//! one Raft entry. A call thus waits for at most one earlier batch, and never for a timer.
 
-use crate::links::{Caller, ClientKey, client_key};
+use crate::links::{Caller, ClientKey, client_key, principal_key};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -15,8 +15,6 @@ use weir_engine::{Broker, Messages};
 use weir_records::{self as records, Compression, Record};
 use weir_security::Session;
 
-/// Largest call that is combined with others, in bytes.
-const CALL_BYTES_MAX: usize = 16 << 10;
 /// Limit of a combined batch, in bytes. Calls that do not fit are published alone.
 const BATCH_BYTES_MAX: usize = 128 << 10;
 
@@ -57,13 +55,15 @@ impl Combiner {
         messages: &Messages,
         batch_bytes_max: usize,
     ) -> Outcome {
-        use ErrorKind::{BacklogFull, InvalidRecords, TooLarge};
+        use ErrorKind::{BacklogFull, Denied, InvalidRecords, TooLarge};
         let _turn = match self.enter(caller, messages, batch_bytes_max.min(BATCH_BYTES_MAX)) {
             Place::First(turn) => Some(turn),
             Place::Alone => None,
             Place::Behind(outcome) => match outcome.await.map_err(|_| Error::stopping())? {
                 // nothing is stored, and the cause may be the records of another call
                 Err(Error { kind: BacklogFull | InvalidRecords | TooLarge, .. }) => None,
+                // the grant has ended meanwhile, and each call is audited with its own address
+                Err(Error { kind: Denied, .. }) => None,
                 outcome => return outcome,
             },
         };
@@ -74,14 +74,16 @@ impl Combiner {
 
     fn enter(&self, caller: &Caller, messages: &Messages, bytes_max: usize) -> Place {
         let bytes = records::batch_bytes_max(&messages.records);
-        // a call that waits for a quota has its own deadline, and ends when it is cancelled
-        if bytes > CALL_BYTES_MAX.min(bytes_max)
-            || caller.broker().quotas().limits_publishing(&caller.session, &messages.topic)
-        {
+        if bytes > bytes_max || !caller.may_share(&messages.topic, bytes) {
             return Place::Alone;
         }
+
+        let client = match caller.broker().publishes_by_grant(&caller.session, &messages.topic) {
+            true => principal_key(&caller.session),
+            false => client_key(&caller.session),
+        };
+        let key = (client, messages.topic_id, messages.partition);
         let mut table = self.0.lock();
-        let key = (client_key(&caller.session), messages.topic_id, messages.partition);
         let waiting = match table.entry(key) {
             Entry::Vacant(free) => {
                 let key = free.key().clone();

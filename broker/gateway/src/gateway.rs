@@ -33,7 +33,12 @@ pub struct Gateway {
 impl Gateway {
     /// Creates the gateway of a broker, which reaches the others through `connector`.
     pub fn new(broker: Broker, connector: Connector) -> Self {
-        let node = Arc::new(Node { broker, connector });
+        let node = Arc::new(Node {
+            broker,
+            connector,
+            shared_streams: Default::default(),
+            rotation: Default::default(),
+        });
         Self {
             producers: Producers::start(Arc::downgrade(&node)),
             node,

@@ -5,7 +5,7 @@
 //! The other broker may have an earlier version, so operations use only calls that it knows.
 //! Those that start leases stand beside their guards, in `pull.rs` and `receive/attachment.rs`.
 
-use crate::links::{Caller, PATIENCE, from_link, from_peer, from_wire, unreachable};
+use crate::links::{Caller, Node, PATIENCE, from_link, from_peer, from_wire, unreachable};
 use bytes::Bytes;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -22,9 +22,10 @@ use weir_proto::MESSAGE_BYTES_MAX;
 use weir_proto::v1::log_client::LogClient;
 use weir_proto::v1::publisher_client::PublisherClient;
 use weir_proto::v1::subscriber_client::SubscriberClient;
-use weir_proto::v1::{self, seek_request::To, settled_lease::How};
+use weir_proto::v1::{self, publish_ack::Outcome, seek_request::To, settled_lease::How};
 use weir_records::Stamp;
-use weir_rpc::forwarded::ForwardChannel;
+use weir_rpc::forwarded::{self, ForwardChannel};
+use weir_rpc::shared_stream::SharedCall;
 
 /// Size of the batches of one fetch, in bytes.
 const FETCH_BYTES: usize = 256 << 10;
@@ -129,23 +130,14 @@ impl Leader {
         let Self::Remote(peer) = self else {
             return Ok(by.broker().publish_messages(&by.session, messages).await?.base_offset);
         };
-        by.count_bytes(weir_records::batch_bytes_max(&messages.records));
-        let mut request = v1::PublishRequest {
-            topic: messages.topic,
-            topic_id: messages.topic_id,
-            partition: Some(messages.partition),
-            messages: messages.records.into_iter().map(Into::into).collect(),
-            ..Default::default()
-        };
-        match messages.identity {
-            Identity::Producer(Stamp { id, sequence, .. }) => {
-                request.producer = Some(v1::ProducerStamp { id: id as u64, sequence });
-            }
-            Identity::MessageId(id) => request.message_id = id,
-            Identity::Numbered { publisher, number } => {
-                request.number = Some(v1::MessageNumber { publisher, number });
-            }
-            Identity::None => {}
+        let bytes = weir_records::batch_bytes_max(&messages.records);
+        by.count_bytes(bytes);
+
+        let request = publish_request(messages);
+        if by.may_share(&request.topic, bytes)
+            && let Some(outcome) = publish_shared(by, &request).await
+        {
+            return outcome;
         }
         Ok(body(PublisherClient::new(peer).publish(request).await)?.base_offset)
     }
@@ -281,6 +273,48 @@ impl Leader {
         }
         Ok(results)
     }
+}
+
+fn publish_request(messages: Messages) -> v1::PublishRequest {
+    let mut request = v1::PublishRequest {
+        topic: messages.topic,
+        topic_id: messages.topic_id,
+        partition: Some(messages.partition),
+        messages: messages.records.into_iter().map(Into::into).collect(),
+        ..Default::default()
+    };
+    match messages.identity {
+        Identity::Producer(Stamp { id, sequence, .. }) => {
+            request.producer = Some(v1::ProducerStamp { id: id as u64, sequence });
+        }
+        Identity::MessageId(id) => request.message_id = id,
+        Identity::Numbered { publisher, number } => {
+            request.number = Some(v1::MessageNumber { publisher, number });
+        }
+        Identity::None => {}
+    }
+    request
+}
+
+/// Publishes on the stream that all clients share. Returns `None` if the request needs a call of
+/// its own, which may then be a repetition.
+async fn publish_shared(
+    caller: &Caller,
+    request: &v1::PublishRequest,
+) -> Option<Result<u64, Error>> {
+    let Node { broker, connector, shared_streams, .. } = &*caller.node;
+    let (leader, _) = broker.partition_route(&request.topic, request.partition?)?.leader?;
+    if leader == broker.id() || !broker.has_shared_streams() {
+        return None;
+    }
+
+    let session = forwarded::encode(&caller.session, v1::PeerHello::default());
+    let call = SharedCall { id: 0, session, request: request.clone() };
+    let memory = caller.reserve_shared(call.memory_bytes())?;
+    Some(match shared_streams.send(connector, leader, call, memory).await.ok()? {
+        Outcome::BaseOffset(offset) => Ok(offset),
+        Outcome::Error(error) => Err(from_wire(error.code.into(), &error.reason, error.message)),
+    })
 }
 
 fn to_wire(Settle { offset, lease, how }: Settle) -> v1::SettledLease {

@@ -22,7 +22,9 @@ mod pull;
 mod read;
 mod receive;
 mod received;
+mod rotation;
 mod settle;
+mod shared_streams;
 
 pub use ack_id::AckId;
 pub use gateway::Gateway;

@@ -1,6 +1,8 @@
 //! The links of a broker for [`weir_client::follow`]. Routes are the broker's own view. The local
 //! link is the facade, and the link to another broker is `weir.v1` at its peer port.
 
+use crate::rotation::Rotation;
+use crate::shared_streams::SharedStreams;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::net::IpAddr;
@@ -25,6 +27,8 @@ use weir_security::{Principal, Session};
 
 /// Time for which a request waits for a leader.
 pub const PATIENCE: Duration = Duration::from_secs(10);
+/// Largest call that shares a batch or a stream with others, in bytes.
+const SHARED_CALL_BYTES_MAX: usize = 16 << 10;
 
 /// The parts of a session by which a leader authorizes and audits: its principal, protocol,
 /// listener, address and method of authentication.
@@ -36,10 +40,18 @@ pub(crate) fn client_key(session: &Session) -> ClientKey {
     (principal.clone(), origin.protocol, origin.listener.clone(), origin.peer, method)
 }
 
+/// As [`client_key`], for the calls of a principal from all addresses.
+pub(crate) fn principal_key(session: &Session) -> ClientKey {
+    let (principal, protocol, listener, _, method) = client_key(session);
+    (principal, protocol, listener, None, method)
+}
+
 /// This broker and its ways to the others.
 pub(crate) struct Node {
     pub(crate) broker: Broker,
     pub(crate) connector: Connector,
+    pub(crate) shared_streams: SharedStreams,
+    pub(crate) rotation: Rotation,
 }
 
 /// Reaches leaders on behalf of a session.
@@ -111,6 +123,20 @@ impl Caller {
     /// Reserves the memory of fetched batches. Fails with `Overloaded`.
     pub(crate) fn reserve_undecoded(&self, bytes: usize) -> Result<Reservation, Error> {
         self.broker().budget().undecoded.take_for(CallerKey::of(&self.session), bytes)
+    }
+
+    /// Returns true if a publish may share a batch or a stream with others. A call that waits for
+    /// a quota has its own deadline, and ends when it is cancelled.
+    pub(crate) fn may_share(&self, topic: &str, bytes: usize) -> bool {
+        bytes <= SHARED_CALL_BYTES_MAX
+            && !self.broker().quotas().limits_publishing(&self.session, topic)
+    }
+
+    /// Reserves memory for a publish that is forwarded with those of other clients. Such memory
+    /// counts for no client, so it is limited to the first eighth of the pool.
+    pub(crate) fn reserve_shared(&self, bytes: usize) -> Option<Reservation> {
+        let pool = &self.broker().budget().relayed;
+        (pool.free() >= bytes + pool.limit() / 8 * 7).then(|| pool.try_take(bytes))?
     }
 
     /// Counts bytes of messages that were sent to another broker or received from it.

@@ -1,9 +1,9 @@
 //! Idempotent producers for queues, and for partitions that other brokers lead. They outlive calls
-//! and connections: all calls of a principal from one address share a producer for each partition.
-//! Concurrent calls therefore share batches, and single calls do not fill the partition's table of
-//! producers.
+//! and connections: all calls of a principal from one address share a producer for each partition,
+//! and small calls share one across addresses. Concurrent calls therefore share batches, and single
+//! calls do not fill the partition's table of producers.
 
-use crate::links::{Caller, ClientKey, Node, PATIENCE, client_key, from_link};
+use crate::links::{Caller, ClientKey, Node, PATIENCE, client_key, from_link, principal_key};
 use crate::publish_memory::{MemoryShare, PublishMemory};
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -16,6 +16,7 @@ use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::Reservation;
 use weir_engine::{Broker, Messages};
 use weir_records::Record;
+use weir_security::Origin;
 
 /// Limit of producers. Beyond it, the half that was used least recently is closed.
 const PRODUCERS_MAX: usize = 10_000;
@@ -162,13 +163,25 @@ impl Producers {
     ) -> Result<u64, Error> {
         let Messages { topic, topic_id, partition, records, .. } = messages;
         let key = ProducerKey { topic_id, partition, options: ProducerOptions::default() };
-        let producer =
-            self.find_or_start(client_key(&caller.session), &topic, key, || caller.clone());
-
         let bytes = weir_records::batch_bytes_max(&records);
+        let may_share = caller.may_share(&topic, bytes)
+            && caller.broker().publishes_by_grant(&caller.session, &topic);
+        let shared = may_share.then(|| caller.reserve_shared(bytes)).flatten();
+        let producer = if shared.is_some() {
+            self.find_or_start(principal_key(&caller.session), &topic, key, || {
+                without_address(caller)
+            })
+        } else {
+            self.find_or_start(client_key(&caller.session), &topic, key, || caller.clone())
+        };
+
         let begun = Instant::now();
-        let share = producer.share(bytes).await;
-        let budget = caller.broker().budget().relayed.take(bytes).await;
+        let (share, budget) = match shared {
+            Some(budget) => (producer.share(0).await, budget),
+            None => {
+                (producer.share(bytes).await, caller.broker().budget().relayed.take(bytes).await)
+            }
+        };
         let receipt = producer.push(&records, (bytes, batch_bytes_max), share, Some(budget));
         drop(records);
         caller.metrics().forwarded(caller.session.origin.protocol);
@@ -208,9 +221,12 @@ impl Producers {
             let sender =
                 sender.only_for(key.topic_id).refusing_when_full(key.options.refuses_when_full);
             let sender = sender.waiting_for_quotas(key.options.waits_for_quotas);
-            let task = tokio::spawn(sender.run());
-            let ends_with_topic = key.options.ends_with_topic.then(|| task.abort_handle());
-            (Arc::new(Producer { buffer, memory: client.memory.sibling(), ends_with_topic }), now)
+            let producer = Arc::new_cyclic(|producer| {
+                let task = tokio::spawn(run_after_callers(sender, producer.clone()));
+                let ends_with_topic = key.options.ends_with_topic.then(|| task.abort_handle());
+                Producer { buffer, memory: client.memory.sibling(), ends_with_topic }
+            });
+            (producer, now)
         };
         let (producer, used) = client.producers.entry(key).or_insert_with(start);
         *used = now;
@@ -223,6 +239,27 @@ impl Producers {
             let task = producer.ends_with_topic.as_ref().filter(|_| !broker.has_topic(topic));
             task.inspect(|task| task.abort()).is_none()
         });
+    }
+}
+
+/// The caller of a producer that acts for several addresses, so that a leader blames none of them.
+fn without_address(caller: &Caller) -> Caller {
+    let mut caller = caller.clone();
+    caller.session.origin = Arc::new(Origin { peer: None, ..(*caller.session.origin).clone() });
+    caller.session.client = Arc::default();
+    caller
+}
+
+/// Runs a sender. Tokio runs a woken task next, which would close each batch after its first
+/// record. So the sender of a producer with several callers lets the other runnable tasks go first.
+async fn run_after_callers(sender: PartitionSender<Caller>, producer: Weak<Producer>) {
+    let mut running = std::pin::pin!(sender.run());
+    while futures::poll!(&mut running).is_pending() {
+        futures::pending!();
+        let callers = producer.strong_count().saturating_sub(1); // the table has a reference
+        if callers > 1 {
+            tokio::task::yield_now().await;
+        }
     }
 }
 

@@ -171,12 +171,12 @@ impl Publish {
     }
 
     /// Divides the messages into the batches of each partition. `any` chooses a partition for
-    /// messages that may be in any.
+    /// messages that may be in any, and is given the first of them.
     fn divide(
         self,
         identity: Identity,
         to: TopicRoute,
-        any: impl Fn(&str) -> u32,
+        any: impl Fn(&str, &Record) -> u32,
     ) -> Vec<Vec<Part>> {
         let of_key = |key: &[u8]| records::partition_of(key, to.partitions);
         let mut first = None;
@@ -188,7 +188,7 @@ impl Publish {
             let own = record.key.as_deref().or(id.as_deref().map(str::as_bytes)).map(of_key);
             let partition = self.partition.or(own).or(first).unwrap_or_else(|| match &identity {
                 Identity::MessageId(id) => of_key(id.as_bytes()),
-                _ => any(&self.topic),
+                _ => any(&self.topic, &record),
             });
             first.get_or_insert(partition);
             let at = partitions.binary_search_by_key(&partition, |p| p[0].messages.partition);
@@ -276,7 +276,12 @@ impl Gateway {
         }
         let caller = self.admit(session).await?;
         let mut results = Vec::with_capacity(request.messages.len());
-        let mut partitions = request.divide(identity, to, |topic| broker.nearest_partition(topic));
+        let count = request.messages.len();
+        let any = |topic: &str, first: &Record| {
+            let turn = caller.node.rotation.turn(to.id, count * records::encoded_bytes_max(first));
+            broker.nearest_partition_from(topic, turn)
+        };
+        let mut partitions = request.divide(identity, to, any);
         if partitions.len() == 1 {
             let add = |_, result| results.push(result);
             self.publish_parts(&caller, to, partitions.remove(0), add).await;

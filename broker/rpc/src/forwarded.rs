@@ -12,7 +12,7 @@ use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::BrokerId;
 use weir_proto::v1;
 use weir_security::settings::Mechanism;
-use weir_security::{Channel, Origin, Principal, PrincipalKind, Session};
+use weir_security::{Channel, ClientInfo, Origin, Principal, PrincipalKind, Session};
 
 /// Name of the metadata with a [`v1::ForwardedSession`].
 pub const HEADER: http::HeaderName = http::HeaderName::from_static("weir-forwarded-session-bin");
@@ -37,6 +37,9 @@ pub fn encode(session: &Session, hello: v1::PeerHello) -> Vec<u8> {
         address: session.origin.peer.map(|address| address.to_string()).unwrap_or_default(),
         counted: session.is_counted,
         authorized: has_proof(session),
+        client: session.client.name.get().unwrap_or_default().to_owned(),
+        protocol: session.client.protocol.to_string(),
+        port: session.client.port.unwrap_or(0).into(),
     };
     forwarded.encode_to_vec()
 }
@@ -61,7 +64,12 @@ pub fn decode(
     let methods = [ServiceAccount, Oidc, Certificate, Scram, Plain, Anonymous].map(Mechanism::name);
     let listener = forwarded.listener.into();
     let peer = forwarded.address.parse().ok();
+    let port = forwarded.port.try_into().ok();
+    let client = ClientInfo { protocol: forwarded.protocol.into(), port, ..Default::default() };
+    client.name.set(&forwarded.client);
+
     let session = Session {
+        client: Arc::new(client),
         principal: Principal { groups, ..principal },
         // the channel with the fewest rights
         origin: Arc::new(Origin { protocol: "grpc", listener, peer, channel: Channel::Plain }),

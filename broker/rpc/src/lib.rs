@@ -10,6 +10,7 @@ pub mod names;
 mod request_body;
 mod request_size;
 pub mod response;
+pub mod shared_stream;
 pub mod small_buffers;
 pub mod status;
 

@@ -5,7 +5,7 @@ use crate::error::Error;
 use crate::publish::TopicRoute;
 use std::time::Duration;
 use tokio::time::Instant;
-use weir_core::features::LEVEL_SAFEGUARDS;
+use weir_core::features::{LEVEL_SAFEGUARDS, LEVEL_SERVICES};
 use weir_core::ids::{BrokerId, RaftGroupId, TopicId};
 use weir_security::{Action, Resource, Session};
 
@@ -98,12 +98,30 @@ impl Broker {
     /// Chooses a partition for messages without a key: one that is led here, or else one that has
     /// a leader.
     pub fn nearest_partition(&self, topic: &str) -> u32 {
+        self.nearest_partition_from(topic, 0)
+    }
+
+    /// As [`Self::nearest_partition`]. The search begins at partition `first`, and wraps around.
+    pub fn nearest_partition_from(&self, topic: &str, first: usize) -> u32 {
         let view = &self.engine.view;
         let meta = self.engine.view.metadata();
         let groups = meta.topics.get(topic).map_or(&[][..], |topic| &topic.groups);
-        let leaders = || groups.iter().map(|group| view.leader(RaftGroupId(*group)));
-        let here = leaders().position(|leader| leader == Some(view.broker));
-        here.or_else(|| leaders().position(|leader| leader.is_some())).unwrap_or(0) as u32
+        let partitions = || (0..groups.len()).map(|step| (first + step) % groups.len());
+        let leader = |partition: &usize| view.leader(RaftGroupId(groups[*partition]));
+
+        let here = partitions().find(|at| leader(at) == Some(view.broker));
+        here.or_else(|| partitions().find(|at| leader(at).is_some())).unwrap_or(0) as u32
+    }
+
+    /// Returns true if a publish depends only on its principal: the principal's own grants allow
+    /// it, so the audit log needs no address.
+    pub fn publishes_by_grant(&self, session: &Session, topic: &str) -> bool {
+        session.proof.is_none() && !self.engine.access.records_publish(&session.principal, topic)
+    }
+
+    /// Returns true if every leader accepts the publishes of several clients on one stream.
+    pub fn has_shared_streams(&self) -> bool {
+        self.engine.view.metadata.borrow().feature_level() >= LEVEL_SERVICES
     }
 
     /// Changes whenever the partitions that a session may consume can have changed.

@@ -14,7 +14,7 @@ use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::Connection;
 use weir_proto::v1;
 use weir_rpc::call_layer::CallLayer;
-use weir_rpc::{forwarded, status};
+use weir_rpc::{forwarded, shared_stream, status};
 use weir_security::Origin;
 
 /// Verifies the hello of a call on a connection, and returns the name of its broker.
@@ -41,7 +41,9 @@ impl ForwardedServices {
         let add = |router: axum::Router, name| {
             router.route_service(&format!("/weir.v1.{name}/{{method}}"), service.clone())
         };
-        ["Publisher", "Subscriber", "Log"].into_iter().fold(services.into_axum_router(), add).into()
+        let router =
+            services.into_axum_router().route_service(shared_stream::PATH, service.clone());
+        ["Publisher", "Subscriber", "Log"].into_iter().fold(router, add).into()
     }
 
     /// Begins to serve calls.
@@ -57,6 +59,11 @@ impl ForwardedServices {
         let routes = Routes::new(CallLayer::new(publisher, metrics, requests))
             .add_service(CallLayer::new(subscriber, metrics, requests))
             .add_service(CallLayer::new(log, metrics, requests));
+
+        let shared = context.clone();
+        let shared = tower::service_fn(move |request| shared.clone().serve_shared(request));
+        let routes =
+            Routes::from(routes.into_axum_router().route_service(shared_stream::PATH, shared));
         let _ = self.0.set((context.broker.clone(), routes.prepare()));
     }
 }

@@ -87,6 +87,24 @@ impl Publisher for GrpcContext {
         Ok(response::stream(futures::stream::empty(), self.open_pipeline(request).await?))
     }
 
+    async fn publish_to_exchange(
+        &self,
+        request: Request<v1::PublishToExchangeRequest>,
+    ) -> Result<Response<v1::PublishToExchangeResponse>, Status> {
+        let session = self.session(&request);
+        let (metadata, _, mut request) = request.into_parts();
+        let missing = || Error::new(ErrorKind::Empty, "message must be set");
+        let message = request.message.take().ok_or_else(missing).or_status()?;
+
+        let message = Outgoing {
+            deliver_at_ms: message.deliver_at_ms,
+            trace: trace(&metadata),
+            ..record(message).into()
+        };
+        let copies = self.publish_routed(&session, request, message).await.or_status()?;
+        Ok(Response::new(v1::PublishToExchangeResponse { copies }))
+    }
+
     async fn cancel_scheduled(
         &self,
         request: Request<v1::CancelScheduledRequest>,
@@ -132,7 +150,10 @@ async fn submit(
     }
 }
 
-fn publication(session: &Session, request: v1::PublishRequest) -> Result<Publish, Error> {
+pub(crate) fn publication(
+    session: &Session,
+    request: v1::PublishRequest,
+) -> Result<Publish, Error> {
     let v1::PublishRequest { topic, partition, messages, producer, topic_id, message_id, number } =
         request;
     let outgoing = |m: v1::Message| Outgoing {

@@ -11,7 +11,8 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 use weir_broker::Running;
 use weir_harness::eventually;
-use weir_proto::v1::{self, security_client::SecurityClient};
+use weir_proto::v1::{self, publish_ack::Outcome, security_client::SecurityClient};
+use weir_rpc::shared_stream::{PATH, SharedCall};
 use weir_security::settings::{Mechanism, Quota};
 use weir_tls::Identity;
 use weir_tls::internal::Role;
@@ -39,13 +40,8 @@ fn client(trio: &Trio, at: usize, name: &str) -> Stubs {
     Stubs(trio.files.channel(trio.brokers[at].client, Some(&trio.files.client(name))))
 }
 
-/// Publishes with a session that claims to be forwarded from one broker to another.
-async fn forward(
-    trio: &Trio,
-    on: Channel,
-    (from, to): (usize, usize),
-    principal: &str,
-) -> Result<(), Status> {
+/// Encodes a session that claims to be forwarded from one broker to another.
+fn session(trio: &Trio, (from, to): (usize, usize), principal: &str) -> Vec<u8> {
     let [broker_id, to_broker_id] = [from, to].map(|at| trio.brokers[at].broker.0);
     let cluster_id = trio.brokers[0].view.metadata().cluster_id.clone();
     let session = v1::ForwardedSession {
@@ -55,10 +51,69 @@ async fn forward(
         address: "192.0.2.7".into(),
         ..Default::default()
     };
-    let mut request = Request::new(request(&["k"], ""));
-    let value = MetadataValue::from_bytes(&session.encode_to_vec());
+    session.encode_to_vec()
+}
+
+fn with_session<T>(body: T, session: &[u8]) -> Request<T> {
+    let mut request = Request::new(body);
+    let value = MetadataValue::from_bytes(session);
     request.metadata_mut().insert_bin("weir-forwarded-session-bin", value);
+    request
+}
+
+async fn forward(
+    trio: &Trio,
+    on: Channel,
+    way: (usize, usize),
+    principal: &str,
+) -> Result<(), Status> {
+    let request = with_session(request(&["k"], ""), &session(trio, way, principal));
     Stubs(on).publisher().publish(request).await.map(drop)
+}
+
+/// Makes calls on one shared stream. Returns the offset or the reason of the refusal of each.
+async fn share(on: Channel, session: &[u8], calls: Vec<SharedCall>) -> Result<Vec<String>, Status> {
+    let mut outcomes = vec![String::new(); calls.len()];
+    let mut leader = tonic::client::Grpc::new(on);
+    leader.ready().await.unwrap();
+
+    let request = with_session(futures::stream::iter(calls), session);
+    let codec = tonic_prost::ProstCodec::<SharedCall, v1::PublishAck>::default();
+    let mut acks = leader.streaming(request, PATH.parse().unwrap(), codec).await?.into_inner();
+    while let Some(ack) = acks.message().await? {
+        outcomes[ack.id as usize] = match ack.outcome.unwrap() {
+            Outcome::BaseOffset(offset) => offset.to_string(),
+            Outcome::Error(error) => error.reason,
+        };
+    }
+    Ok(outcomes)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_refusal_of_one_call_on_a_shared_stream_fails_no_other() {
+    let trio = start(1, Quota::default()).await;
+    let to = trio.leader("t", 0).await;
+    let way = ((to + 1) % 3, to);
+    let callers =
+        [(X, "a"), ("cert:CN=z", "a"), ("operator", "a"), ("cert:CN=y", "a"), (X, "a"), (X, "b")];
+    let calls =
+        Vec::from_iter((0..).zip(callers).map(|(id, (principal, message_id))| SharedCall {
+            id,
+            session: session(&trio, way, principal),
+            request: request(&["k"], message_id),
+        }));
+    let sender = session(&trio, way, "local");
+
+    let peer =
+        |from: usize| trio.channel_of(&Role::Broker(NAMES[from].into()), trio.brokers[to].peer);
+    let outcomes = share(peer(way.0), &sender, calls.clone()).await.unwrap();
+    assert_eq!(outcomes, ["0", "DENIED", "NOT_A_PEER", "1", "0", "2"]);
+    let line = trio.audit().into_iter().find(|line| line["principal"] == "cert:CN=z").unwrap();
+    assert_eq!(["via", "remote"].map(|field| line[field].clone()), [NAMES[way.0], "192.0.2.7"]);
+
+    assert_eq!(reason(share(peer((to + 2) % 3), &sender, calls.clone()).await), "NOT_A_PEER");
+    assert!(share(client(&trio, to, "x").0, &sender, calls).await.is_err());
+    trio.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -22,8 +22,8 @@ use weir_gateway::{
 use weir_harness::{PATIENCE, eventually};
 use weir_proto::v1::{self, SubscriptionMode};
 use weir_records::{Record, partition_of};
-use weir_security::settings::Settings;
-use weir_security::{Principal, Session};
+use weir_security::settings::{AuthorizationMode, Settings};
+use weir_security::{Channel, Origin, Principal, Session};
 
 const TOPIC: &str = "default/t.a";
 const SUBSCRIPTION: &str = "default/s";
@@ -272,6 +272,80 @@ async fn concurrent_calls_at_a_leader_share_batches_also_if_some_are_cancelled()
     assert!(!keys.contains(&(3 * waiting as u64)), "a call that was cancelled while it waited");
     let batches = trio.metric(leader, "weir_publish_seconds_count").await;
     assert!((1.0..30.0).contains(&batches), "{batches} batches");
+    trio.stop().await;
+}
+
+/// Publishes the keys 0 to 59 at once, each from its own address. Returns offsets and keys.
+async fn publish_from_many(gateway: &Gateway, has_ids: bool) -> Vec<(u64, u64)> {
+    let publish = async |key: u8| {
+        let peer = Some([192, 0, 2, key].into());
+        let origin = Origin { peer, channel: Channel::Plain, ..Origin::default() };
+        let request = Publish {
+            topic: TOPIC.into(),
+            messages: vec![keyed(key.into())],
+            message_id: has_ids.then(|| key.to_string()),
+            ..Default::default()
+        };
+        let results = gateway.publish(&Session::anonymous(origin.into()), request).await;
+        (results.unwrap().remove(0).unwrap().offset, u64::from(key))
+    };
+    unconstrained(join_all((0..60).map(publish))).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_from_many_addresses_share_batches_unless_they_are_audited() {
+    for mode in [AuthorizationMode::Off, AuthorizationMode::Audit] {
+        let mut settings = Settings::open();
+        settings.authorization.mode = mode;
+        let trio = Trio::start(settings).await;
+        trio.topic_with(TOPIC, 1, 1).await;
+        let leader = trio.leader(TOPIC, 0).await;
+
+        for entry in [leader, (leader + 1) % 3] {
+            let before = trio.metric(leader, "weir_publish_seconds_count").await;
+            publish_from_many(trio.brokers[entry].gateway(), false).await;
+            let batches = trio.metric(leader, "weir_publish_seconds_count").await - before;
+            assert_eq!(batches < 60.0, mode == AuthorizationMode::Off, "{batches} batches");
+        }
+        trio.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_from_many_addresses_get_their_own_offsets_with_and_without_shared_memory() {
+    let (trio, clients) = start(1, 1, SubscriptionMode::Shared).await;
+    let entry = &clients[trio.follower(TOPIC, 0).await];
+    let mut stored = publish_from_many(&entry.gateway, true).await;
+    stored.extend(publish_from_many(&entry.gateway, false).await);
+
+    let relayed = &entry.gateway.broker().budget().relayed;
+    let _taken = relayed.take(relayed.limit() / 2).await;
+    assert_eq!(publish_from_many(&entry.gateway, true).await, stored[..60]);
+    stored.extend(publish_from_many(&entry.gateway, false).await);
+
+    stored.sort_unstable();
+    assert_eq!(entry.log(0).await, stored);
+    trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_without_a_key_rotate_over_the_partitions_that_are_led_here() {
+    let (trio, clients) = start(6, 1, SubscriptionMode::Shared).await;
+    let mut local = BTreeSet::new();
+    for partition in 0..6 {
+        if trio.leader(TOPIC, partition).await == 0 {
+            local.insert(partition);
+        }
+    }
+
+    let mut used = BTreeSet::new();
+    for _ in 0..12 {
+        let record = Record { value: Some(vec![0; 64 << 10].into()), ..Default::default() };
+        used.insert(
+            clients[0].publish(TOPIC, [record.into()]).await.remove(0).unwrap().partition as _,
+        );
+    }
+    assert!(used == local && used.len() > 1, "{used:?} of {local:?}");
     trio.stop().await;
 }
 

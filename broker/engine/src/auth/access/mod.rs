@@ -441,6 +441,12 @@ impl Access {
         self.verdict(by, action, on, change).result(by, action, on)
     }
 
+    /// Returns true if a publish of a principal would be written to the audit log.
+    pub(crate) fn records_publish(&self, principal: &Principal, topic: &str) -> bool {
+        let verdict = self.verdict(principal, Action::Publish, Resource::Topic(topic), None);
+        matches!(verdict, Verdict::Deny | Verdict::WouldDeny)
+    }
+
     /// Returns the result of [`Self::authorize_subscription`] without recording it.
     pub(crate) fn check_subscription(&self, needs: Needs<'_>) -> Result<(), Error> {
         needs.foreign().try_for_each(|(by, action, on)| {

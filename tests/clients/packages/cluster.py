@@ -131,7 +131,8 @@ class Cluster:
         """Removes what a test has created."""
         self.proxy.cut()
         for subscription in self.metadata().subscriptions:
-            self.delete_subscription(subscription.name)
+            if not subscription.name.startswith("weir-system/"):
+                self.delete_subscription(subscription.name)
         while self._topics:
             self.delete_topic(next(iter(self._topics)))
 

@@ -78,6 +78,7 @@ class Spy(grpc.GenericRpcHandler):
             call.cancel()
 
         try:
+            context.send_initial_metadata(call.initial_metadata() or ())
             for encoded in call:
                 response = message_factory.GetMessageClass(method.output_type).FromString(encoded)
                 if change := self.on_response.get(method.name):

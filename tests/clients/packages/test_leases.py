@@ -146,7 +146,9 @@ def test_a_paused_process_keeps_its_stream_and_skips_its_old_copies(cluster: Clu
     streams = len(spy.calls["Receive"])
 
     worker.process.send_signal(signal.SIGSTOP)
-    cluster.acknowledge(0, 2)  # as another consumer would, after the deadline
+    cluster.publish("unread")
+    until(lambda: sum(len(response.messages) for _, response in spy.answered["Receive"]) >= 3)
+    cluster.acknowledge(0, 3)  # as another consumer would, after the deadline
     time.sleep(7)
     worker.write("ack running")
     worker.process.send_signal(signal.SIGCONT)

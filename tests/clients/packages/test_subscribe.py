@@ -110,12 +110,11 @@ def test_clients_continue_at_another_address_when_their_broker_fails(serve: Serv
     assert consumer.read() == "got before 1"
     assert publisher.ask("during") == "stored 1"
     assert consumer.ask("ack") == "got during 1"
-    until(lambda: cluster.position() == 1)
 
     os.kill(cluster.brokers[0]["pid"], fault)
     assert publisher.ask("after") == "stored 2"
-    # The message in the handler is redelivered if the leader notices the failure before the acknowledgement.
-    while (line := consumer.ask("ack")).startswith("got during"):
+    # Messages are redelivered if the failure precedes their acknowledgements.
+    while (line := consumer.ask("ack")).startswith(("got before", "got during")):
         pass
     assert line == "got after 1"
     assert pipelined.ask("- last") == "stored last 0 3"

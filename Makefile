@@ -3,6 +3,8 @@ SHELL := /bin/bash
 PACKAGES := clang libclang-dev cmake make g++ pkg-config iproute2 iptables jq valgrind curl kcat rsync shellcheck python3-venv xz-utils
 # pip compiles the tests' Qpid Proton client, with TLS.
 PACKAGES += python3-dev libssl-dev
+# For the Java library, and the certificates of the libraries' tests.
+PACKAGES_CLIENTS := default-jdk-headless maven openssl
 PACKAGES_E2E := containerd runc containernetworking-plugins etcd-server conntrack ipset iptables iproute2 prometheus openssl kcat
 RUNS ?= 1000
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
@@ -65,7 +67,7 @@ unit: build nextest buf ## run the tests of all crates, the simulations, and the
 
 # Tests of `make kafka-clients` that take seconds with two of its clients.
 QUICK_KAFKA := every_client_reads_what each_member_of_a_group_continues
-system: examples nextest ## run the tests with clusters of broker processes, the examples, and the tests of the packages and the image
+system: examples deps-clients nextest ## run the tests with clusters of broker processes, the examples, and the tests of the packages and the image
 	$(NEXTEST) --test system
 	$(NEXTEST) --features weir-client/opentelemetry --test opentelemetry
 	./tests/clients/packages/run.sh
@@ -76,8 +78,10 @@ system: examples nextest ## run the tests with clusters of broker processes, the
 	ADAPTERS=kcat,franz $(NEXTEST) --test system --run-ignored only $(QUICK_KAFKA)
 
 STORIES := $(basename $(notdir $(wildcard examples/stories/src/bin/*.rs)))
-examples: build ## run six examples of typical uses of a message queue against a local cluster
-	cargo build --profile test --locked --workspace $(addprefix --bin ,$(STORIES)) --test system
+example-programs: rocksdb
+	cargo build --profile test --locked --workspace $(addprefix --bin ,$(STORIES) driver-rust) --test system
+
+examples: build example-programs ## run six examples of typical uses of a message queue against a local cluster
 	STORIES_DIR=$(TARGET_DIR)/debug ./examples/stories/run.sh
 
 e2e: build $(if $(KUBECONFIG),,deps-e2e) ## test on Kubernetes: the cluster of KUBECONFIG with the image WEIR_IMAGE, or a local one (needs root)
@@ -124,7 +128,7 @@ processor = $(subst amd64,x86_64,$(subst arm64,aarch64,$1))
 target = $(call processor,$1)-unknown-linux-gnu
 programs = $(if $(filter $1,$(NATIVE)),$(WEIR_BIN_DIR),$(TARGET_DIR)/$(call target,$1)/release)
 
-dist: $(ARCHES:%=programs-%) cargo-about helm ## write a release into DIST (dist): programs, image, chart and clients; ARCHES='amd64 arm64' selects
+dist: $(ARCHES:%=programs-%) deps-clients cargo-about helm ## write a release into DIST (dist): programs, image, chart and clients; ARCHES='amd64 arm64' selects
 	./packaging/dist.sh $(DIST) $(foreach arch,$(ARCHES),$(arch)=$(call programs,$(arch)))
 
 # The programs for this machine are those that the tests have started. Those for another processor are cross-compiled.
@@ -160,8 +164,8 @@ weed:
 # NATS needs Go, too, in a newer version than Debian has.
 bench: PACKAGES += $(if $(filter all systems share kafka-tools rabbitmq-client rocketmq-client,$(WHAT)),default-jdk-headless maven)
 bench: PACKAGES += $(if $(filter all embedded zmq-proxy,$(WHAT)),libzmq3-dev)
-bench: build ## run the measurement WHAT, with ROUNDS (5) and SCALE (1); WHAT=all writes the published figures; without WHAT, list them all
-	$(if $(filter all nats,$(WHAT)),@command -v go > /dev/null || { echo "please install Go 1.26 or newer first (https://go.dev)"; exit 1; })
+bench: build $(if $(filter all services,$(WHAT)),deps-clients) ## run the measurement WHAT, with ROUNDS (5) and SCALE (1); WHAT=all writes the published figures; without WHAT, list them all
+	$(if $(filter all nats services,$(WHAT)),@command -v go > /dev/null || { echo "please install Go 1.26 or newer first (https://go.dev)"; exit 1; })
 	cargo build --release --locked --workspace --bin weir-measure --bin weir-bench-embedded
 	$(TARGET_DIR)/release/weir-measure $(or $(WHAT),--help)
 	$(if $(filter all,$(WHAT)),WEIR_BLESS=1 $(TEST) --bin weir-measure reference_is_current)
@@ -201,16 +205,18 @@ buf: ## install buf, with which the tests compare the gRPC API with its releases
 fmt: ## format the code
 	cargo fmt --all
 
+HAS_NODE := { command -v npm && node --version | grep -E '^v[2-9][0-9]'; } > /dev/null
+
 # Names all that the tests need and Debian's packages do not provide.
 toolchains:
 	@status=0; needs() { echo "please install $$1 first ($$2)"; status=1; }; \
 	command -v cargo > /dev/null || needs Rust https://rustup.rs; \
 	go version 2> /dev/null | grep -qE 'go1\.(2[6-9]|[3-9][0-9])' || needs 'Go 1.26 or newer' https://go.dev; \
-	command -v micromamba > /dev/null || command -v npm > /dev/null || needs 'micromamba or npm' https://mamba.readthedocs.io; \
+	command -v micromamba > /dev/null || $(HAS_NODE) || needs 'micromamba, or Node 20 or newer with npm' https://mamba.readthedocs.io; \
 	! command -v python3 > /dev/null || python3 -c 'import tomllib' 2> /dev/null || needs 'Python 3.11 or newer' https://python.org; \
 	exit $$status
 
-lint: toolchains deps ## run clippy, and the linters and type checkers of the other languages
+lint: toolchains deps deps-clients ## run clippy, and the linters and type checkers of the other languages
 	@./.ci/tool ruff 0.17.8 $(TOOLS)
 	@./.ci/tool mypy 2.5.0 $(TOOLS) types-grpcio==1.85.0.20261028 types-protobuf==7.37.0.20261223
 	@./.ci/tool actionlint 1.7.12 $(TOOLS)
@@ -230,6 +236,10 @@ endef
 
 deps:
 	$(call install,$(PACKAGES) $(MORE_PACKAGES))
+
+deps-clients:
+	$(call install,$(PACKAGES_CLIENTS))
+	@$(HAS_NODE) || ./.ci/tool node 22 $(TOOLS)
 
 deps-e2e:
 	$(call install,$(PACKAGES_E2E))

@@ -12,7 +12,8 @@ cd "$WEIR_E2E_PREPARED"
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1 -subj /CN=registry \
   -addext "subjectAltName=IP:${WEIR_E2E_REGISTRY%:*}" -keyout registry.key -out registry.crt 2> /dev/null
 cat "${SSL_CERT_FILE:-/etc/ssl/certs/ca-certificates.crt}" registry.crt > trusted.crt
-[ "${ONLY:-}" = the_manual ] || "$here/../examples/services/images.sh" "$WEIR_DIST" "$PWD/images"
+[ "${ONLY:-}" = the_manual ] ||
+  CARGO_TARGET_DIR=$("$here/../.ci/cache-dir")/clients/rust-outside "$here/../examples/services/images.sh" "$WEIR_DIST" "$PWD/images"
 for test in ${ONLY:-the_readme the_manual}; do
   SSL_CERT_FILE=$PWD/trusted.crt PRELOAD=no SUITE=install ONLY=$test "$here/run.sh"
 done

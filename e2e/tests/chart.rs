@@ -264,7 +264,7 @@ fn no_user_is_asked_for_where_the_platform_chooses_users() {
 
 #[test]
 fn the_example_services_meet_the_rules_of_openshift() {
-    for language in ["go", "python"] {
+    for language in ["go", "java", "node", "python", "rust"] {
         let file = format!("examples/services/kubernetes/{language}.yaml");
         let pods = pods(&std::fs::read_to_string(weir_e2e::repository().join(file)).unwrap());
         assert_eq!(pods.len(), 2, "a publisher and a consumer");
@@ -434,6 +434,8 @@ fn a_wrong_value_is_refused_with_its_path() {
         ("console.hosts={https://a.org}", "console.hosts"),
         ("console.namespaces={*}", "console.namespaces"),
         ("console.enabled=true,console.hosts={a.org}", "console.hosts needs console.tokenSecret"),
+        ("console.enabled=true,console.schemaRegistry.caConfigMap=a", "needs its url"),
+        ("console.enabled=true,console.schemas.configMap=a", "needs both configMap and topics"),
         ("console.enabled=true,cluster.create=false", "console.enabled needs cluster.create"),
     ] {
         for result in template(&weir_e2e::chart(), &["--set", bad]) {

@@ -16,7 +16,7 @@ use weir_e2e::{Kubernetes, LONG, NAMESPACE, notes, repository, tool};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Languages of the example services.
-const LANGUAGES: [&str; 2] = ["go", "python"];
+const LANGUAGES: [&str; 5] = ["go", "java", "node", "python", "rust"];
 
 fn variable(name: &str) -> anyhow::Result<String> {
     std::env::var(name).with_context(|| format!("{name} is not set; run `make e2e-install`"))
@@ -116,7 +116,7 @@ async fn deploy_examples(k: &Kubernetes, terminal: &Terminal) -> anyhow::Result<
     terminal.run(commands(&page, Some("Deploy"))?).await?;
     for consumer in LANGUAGES {
         let deployment = format!("deployment/consumer-{consumer}");
-        let has_both = async || {
+        let has_all = async || {
             let log = k.kubectl(&["-n", "billing", "logs", &deployment]).await?;
             for publisher in LANGUAGES {
                 let end = format!(" from {publisher}");
@@ -125,7 +125,7 @@ async fn deploy_examples(k: &Kubernetes, terminal: &Terminal) -> anyhow::Result<
             }
             Ok(())
         };
-        k.until_ok(&format!("{deployment} has orders of both publishers"), LONG, has_both).await?;
+        k.until_ok(&format!("{deployment} has orders of all publishers"), LONG, has_all).await?;
     }
     Ok(())
 }

@@ -51,4 +51,4 @@ spec:
   rules:
     - from: [{serviceAccount: consumer}]
       allow: [Consume]
-      subscriptions: [invoices-go, invoices-python]
+      subscriptions: [invoices-go, invoices-java, invoices-node, invoices-python, invoices-rust]

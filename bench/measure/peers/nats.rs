@@ -66,24 +66,40 @@ fn compared(latency_us: f64, cost: &Cost, servers: Vec<Process>) -> Figures {
     out
 }
 
+/// Returns the path of a program, which it builds the first time.
+fn installed(module: &str, name: &str) -> PathBuf {
+    let bin = cache("nats-2.15.2");
+    if !bin.join(name).exists() {
+        run(Command::new("go").args(["install", module]).env("GOBIN", &bin).env("GOFLAGS", ""));
+    }
+    bin.join(name)
+}
+
+/// Starts one server with the default settings, and returns it with its address.
+pub(crate) fn single() -> (Servers, SocketAddr) {
+    let servers = Servers::default();
+    let address = free_address();
+    let text = format!("listen: {address}\njetstream {{store_dir: {:?}}}\n", servers.path("data"));
+    let config = servers.file("nats.conf", &text);
+
+    servers.start("nats", Command::new(installed(SERVER, "nats-server")).arg("-c").arg(config));
+    servers.until_open("nats", address);
+    (servers, address)
+}
+
 /// Three running servers.
 struct Nats {
     servers: Servers,
-    /// Folder of the programs.
-    bin: PathBuf,
+    /// The program `nats`.
+    client: PathBuf,
     /// Address at which the client connects.
     address: SocketAddr,
 }
 
 impl Nats {
     fn start(settings: &str) -> anyhow::Result<Self> {
-        let bin = cache("nats-2.15.2");
-        for (module, name) in [(SERVER, "nats-server"), (CLIENT, "nats")] {
-            if !bin.join(name).exists() {
-                let mut go = Command::new("go");
-                run(go.args(["install", module]).env("GOBIN", &bin).env("GOFLAGS", ""));
-            }
-        }
+        let server = installed(SERVER, "nats-server");
+        let client = installed(CLIENT, "nats");
         flush_disk();
         let servers = Servers::default();
         let [clients, peers] = [(); 2].map(|()| [(); 3].map(|()| free_address()));
@@ -97,12 +113,12 @@ impl Nats {
                 servers.path(&name)
             );
             let config = servers.file(&format!("{name}.conf"), &text);
-            servers.start(&name, Command::new(bin.join("nats-server")).arg("-c").arg(config));
+            servers.start(&name, Command::new(&server).arg("-c").arg(config));
         }
         for (at, client) in clients.into_iter().enumerate() {
             servers.until_open(&format!("nats-{at}"), client);
         }
-        let nats = Self { servers, bin, address: clients[0] };
+        let nats = Self { servers, client, address: clients[0] };
         // No stream can be created until the metadata has a leader.
         try_eventually_blocking(PATIENCE, || {
             let output = nats.bench("sync", "probe", 100, 1).output()?;
@@ -151,7 +167,7 @@ impl Nats {
              {records} --no-progress --replicas 3 --storage file --create --purge {stream}.subject",
             self.address
         );
-        let mut command = Command::new(self.bin.join("nats"));
+        let mut command = Command::new(&self.client);
         command.args(arguments.split(' '));
         command
     }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import random
 import time
 from collections.abc import Callable, Iterator
@@ -10,10 +11,14 @@ from typing import TypeVar
 import grpc
 
 from ._channel import ReloadingChannel
-from ._errors import Error, of_call
+from ._errors import Error, of_call, unavailable
+from ._fork import ProcessLock
 from ._settings import Endpoint
 
 T = TypeVar("T")
+
+# Seconds without a response after which a broker counts as frozen.
+SILENCE_MAX = 3.0
 
 _OPTIONS = [
     ("grpc.enable_retries", 0),
@@ -33,37 +38,59 @@ def backoff() -> Iterator[float]:
 class Brokers:
     """All calls use one address until it is unavailable, and then the next."""
 
-    def __init__(self, endpoints: list[Endpoint]) -> None:
-        self._channels = [ReloadingChannel(endpoint, _OPTIONS) for endpoint in endpoints]
-        self.current = self._channels[0]
+    def __init__(self, endpoints: list[Endpoint], client_name: str) -> None:
+        self._channels = [ReloadingChannel(endpoint, client_name, _OPTIONS) for endpoint in endpoints]
+        self._lock = ProcessLock()
+        self.client_name = client_name
+        self.moves = 0
         self.is_closed = False
 
-    def attempt(self, call: Callable[[ReloadingChannel], T]) -> T:
-        """Makes a call once. Raises Error."""
+    @property
+    def current(self) -> ReloadingChannel:
+        return self._channels[self.moves % len(self._channels)]
+
+    def move_on(self, moves: int, *, reconnect: bool = True) -> None:
+        """Leaves the connection that was current after `moves` moves, unless another call has left it."""
+        with self._lock:
+            if moves == self.moves:
+                if reconnect:
+                    self.current.reconnect()
+                self.moves += 1
+
+    @contextlib.contextmanager
+    def attempt(self) -> Iterator[ReloadingChannel]:
+        """Yields the channel for one call, and raises the call's failure as Error."""
+        moves = self.moves
         channel = self.current
-        token = channel.token()
+        credential = channel.credential()
         try:
-            return call(channel)
+            yield channel
         except grpc.RpcError as failure:
             error = of_call(failure)
-        if error.code == grpc.StatusCode.UNAVAILABLE:
-            following = (self._channels.index(channel) + 1) % len(self._channels)
-            self.current = self._channels[following]
-        if error.reason == "UNAUTHENTICATED" and channel.token() != token:
-            raise Error(grpc.StatusCode.UNAVAILABLE, "", "the token was outdated; retry")
-        raise error
+            if error.code in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED):
+                self.move_on(moves, reconnect=not error.reason)
+            # A SCRAM token ends with its broker or its password. The next login shows whether that is final.
+            is_signed_out = error.code == grpc.StatusCode.UNAUTHENTICATED and channel.has_scram_token
+            if is_signed_out or (error.reason == "UNAUTHENTICATED" and channel.credential() != credential):
+                error = unavailable("the credential was outdated; retry")
+            raise error from None
 
-    def repeat(self, timeout: float, call: Callable[[ReloadingChannel, float], T]) -> T:
-        """Repeats a call after transient errors. It gets the seconds that are left."""
+    def repeat(self, timeout: float, call: Callable[[ReloadingChannel, float], T], patience: float = SILENCE_MAX) -> T:
+        """Repeats a call after transient errors. It gets the seconds that its attempt may take.
+
+        Those are `patience` at first, and double with each attempt.
+        """
         end = time.monotonic() + timeout
         pauses = backoff()
         while True:
             try:
-                return self.attempt(lambda channel: call(channel, end - time.monotonic()))
+                with self.attempt() as channel:
+                    return call(channel, min(patience, end - time.monotonic()))
             except Error as error:
                 pause = next(pauses)
                 if not error.is_transient or time.monotonic() + 2 * pause >= end:
                     raise
+            patience *= 2
             time.sleep(pause)
 
     def close(self) -> None:

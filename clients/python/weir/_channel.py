@@ -1,19 +1,25 @@
-"""A channel that follows the files of its CA and its token."""
+"""A channel that follows the files of its CA and its identity."""
 
 from __future__ import annotations
 
-import threading
 import weakref
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, TypeVar
 
 import grpc
 
+from . import _process, v1
 from ._errors import of_call
-from ._settings import Endpoint
+from ._fork import ForkAware, ProcessLock, watch_forks
+from ._scram import Login
+from ._settings import Endpoint, PasswordFile
+
+T = TypeVar("T")
 
 # The largest batch that a topic can accept, and its envelope.
 MESSAGE_BYTES_MAX = 34 << 20
+# Seconds for a login before a call without a timeout.
+_LOGIN_WITHIN = 5.0
 
 _OPTIONS = [
     ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
@@ -28,47 +34,99 @@ _OPTIONS = [
 ]
 
 
-class ReloadingChannel(grpc.Channel):
-    """gRPC fixes the CA of a channel, so this one replaces its inner channel when the CA changes.
+class ReloadingChannel(grpc.Channel, ForkAware):
+    """gRPC fixes the certificates of a channel, so this one replaces its inner channel when they change.
 
     Open calls keep the previous channel, which gRPC closes once nothing refers to it.
     """
 
-    def __init__(self, endpoint: Endpoint, options: Sequence[tuple[str, Any]] = ()) -> None:
+    def __init__(self, endpoint: Endpoint, client_name: str, options: Sequence[tuple[str, Any]] = ()) -> None:
+        self.has_scram_token = False
+        self._client_name = client_name
         self._endpoint = endpoint
         self._options = [*_OPTIONS, *options]
         if endpoint.server_name:
             self._options.append(("grpc.ssl_target_name_override", endpoint.server_name))
-        self._lock = threading.RLock()  # a finalizer may end a call while it is held
+        self._lock = ProcessLock()
         self._is_closed = False
         self._callbacks: list[Any] = []
-        self._ca = endpoint.ca.read() if endpoint.ca else None
+        self._certificates = self._read_certificates()
+        self._opened: weakref.WeakSet[grpc.Channel] = weakref.WeakSet()
+        self._logins: weakref.WeakKeyDictionary[grpc.Channel, Login] = weakref.WeakKeyDictionary()
         self._inner = self._open()
+        self._inherited: list[grpc.Channel] = []
+        watch_forks(self)
+
+    def after_fork_in_child(self) -> None:
+        """The parent's connection is neither used nor closed."""
+        self._inherited.extend(self._opened)
+        self._opened.clear()
+
+    def _read_certificates(self) -> list[bytes | None]:
+        return [file.read().encode() if file else None for file in (self._endpoint.ca, self._endpoint.certificate)]
 
     def _open(self) -> grpc.Channel:
-        if not self._endpoint.uses_tls:
-            return grpc.insecure_channel(self._endpoint.target, self._options)
-        credentials = grpc.ssl_channel_credentials(f"{self._ca}\n".encode() if self._ca else None)
-        return grpc.secure_channel(self._endpoint.target, credentials, self._options)
+        _process.cooperate_with_gevent()
+        if self._endpoint.uses_tls:
+            ca, identity = self._certificates
+            credentials = grpc.ssl_channel_credentials(ca, private_key=identity, certificate_chain=identity)
+            inner = grpc.secure_channel(self._endpoint.target, credentials, self._options)
+        else:
+            inner = grpc.insecure_channel(self._endpoint.target, self._options)
+        self._opened.add(inner)
+        return inner
 
-    def token(self) -> str | None:
-        return self._endpoint.token.read() if self._endpoint.token else None
+    def bind(self, inner: grpc.Channel, create: Callable[[grpc.Channel], T]) -> T:
+        """Creates a stub or a method. With a closed channel, that would crash grpcio 1.76."""
+        with self._lock:
+            if self._is_closed:
+                raise ValueError("the channel is closed")
+            return create(inner)
+
+    def credential(self) -> str | None:
+        return self._endpoint.credential.read() if self._endpoint.credential else None
+
+    def metadata(self, inner: grpc.Channel, timeout: float | None) -> list[tuple[str, str]]:
+        """The credential is metadata, because gRPC's call credentials are dropped without TLS."""
+        metadata = [("weir-client", self._client_name)]
+        file = self._endpoint.credential
+        if isinstance(file, PasswordFile):
+            authorization = self._login(inner, file).authorization(metadata, timeout or _LOGIN_WITHIN)
+            self.has_scram_token = authorization.startswith("Bearer")
+            metadata.append(("authorization", authorization))
+        elif file:
+            metadata.append(("authorization", f"Bearer {file.read()}"))
+        return metadata
+
+    def _login(self, inner: grpc.Channel, file: PasswordFile) -> Login:
+        password = file.read()
+        with self._lock:
+            if inner not in self._logins or self._logins[inner].password != password:
+                self._logins[inner] = Login(self.bind(inner, v1.SessionStub), file.user, password)
+            return self._logins[inner]
 
     def current(self) -> grpc.Channel:
         with self._lock:
-            ca = self._endpoint.ca.read() if self._endpoint.ca else None
-            if ca != self._ca:
-                self._ca = ca
+            certificates = self._read_certificates()
+            if certificates != self._certificates or self._inner in self._inherited:
+                self._certificates = certificates
                 self._replace()
             return self._inner
 
+    def reconnect(self) -> None:
+        """Gives later calls a new connection, which a Service may lead to another broker."""
+        with self._lock:
+            self._replace()
+
     def note_end(self, used: grpc.Channel, call: Any) -> None:
-        """Replaces an inner channel that has lost its connection.
+        """Replaces an inner channel that has lost its connection or its login.
 
         gRPC would reconnect in the background. But while no call waits, it serves its sockets only
         every five seconds, which is too slow for a handshake. A new channel connects within a call.
         """
-        if call is None or call.code() != grpc.StatusCode.UNAVAILABLE or of_call(call).reason:
+        code = call.code() if call else None
+        is_signed_out = code == grpc.StatusCode.UNAUTHENTICATED and self.has_scram_token
+        if not is_signed_out and (code != grpc.StatusCode.UNAVAILABLE or of_call(call).reason):
             return
         with self._lock:
             if self._inner is used:
@@ -109,7 +167,8 @@ class ReloadingChannel(grpc.Channel):
     def close(self) -> None:
         with self._lock:
             self._is_closed = True
-        self._inner.close()
+        for inner in list(self._opened):
+            inner.close()
 
     def __enter__(self) -> ReloadingChannel:  # noqa: PYI034, Python 3.9 has no Self
         return self
@@ -143,14 +202,12 @@ class _Method:
         *arguments: Any,
         **named: Any,
     ) -> Any:
-        # The token is metadata, because gRPC's call credentials are dropped without TLS.
-        token = self._channel.token()
-        if token:
-            metadata = [*(metadata or ()), ("authorization", f"Bearer {token}")]
         request = named.pop("request_iterator", request)
         inner = self._channel.current()
         try:
-            result = getattr(self._bind(inner), form)(request, timeout, metadata, *arguments, **named)
+            metadata = [*(metadata or ()), *self._channel.metadata(inner, timeout)]
+            method = self._channel.bind(inner, self._bind)
+            result = getattr(method, form)(request, timeout, metadata, *arguments, **named)
         except grpc.RpcError as error:
             self._channel.note_end(inner, error)
             raise

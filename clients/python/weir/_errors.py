@@ -17,6 +17,8 @@ _PASSING = {
     grpc.StatusCode.UNAVAILABLE,
     grpc.StatusCode.UNKNOWN,
 }
+# Brokers deny a call that they do not know.
+_UNKNOWN_METHOD = "this port does not have the method"
 _CODES = {code.value[0]: code for code in grpc.StatusCode}
 
 
@@ -61,6 +63,19 @@ class Reject(Exception):
     """A handler raises this to make its message a dead letter, without further attempts."""
 
 
+class Retry(Exception):
+    """A handler raises this to have its message redelivered after `delay` seconds. It counts as a failure."""
+
+    def __init__(self, why: str, delay: float) -> None:
+        if not 0 <= delay <= 86_400:
+            raise ValueError(f"the delay is {delay} s; use 0 to 86400")
+        super().__init__(why, delay)
+        self.delay = delay
+
+    def __str__(self) -> str:
+        return str(self.args[0])
+
+
 def of_call(error: grpc.RpcError) -> Error:
     reason = ""
     trailers: Any = error.trailing_metadata()
@@ -72,15 +87,23 @@ def of_call(error: grpc.RpcError) -> Error:
     message = error.details() or ""
     if error.code() == grpc.StatusCode.UNAUTHENTICATED:
         message += "; check that WEIR_TOKEN_FILE, or the pod's volume, has a current token"
-        message += " with the audience of this cluster"
+        message += " with the audience of this cluster, or check WEIR_USER and WEIR_PASSWORD_FILE"
+    elif error.code() == grpc.StatusCode.UNIMPLEMENTED or message == _UNKNOWN_METHOD:
+        message = f"{message or 'the broker does not know this call'}; use the client port of brokers of version 0.3.0"
     elif error.code() == grpc.StatusCode.UNAVAILABLE and not reason:
         message += "; check WEIR_SERVER, and that WEIR_CA_FILE, or the pod's volume, has the CA"
         message += " of this cluster"
     return Error(error.code(), reason, message)
 
 
-def check_settled(response: v1.SettleIdsResponse) -> None:
-    """Raises the error of an ack id that was not settled."""
-    for failure in response.failures:
-        error = failure.error
-        raise Error(_CODES.get(error.code, grpc.StatusCode.UNKNOWN), error.reason, error.message)
+def of_item(error: v1.Error) -> Error:
+    """Converts the error of a single message or ack id."""
+    return Error(_CODES.get(error.code, grpc.StatusCode.UNKNOWN), error.reason, error.message)
+
+
+def timed_out(message: str) -> Error:
+    return Error(grpc.StatusCode.DEADLINE_EXCEEDED, "", message)
+
+
+def unavailable(message: str) -> Error:
+    return Error(grpc.StatusCode.UNAVAILABLE, "", message)

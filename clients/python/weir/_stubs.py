@@ -11,7 +11,7 @@ import grpc
 
 from . import v1
 from ._channel import MESSAGE_BYTES_MAX, ReloadingChannel
-from ._settings import Endpoint, FilePath, find_ca, find_servers, find_token
+from ._settings import Endpoint, FilePath, find_ca, find_name, find_servers, find_token
 
 _RETRY = {
     "maxAttempts": 5,
@@ -45,7 +45,7 @@ def channel(
     token = find_token(token_file)
     target = address.removeprefix("https://").removeprefix("http://")
     uses_tls = bool(ca or token or address.startswith("https://"))
-    return ReloadingChannel(Endpoint(target, uses_tls, ca, token), _OPTIONS)
+    return ReloadingChannel(Endpoint(target, uses_tls, ca, token), find_name(None), _OPTIONS)
 
 
 def _started(

@@ -11,6 +11,7 @@ from . import _trace, v1
 from ._brokers import Brokers
 from ._errors import Aborted, Error, Fenced, OutcomeUnknown
 from ._messages import message_of
+from ._process import Stop
 from ._settings import log
 
 # The reasons with which a coordinator reports that it has aborted a transaction.
@@ -61,7 +62,26 @@ class _Publishes:
             self._topics[topic] = added
 
 
-class Transaction(_Publishes):
+class Draft(_Publishes):
+    """The content of a transaction."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._acks: dict[str, list[str]] = {}
+
+    def ack(self, subscription: str, got: v1.ReceivedMessage) -> None:
+        """Adds the acknowledgement of a message. Its lease must last until the commit."""
+        self._check_open()
+        self._acks.setdefault(subscription, []).append(got.ack_id)
+
+    def _end(self, wait_applied: bool) -> v1.CommitRequest:
+        self._check_open()
+        self._has_ended = True
+        acks = [v1.TransactionAck(subscription=name, ack_ids=ids) for name, ids in self._acks.items()]
+        return v1.CommitRequest(publishes=self._topics.values(), acks=acks, wait_applied=wait_applied)
+
+
+class Transaction(Draft):
     """Messages and acknowledgements that take effect together. Nothing is sent before the commit.
 
     A `with` block commits it at its end, and discards it after an exception.
@@ -70,22 +90,13 @@ class Transaction(_Publishes):
     def __init__(self, send: Callable[[v1.CommitRequest], None]) -> None:
         super().__init__()
         self._send = send
-        self._acks: dict[str, list[str]] = {}
-
-    def ack(self, subscription: str, got: v1.ReceivedMessage) -> None:
-        """Adds the acknowledgement of a message. Its lease must last until the commit."""
-        self._check_open()
-        self._acks.setdefault(subscription, []).append(got.ack_id)
 
     def commit(self, *, wait_applied: bool = False) -> None:
         """Publishes and acknowledges, all or nothing. Raises Aborted, OutcomeUnknown or Fenced.
 
         With `wait_applied` it returns only once the messages are in their partitions.
         """
-        self._check_open()
-        self._has_ended = True
-        acks = [v1.TransactionAck(subscription=name, ack_ids=ids) for name, ids in self._acks.items()]
-        self._send(v1.CommitRequest(publishes=self._topics.values(), acks=acks, wait_applied=wait_applied))
+        self._send(self._end(wait_applied))
 
     def __enter__(self) -> Transaction:  # noqa: PYI034, Python 3.9 has no Self
         return self
@@ -99,14 +110,16 @@ class Transaction(_Publishes):
 class TransactionalProducer:
     """Commits one transaction after the other. `Client.transactional` returns one."""
 
-    def __init__(self, brokers: Brokers, handled: dict[str, threading.Event], name: str, timeout: float) -> None:
+    def __init__(self, brokers: Brokers, on_acked: Callable[[Iterable[str]], None], name: str, timeout: float) -> None:
         self._brokers = brokers
-        self._handled = handled
+        self._on_acked = on_acked
         self._name = name
         self._timeout = timeout
         request = v1.InitTransactionsRequest(transactional_id=name)
         self._epoch = brokers.repeat(
-            timeout, lambda channel, left: v1.TransactionsStub(channel).InitTransactions(request, timeout=left)
+            timeout,
+            lambda channel, left: v1.TransactionsStub(channel).InitTransactions(request, timeout=left),
+            patience=timeout,  # an abandoned attempt that took effect later would fence this producer
         ).epoch
         self._sequence = 0
         self._committing = threading.Lock()
@@ -131,8 +144,7 @@ class TransactionalProducer:
             except Error as error:
                 raise _outcome(error, attempts > 1)(error.code, error.reason, error.message) from None
         for ack in request.acks:
-            for is_committed in filter(None, map(self._handled.get, ack.ack_ids)):
-                is_committed.set()
+            self._on_acked(ack.ack_ids)
 
 
 class HalfMessage(_Publishes):
@@ -193,7 +205,7 @@ class ProducerGroup:
         )
 
     def answer_checks(
-        self, answer: Callable[[v1.CheckQuestion], bool | None], *, stop: threading.Event | None = None
+        self, answer: Callable[[v1.CheckQuestion], bool | None], *, stop: Stop | None = None
     ) -> None:
         """Calls `answer` in this thread for each half message that is due, until `stop` is set.
 

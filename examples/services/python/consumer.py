@@ -1,16 +1,17 @@
-"""Bills each order. After SIGTERM it finishes the current one, and leaves the others untouched."""
+"""Bills the orders of up to four customers at a time. After SIGTERM it finishes those, and leaves the others untouched."""
 
-import signal
-import threading
+import logging
+import sys
 
 import weir
 
+logging.basicConfig(stream=sys.stdout, level=logging.INFO, format="%(message)s")
+log = logging.getLogger("billing")
+
 
 def bill(got: weir.v1.ReceivedMessage) -> None:
-    print("billed", got.message.value.decode(), flush=True)
+    log.info("billed %s", got.message.value.decode())
 
 
-stop = threading.Event()
-signal.signal(signal.SIGTERM, lambda *_: stop.set())
 with weir.Client() as client:
-    client.subscribe("billing/invoices-python", bill, stop=stop)
+    client.subscribe("billing/invoices-python", bill, concurrency=4)

@@ -68,7 +68,6 @@ def test_code_precedes_variables_and_variables_precede_the_volume_of_the_pod(
     assert account(weir.Client(token_file=shutil.copy(cluster.security / "token", tmp_path))) == "application"
 
 
-@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 def test_the_message_of_an_asynchronous_handler_is_not_acknowledged(serve: Serve) -> None:
     cluster = serve()
     cluster.subscription("mailer")

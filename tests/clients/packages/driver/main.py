@@ -3,29 +3,41 @@
 import argparse
 import contextlib
 import os
+import queue
 import select
 import signal
 import sys
 import threading
+from collections.abc import Callable
+from datetime import UTC, datetime
 
 import weir
+from through_aio import ThroughAio
 
 parser = argparse.ArgumentParser()
-parser.add_argument("--publish")
-parser.add_argument("--trace")
-parser.add_argument("--subscribe")
-parser.add_argument("--transact")
-parser.add_argument("--group")
+for mode in ("publish", "trace", "subscribe", "transact", "group", "publisher", "work", "respond", "request", "read", "create"):
+    parser.add_argument(f"--{mode}")
+for number in ("prefetch", "partition", "offset", "time-ms"):
+    parser.add_argument(f"--{number}", type=int)
+for switch in ("aio", "auto", "follow"):
+    parser.add_argument(f"--{switch}", action="store_true")
+parser.add_argument("--concurrency", type=int, default=1)
+parser.add_argument("--buffer-bytes", type=int, default=8 << 20)
 parser.add_argument("--timeout", type=float, default=60)
 parser.add_argument("--lease-max", type=float, default=3600)
 flags = parser.parse_args()
 stop = threading.Event()
 
 
+def say(*words: object) -> None:
+    """Writes a line in one piece, also from several threads or a signal handler."""
+    os.write(1, f"{' '.join(map(str, words))}\n".encode())
+
+
 def publish(client: weir.Client) -> None:
     for line in sys.stdin:
         stored = client.publish(flags.publish, line.strip(), key="k", headers={"h": "v"}, timeout=flags.timeout)
-        print("stored", stored.base_offset, flush=True)
+        say("stored", stored.base_offset)
 
 
 def publish_traced(client: weir.Client) -> None:
@@ -40,7 +52,7 @@ def publish_traced(client: weir.Client) -> None:
         client.publish_all(flags.trace, [message, own])
     client.publish_all(flags.trace, [message])
     ids = span.get_span_context()
-    print(f"{ids.trace_id:032x}-{ids.span_id:016x}", flush=True)
+    say(f"{ids.trace_id:032x}-{ids.span_id:016x}")
 
 
 def read_answer() -> str:
@@ -51,8 +63,12 @@ def read_answer() -> str:
         return answers.readline().decode().strip()
 
 
+def announce(got: weir.v1.ReceivedMessage) -> None:
+    say("got", got.message.value.decode(), got.delivery_attempt)
+
+
 def handle(got: weir.v1.ReceivedMessage) -> None:
-    print("got", got.message.value.decode(), got.delivery_attempt, flush=True)
+    announce(got)
     answer = read_answer()
     if answer == "reject":
         raise weir.Reject("unreadable")
@@ -67,16 +83,16 @@ def commit(transaction: weir.Transaction, topics: str) -> None:
         transaction.commit(wait_applied=True)
     except weir.Error as error:
         outcomes = {weir.Aborted: "aborted", weir.OutcomeUnknown: "unknown", weir.Fenced: "fenced"}
-        print(outcomes[type(error)], error.reason, flush=True)
+        say(outcomes[type(error)], error.reason)
         raise
-    print("committed", flush=True)
+    say("committed")
 
 
 def transact(client: weir.Client) -> None:
     producer = client.transactional(flags.transact, timeout=flags.timeout)
 
     def process(got: weir.v1.ReceivedMessage) -> None:
-        print("got", got.message.value.decode(), got.delivery_attempt, flush=True)
+        announce(got)
         transaction = producer.begin()
         transaction.ack(flags.subscribe, got)
         commit(transaction, read_answer())
@@ -89,7 +105,7 @@ def transact(client: weir.Client) -> None:
 
 
 def answer_check(question: weir.v1.CheckQuestion) -> bool | None:
-    print("asked", question.id, question.topic, question.message.value.decode(), flush=True)
+    say("asked", question.id, question.topic, question.message.value.decode())
     return {"commit": True, "rollback": False}.get(question.id)
 
 
@@ -107,28 +123,117 @@ def decide(group: weir.ProducerGroup) -> None:
             group.rollback(id)
         else:
             group.answer_checks(answer_check)
-        print("done", flush=True)
+        say("done")
 
 
-def terminate(*_: object) -> None:
-    stop.set()
-    os.write(1, b"stopping\n")
+def publish_pipelined(client: weir.Client) -> None:
+    def report(value: str, future: weir.PublishFuture) -> None:
+        if error := future.exception():
+            say("failed", value, error.reason or error.code.name)
+        else:
+            say("stored", value, *future.result())
 
+    publisher = client.publisher(flags.publisher, buffer_bytes=flags.buffer_bytes, timeout=flags.timeout)
+    for line in sys.stdin:
+        match line.split():
+            case ["echo"]:
+                say("echo")
+            case ["flush"]:
+                with contextlib.suppress(weir.Error):
+                    publisher.flush()
+                say("flushed")
+            case [key, value, *delay_ms]:
+                future = publisher.publish(
+                    "x" * int(value[1:]) if value.startswith("*") else value,
+                    key=None if key == "-" else key,
+                    delay=int(delay_ms[0]) / 1000 if delay_ms else None,
+                )
+                future.add_done_callback(lambda future, value=value: report(value, future))
+    publisher.close()
+
+
+def work(client: weir.Client) -> None:
+    running: dict[str, queue.SimpleQueue[str]] = {}
+    messages: dict[str, weir.v1.ReceivedMessage] = {}
+    kept: dict[str, weir.Kept] = {}
+    errors = {"fail": RuntimeError("the handler fails"), "reject": weir.Reject("unreadable")}
+
+    def handle(got: weir.v1.ReceivedMessage) -> None:
+        value = got.message.value.decode()
+        messages[value] = got
+        verbs = running[value] = queue.SimpleQueue()
+        announce(got)
+
+        verb = None
+        while verb is None:
+            with contextlib.suppress(queue.Empty):  # short turns, as in `read_answer`
+                verb = verbs.get(timeout=0.1)
+        if verb in errors:
+            raise errors[verb].with_traceback(None)
+
+    def dispatch() -> None:
+        while line := read_answer():
+            verb, value = line.split()
+            if verb == "keep":
+                kept[value] = client.keep(messages[value])
+            if value in running:
+                running.pop(value).put(verb)
+            elif verb == "ack":
+                kept.pop(value).ack()
+            else:
+                kept.pop(value).fail(errors[verb])
+
+    threading.Thread(target=dispatch, daemon=True).start()
+    subscribe(client, flags.work, announce if flags.auto else handle)
+
+
+def subscribe(client: weir.Client, name: str, handler: Callable[[weir.v1.ReceivedMessage], object]) -> None:
+    def terminate(*_: object) -> None:
+        stop.set()
+        say("stopping")
+
+    signal.signal(signal.SIGTERM, terminate)
+    client.subscribe(name, handler, stop=stop, concurrency=flags.concurrency, prefetch=flags.prefetch, lease_max=flags.lease_max)
+
+
+def request(client: weir.Client) -> None:
+    for line in sys.stdin:
+        try:
+            say("reply", client.request(flags.request, line.strip(), timeout=flags.timeout).value.decode())
+        except weir.Error as error:
+            say("failed", error.reason or error.code.name)
+
+
+def read(client: weir.Client) -> None:
+    since = None if flags.time_ms is None else datetime.fromtimestamp(flags.time_ms / 1000, UTC)
+    for got in client.read(flags.read, partition=flags.partition, offset=flags.offset, since=since, follow=flags.follow):
+        say("read", got.message.value.decode(), got.partition, got.offset, (weir.header(got, "h") or b"-").decode())
+
+
+def create(client: weir.Client) -> None:
+    client.create_topic(flags.create, partitions=3)
+    client.create_subscription(flags.create, flags.create, mode=weir.v1.SHARED)
+    say("created")
+
+
+MODES = {
+    "publish": publish,
+    "transact": transact,
+    "group": lambda client: decide(client.producer_group(flags.group)),
+    "trace": publish_traced,
+    "publisher": publish_pipelined,
+    "work": work,
+    "respond": lambda client: subscribe(client, flags.respond, lambda got: client.reply(got, got.message.value.upper())),
+    "request": request,
+    "read": read,
+    "create": create,
+    "subscribe": lambda client: subscribe(client, flags.subscribe, handle),
+}
 
 try:
-    with weir.Client() as client:
-        if flags.publish:
-            publish(client)
-        elif flags.transact:
-            transact(client)
-        elif flags.group:
-            decide(client.producer_group(flags.group))
-        elif flags.trace:
-            publish_traced(client)
-        else:
-            signal.signal(signal.SIGTERM, terminate)
-            client.subscribe(flags.subscribe, handle, stop=stop, lease_max=flags.lease_max)
+    with contextlib.closing(ThroughAio.client() if flags.aio else weir.Client()) as client:
+        next(run for mode, run in MODES.items() if getattr(flags, mode))(client)
 except (weir.Error, ValueError) as error:
-    print("error", repr(str(error)))
+    say("error", repr(str(error)))
 else:
-    print("ended")
+    say("ended")

@@ -78,7 +78,7 @@ impl Client {
         let dispatcher = Dispatcher {
             client: self.clone(),
             subscription: subscription.into(),
-            request: receive_request(subscription, options),
+            request: receive_request(subscription, self.consumer_name(), options),
             handler: Box::new(move |delivery| handler(delivery).boxed()),
             leases: Leases::new(options),
             events,
@@ -91,12 +91,12 @@ impl Client {
     }
 }
 
-fn receive_request(subscription: &str, options: Options) -> v1::ReceiveRequest {
+fn receive_request(subscription: &str, consumer: String, options: Options) -> v1::ReceiveRequest {
     let prefetch = options.prefetch.unwrap_or(PREFETCH_MIN.max(2 * options.concurrency));
     v1::ReceiveRequest {
         subscription: subscription.to_owned(),
         // With the same name, a new stream replaces one whose end the broker has not noticed.
-        consumer: crate::subscriber::Options::default().consumer,
+        consumer,
         max_outstanding_messages: Some(prefetch),
         outstanding_grows_to: options.prefetch.map_or(PREFETCH_MAX.max(prefetch), |_| 0),
         confirms_starts: true,

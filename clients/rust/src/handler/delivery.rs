@@ -105,10 +105,13 @@ impl Delivery {
         Kept(self.settler.clone())
     }
 
-    /// Replies to a request. It also succeeds if the requester has left.
+    /// Replies to a request. It also succeeds if the requester has left, or cannot be reached for
+    /// ten seconds.
     pub async fn reply(&self, reply: Record) -> Result<(), Error> {
         match requester::reply(&self.client, &self.message.record, reply).await {
-            Err(Error::Refused { code: tonic::Code::NotFound, .. }) => Ok(()),
+            Err(Error::Refused { code: tonic::Code::NotFound, .. } | Error::Deadline { .. }) => {
+                Ok(())
+            }
             result => result,
         }
     }

@@ -5,6 +5,7 @@ use super::delivery::{Event, Outcome};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::mem::take;
+use std::ops::Range;
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_proto::v1::{self, SubscriptionMode};
@@ -18,6 +19,8 @@ const KEPT_GRACE: Duration = Duration::from_secs(10);
 /// Delays of redeliveries, if the subscription has no backoff.
 const BACKOFF_MS_MIN: u64 = 100;
 const BACKOFF_MS_MAX: u64 = 10_000;
+/// A broker responds each second. After a longer gap, responses may have waited in buffers.
+const PAUSE_MIN: Duration = Duration::from_millis(1_500);
 /// With more lanes in doubt, all starts are confirmed.
 const DOUBTS_MAX: usize = 10_000;
 
@@ -78,6 +81,8 @@ pub(super) struct Leases {
     options: Options,
     terms: Option<v1::DeliveryTerms>,
     deadline: Duration,
+    last_response: Option<Instant>,
+    last_pause: Option<Range<Instant>>,
     last_id: u64,
     held: BTreeMap<u64, Lease>,
     /// Only the first message of each key may run.
@@ -90,8 +95,8 @@ pub(super) struct Leases {
     confirmed: BTreeSet<u64>,
     running: HashSet<u64>,
 
-    /// Lanes of which stale copies may still arrive.
-    doubts: HashSet<Lane>,
+    /// Lanes of which stale copies may still arrive, each with its last failed message.
+    doubts: HashMap<Lane, u64>,
     /// Messages before this one arrived while a lane was in doubt.
     confirm_below: u64,
     /// Partitions whose waiting messages are checked by the next report, and by the last one.
@@ -114,20 +119,31 @@ impl Leases {
     }
 
     pub(super) fn receive(&mut self, response: v1::ReceiveResponse, now: Instant) {
+        let arrived = self.arrival(now);
         if response.messages.is_empty() {
             return;
         }
+
         self.terms = response.terms;
         self.deadline = match response.ack_deadline_ms {
             0 => DEADLINE_DEFAULT,
             ms => Duration::from_millis(ms),
         };
         for message in response.messages {
-            self.add(message, now);
+            self.add(message, arrived);
         }
     }
 
-    fn add(&mut self, message: v1::ReceivedMessage, now: Instant) {
+    /// A response that is read just after a pause counts as having arrived before it.
+    fn arrival(&mut self, now: Instant) -> Instant {
+        if let Some(last) = self.last_response.replace(now).filter(|last| now - *last > PAUSE_MIN) {
+            self.last_pause = Some(last..now);
+        }
+        let recent = self.last_pause.as_ref().filter(|pause| now - pause.end < PAUSE_MIN);
+        recent.map_or(now, |pause| pause.start)
+    }
+
+    fn add(&mut self, message: v1::ReceivedMessage, arrived: Instant) {
         let partition = (message.topic_id, message.partition);
         let key = message.message.as_ref().and_then(|message| message.key.clone());
         let lane = match self.terms.map(|terms| terms.mode()) {
@@ -153,7 +169,7 @@ impl Leases {
             attempt: message.delivery_attempt,
             message: Some(message),
             must_confirm: self.terms.is_none_or(|terms| terms.confirm_starts),
-            extended: Some(now),
+            extended: Some(arrived),
             started: None,
             is_kept: false,
             is_settled: false,
@@ -208,7 +224,7 @@ impl Leases {
         lease.must_confirm
             || id < self.confirm_below
             || lease.extended.is_none_or(|extended| now - extended > self.deadline * 2 / 3)
-            || lease.lane.as_ref().is_some_and(|lane| self.doubts.contains(lane))
+            || lease.lane.as_ref().is_some_and(|lane| self.doubts.contains_key(lane))
     }
 
     pub(super) fn note(&mut self, id: u64, event: Event) {
@@ -253,10 +269,11 @@ impl Leases {
     fn doubt(&mut self, id: u64) {
         let lease = &self.held[&id];
         self.suspects.insert(lease.partition);
-        if self.doubts.len() < DOUBTS_MAX {
-            self.doubts.extend(lease.lane.clone());
-        } else {
+        if self.doubts.len() >= DOUBTS_MAX {
             self.confirm_below = u64::MAX;
+        } else if let Some(lane) = &lease.lane {
+            let failed = self.doubts.entry(lane.clone()).or_default();
+            *failed = id.max(*failed);
         }
     }
 
@@ -327,7 +344,10 @@ impl Leases {
         if self.suspects.contains(&lease.partition) {
             return;
         }
-        if lease.lane.as_ref().is_some_and(|lane| self.doubts.remove(lane)) {
+        if let Some(lane) = &lease.lane
+            && self.doubts.get(lane).is_some_and(|failed| *failed < id)
+        {
+            self.doubts.remove(lane);
             self.confirm_below = self.confirm_below.max(id);
         }
         self.confirming.remove(&id);

@@ -76,6 +76,11 @@ pub(super) fn divide(
             batch.due_ms.extend(due_ms);
         }
     }
+
+    logs.retain(|_, batches| {
+        batches.retain(|batch| !batch.records.is_empty());
+        !batches.is_empty()
+    });
     logs
 }
 
@@ -112,5 +117,6 @@ mod tests {
 
         assert_eq!(batches(1, u32::MAX), [&[(at, 100, vec![0, 1])], &later[..]].concat());
         assert_eq!(batches(1 << 50, 0), [&[(at, 100, vec![1])], &later[..]].concat());
+        assert_eq!(batches(1, 2), [&[(at, 100, vec![0, 1])], &later[1..]].concat());
     }
 }

@@ -60,9 +60,6 @@ impl Sender {
 
         let mut decided = Vec::new();
         for Batch { number, indexes, records, due_ms, .. } in turn.batches {
-            if records.is_empty() {
-                continue;
-            }
             let messages = Messages {
                 topic: self.topic.clone(),
                 topic_id,

@@ -58,6 +58,7 @@ fn numbers_behave_alike_however_they_are_written() {
         "value.whole in [4, 5] && value.count in [3.0] && value.whole % 2 == 0",
         "value.total * value.count == 361.5 && 1 + value.total - 0.5 == 121",
         "value.count / 2 == 1.5 && -value.total * 2 == -241",
+        "9007199254740993 / value.count == 3002399751580331",
         "value.id == 9007199254740993 && value.id != 9007199254740992",
         "value.id + 2 != 9007199254740994 && value.id * value.id > 1e31",
         "value.big == 18446744073709551615u && value.big > 1 && value.big - 1 > 0",

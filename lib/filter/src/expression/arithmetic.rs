@@ -2,7 +2,7 @@
 //! `3 / 2` down, so `value.price * value.count` would depend on how a publisher writes a price.
 
 use cel::common::ast::{CallExpr, operators};
-use cel::{Context, ResolveResult, Value};
+use cel::{Context, ExecutionError, ResolveResult, Value};
 
 type Operation = fn(Value, Value) -> ResolveResult;
 
@@ -50,9 +50,11 @@ fn calculate(operation: Operation, left: Value, right: Value) -> ResolveResult {
 }
 
 fn divide(left: Value, right: Value) -> ResolveResult {
+    let is_exact = matches!(left.clone() % right.clone(), Ok(Value::Int(0) | Value::UInt(0)));
     match double(&left).zip(double(&right)) {
-        Some((left, right)) => Ok(Value::Float(left / right)),
-        None => left / right,
+        Some((_, 0.0)) => Err(ExecutionError::DivisionByZero(left)),
+        Some((left, right)) if !is_exact => Ok(Value::Float(left / right)),
+        _ => left / right,
     }
 }
 

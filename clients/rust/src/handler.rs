@@ -203,9 +203,10 @@ impl Dispatcher<'_> {
             let settler = Settler { id, events: self.events.clone() };
             let delivery =
                 Delivery::new(&self.client, &self.subscription, received, settler.clone());
-            let handling = AssertUnwindSafe((self.handler)(delivery)).catch_unwind();
+            let called = std::panic::catch_unwind(AssertUnwindSafe(|| (self.handler)(delivery)));
             self.tasks.spawn(async move {
-                let result = handling.await.unwrap_or_else(|_| Err("the handler panicked".into()));
+                let handled = async { AssertUnwindSafe(called?).catch_unwind().await }.await;
+                let result = handled.unwrap_or_else(|_| Err("the handler panicked".into()));
                 settler.send(Event::Returned(result.into()));
             });
         }

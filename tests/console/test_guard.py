@@ -76,7 +76,9 @@ def test_a_read_only_console_previews_and_refuses_changes(served, blank, name):
     form = {"topic": name, "subscription": name, "value": "x", "to": "latest", "max": "1"}
     for path in ("publish", "seek", "redrive"):
         blank.goto(f"{origin}/{path}?topic={name}&subscription={name}&to=latest")
-        expect(blank.locator("form[method=post] button")).to_be_disabled()
+        expect(blank.locator("form[method=post] button").first).to_be_disabled()
+        expect(blank.locator("form[method=post] button:enabled")).to_have_count(0)
+    for path in ("publish", "seek", "redrive", "skip", "skip-dead-letters", "route"):
         response = blank.request.post(f"{origin}/{path}", form=form, headers={"Origin": origin})
         assert response.status == 403 and "start it with --allow-changes" in response.text(), path
     assert (served.stored(name), served.backlog(name)) == (2, 1)

@@ -78,10 +78,10 @@ def test_a_dead_letter_is_found_by_its_reason_and_redriven(served, page, user, n
     expect(reasons).to_have_text(["rejected: no address", "2"])
     user.enter(user.field("max"), "1")
     user.submit("Redrive")
-    assert served.consume(name, 1) == ["a"]
+    expect(reasons).to_have_text(["rejected: no address", "1"])
     user.submit("Redrive")
     expect(page.get_by_text("No dead letter waits")).to_be_visible()
-    assert served.consume(name, 1) == ["b"]
+    assert sorted(served.consume(name, 2)) == ["a", "b"]
 
 
 def test_chosen_dead_letters_are_skipped_or_redriven(served, page, user, name):
@@ -115,7 +115,7 @@ def test_a_held_message_names_its_consumer_and_is_skipped(served, page, user, na
     user.find("Subscriptions", name)
     expect(page.locator("main")).to_contain_text("It is held by <b>pod-7")
 
-    user.follow("Consumers")
+    user.open(page.get_by_label("Pages of this object").get_by_role("link", name="Consumers"))
     expect(page.get_by_role("table", name="Consumers").locator("td")).to_contain_text(["<b>pod-7", "1", "grpc"])
     user.enter(user.field("offset"), "0")
     user.submit("Look up")

@@ -229,7 +229,7 @@ fn forms(visit: &Visit, count: u64) -> Markup {
             p.hint {
                 "Returns dead letters "
                 @if reason.is_empty() { "of all reasons" }
-                @else { "with the reason " strong.name { (format::visible(reason)) } }
+                @else { "with the reason " q.name { (format::visible(reason)) } }
                 " to their topic, oldest first. Plain exclusive and failover subscriptions of that \
                  topic receive them again, too."
             }

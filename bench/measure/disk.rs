@@ -5,7 +5,7 @@ use crate::costs::{self, Publishing, SETTLING};
 use crate::load::{Load, flush_disk};
 use crate::native::{self, PACED_RATE};
 use crate::table::{Figures, Table, in_turns};
-use crate::weir::{Weir, brokers, largest, number};
+use crate::weir::{Weir, largest, number};
 use std::io::Write as _;
 use std::thread::{sleep, spawn};
 use std::time::{Duration, Instant};
@@ -19,15 +19,12 @@ const FILLING_RECORDS: u64 = 300_000;
 const REPLICAS: u32 = 3;
 
 pub(crate) fn compare(load: &Load) -> anyhow::Result<Table> {
-    let builds: &[&str] = if load.before.is_some() { &["Weir", "before"] } else { &["Weir"] };
+    let builds = load.builds();
     let mut turns: usize = 0;
     in_turns(load.rounds, builds, |at| {
         let round = turns / builds.len();
         turns += 1;
-        let of_build = |count: u32| match &load.before {
-            Some(folder) if at == 1 => brokers(count).program(folder.join("weir")),
-            _ => brokers(count),
-        };
+        let of_build = |count| load.brokers_of(at, count);
         let mut out = Figures::default();
         throughput(load, of_build(1), round.is_multiple_of(2), &mut out)?;
         latency(load, of_build(REPLICAS), &mut out)?;

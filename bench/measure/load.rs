@@ -16,7 +16,7 @@ pub(crate) struct Load {
     /// Only these systems, parts or hot paths; nothing is recorded
     #[arg(long, env = "ONLY", value_delimiter = ',')]
     pub(crate) only: Vec<String>,
-    /// Folder with the programs of another build, with which `disk` compares; nothing is recorded
+    /// Folder with the programs of another build, for `disk` and `singles`; nothing is recorded
     #[arg(long, env = "BEFORE")]
     pub(crate) before: Option<PathBuf>,
 }
@@ -24,6 +24,20 @@ pub(crate) struct Load {
 impl Load {
     pub(crate) fn scaled(&self, usual: u64) -> u64 {
         (usual as f64 * self.scale) as u64
+    }
+
+    /// Names of the builds that take turns.
+    pub(crate) fn builds(&self) -> &'static [&'static str] {
+        if self.before.is_some() { &["Weir", "before"] } else { &["Weir"] }
+    }
+
+    /// A cluster of the build at a place in [`Self::builds`].
+    pub(crate) fn brokers_of(&self, build: usize, count: u32) -> weir_harness::Builder {
+        let brokers = weir_harness::Cluster::builder().brokers(count);
+        match &self.before {
+            Some(folder) if build == 1 => brokers.program(folder.join("weir")),
+            _ => brokers,
+        }
     }
 
     /// Number of records that are sent one by one.

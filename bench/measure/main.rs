@@ -17,6 +17,7 @@ mod reach;
 mod record;
 mod scale;
 mod security;
+mod services;
 mod table;
 mod topics;
 mod transactions;
@@ -68,6 +69,8 @@ enum Measurement {
     Embedded,
     /// Weir, and NATS without and with syncs, each with its own client
     Nats,
+    /// The client libraries, beside those of Kafka and NATS; ONLY selects
+    Services,
     /// Weir, Kafka, NATS, RabbitMQ, RocketMQ and ActiveMQ, each with its own client; ONLY selects
     Systems,
     /// 100 consumers of a shared subscription, and of a quorum queue of RabbitMQ
@@ -104,6 +107,8 @@ enum Measurement {
     KafkaGroups,
     /// Calls at the leader and at another broker
     Hop,
+    /// Single keyed messages from one address and from 64; BEFORE adds another build
+    Singles,
     /// 10,000 consumers at a broker that does not lead
     Consumers,
     /// 900 readers of server-sent events, with and without 100 that never read
@@ -117,8 +122,8 @@ enum Measurement {
 fn main() -> anyhow::Result<()> {
     let Args { what, load } = Args::parse();
     weir_broker::files::raise();
-    let can_compare = matches!(what, Measurement::Disk);
-    ensure!(can_compare || load.before.is_none(), "only `disk` compares builds; omit BEFORE");
+    let can_compare = matches!(what, Measurement::Disk | Measurement::Singles);
+    ensure!(can_compare || load.before.is_none(), "BEFORE is only for `disk` and `singles`");
     measure(what, &load)
 }
 
@@ -139,6 +144,7 @@ fn measure(what: Measurement, load: &Load) -> anyhow::Result<()> {
         Measurement::ZmqProxy => peers::zeromq::compare_proxy(load),
         Measurement::Embedded => peers::zeromq::compare_embedded(load),
         Measurement::Nats => peers::nats::compare(load),
+        Measurement::Services => services::compare(load),
         Measurement::Systems => peers::compare(load),
         Measurement::Share => peers::rabbit::compare_consumers(load),
         Measurement::Costs => costs::of_records(load),
@@ -160,6 +166,7 @@ fn measure(what: Measurement, load: &Load) -> anyhow::Result<()> {
         Measurement::KafkaSession => listener::idle_session(),
         Measurement::KafkaGroups => listener::many_groups(),
         Measurement::Hop => reach::hop::compare(load),
+        Measurement::Singles => reach::singles::compare(load),
         Measurement::Consumers => reach::consumers::measure(load),
         Measurement::EventStreams => reach::event_streams::compare(load),
         Measurement::Subscriptions => reach::subscriptions::compare(load),

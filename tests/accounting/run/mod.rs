@@ -7,17 +7,19 @@ mod clients;
 mod declare;
 mod link;
 mod native;
+mod pipeline;
 mod receive;
 mod scene;
 
 use self::amqp::AmqpLink;
 use self::brokers::Brokers;
 use self::native::SubscriberLink;
+use self::pipeline::PipelineLink;
 use self::receive::ReceiveLink;
 use self::scene::Scene;
 use crate::history::{History, Outage};
 use crate::scenario::arrangement::{Arrangement, SubscriptionId};
-use crate::scenario::steps::{Protocol, Step, Worker};
+use crate::scenario::steps::{Burst, Manner, Protocol, Step, Worker};
 use crate::verdict;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -36,8 +38,13 @@ pub(crate) fn perform(arrangement: &Arrangement, steps: &[Step]) -> History {
         let scene = Rc::new(Scene::new(arrangement.clone(), brokers.ports.clone()));
         declare::all(&scene).await;
 
-        let mut run =
-            Run { scene: scene.clone(), brokers, tasks: JoinSet::new(), workers: Vec::new() };
+        let mut run = Run {
+            scene: scene.clone(),
+            brokers,
+            tasks: JoinSet::new(),
+            workers: Vec::new(),
+            native_bursts: 0,
+        };
         tokio::select! {
             history = run.perform(steps) => history,
             () = keep_surveying(&scene) => unreachable!(),
@@ -58,6 +65,8 @@ struct Run {
     tasks: JoinSet<()>,
     /// A worker leaves when its entry is dropped.
     workers: Vec<(SubscriptionId, watch::Sender<()>)>,
+    /// Counts those outside transactions, which use `PublishMessages` and the Rust client in turns.
+    native_bursts: usize,
 }
 
 impl Run {
@@ -122,13 +131,23 @@ impl Run {
         });
     }
 
+    fn publish(&mut self, burst: Burst) {
+        let may_pipeline = burst.amqp_broker.is_none()
+            && matches!(burst.manner, Manner::AtOnce | Manner::OneByOne);
+        let is_pipelined = may_pipeline && self.native_bursts.is_multiple_of(2);
+        self.native_bursts += usize::from(may_pipeline);
+
+        self.spawn(async move |scene| match burst.amqp_broker {
+            Some(_) => clients::publish::<AmqpLink>(scene, &burst).await,
+            None if is_pipelined => clients::publish::<PipelineLink>(scene, &burst).await,
+            None => clients::publish::<Producer>(scene, &burst).await,
+        });
+    }
+
     async fn step(&mut self, step: Step) {
         match step {
             Step::Wait(duration) => sleep(duration).await,
-            Step::Publish(burst) => self.spawn(async move |scene| match burst.amqp_broker {
-                Some(_) => clients::publish::<AmqpLink>(scene, &burst).await,
-                None => clients::publish::<Producer>(scene, &burst).await,
-            }),
+            Step::Publish(burst) => self.publish(burst),
             Step::Join(worker) => self.join(worker),
             Step::Leave(subscription) => {
                 if let Some(index) = self.workers.iter().position(|(id, _)| *id == subscription) {

@@ -21,7 +21,7 @@ pub(super) fn topic_of(scene: &Scene, id: MessageId) -> String {
     scene.arrangement.node_name(scene.message(id).node)
 }
 
-fn record(scene: &Scene, id: MessageId) -> Record {
+pub(super) fn record(scene: &Scene, id: MessageId) -> Record {
     let envelope = scene.message(id).envelope;
     let now = UNIX_EPOCH.elapsed().unwrap();
     let mut record = Record {

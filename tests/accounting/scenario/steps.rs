@@ -46,7 +46,7 @@ pub(crate) struct Envelope {
 /// The messages of one publisher.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Burst {
-    /// The broker of an AMQP publisher; `None` for the Rust client.
+    /// The broker of an AMQP publisher; `None` for a publisher that uses gRPC.
     pub amqp_broker: Option<usize>,
     pub manner: Manner,
     pub messages: Vec<(NodeId, Envelope)>,

@@ -123,12 +123,17 @@ pub(super) fn wrong_log(ledger: &Ledger<'_>) -> Vec<Finding> {
             checked.insert(value);
         }
 
-        let may_repeat = ledger.may_repeat(subscription);
+        // A redrive at another node cannot repeat a message that was published to this one.
+        let node_of = |id: usize| ledger.arrangement.subscriptions[id].node;
+        let is_redriven = ledger.history.redrives.iter().any(|r| node_of(r.subscription) == *node);
+        let may_repeat = |id: usize| {
+            is_redriven || messages[id].node != *node && ledger.may_repeat(subscription)
+        };
         let mut logs = logs.clone();
         for log in &mut logs {
-            log.records.retain(
-                |(_, id)| if may_repeat { checked.remove(id) } else { checked.contains(id) },
-            );
+            log.records.retain(|(_, id)| {
+                if may_repeat(*id) { checked.remove(id) } else { checked.contains(id) }
+            });
         }
         for verdict in history.check(&logs).0 {
             use weir_checker::Verdict::{Duplicated, NotStored, Reordered};

@@ -21,7 +21,7 @@ import { Requester, reply } from "./requests";
 import { type Handler, type SubscribeOptions, Subscriber } from "./subscribe/subscriber";
 import { Tasks } from "./tasks";
 import { TransactionalProducer } from "./transactions";
-import { Brokers } from "./transport/brokers";
+import { Brokers, type Call } from "./transport/brokers";
 import { type ClientOptions, Settings } from "./transport/settings";
 
 export interface PublishOptions extends MessageOptions, DelayOptions, TimeoutOptions {
@@ -105,7 +105,9 @@ export class Client {
   /** Starts a producer of transactions, and fences the earlier ones with this id. The timeout also applies to commits. */
   async transactional(transactionalId: string, options: TimeoutOptions = {}): Promise<TransactionalProducer> {
     const timeoutMs = timeoutOf(options);
-    const { epoch } = await this.#brokers.call("Transactions.InitTransactions", { transactionalId }, timeoutMs);
+    // The call does not leave a silent broker, which could thaw and fence this producer.
+    const init = (call: Call) => call("Transactions.InitTransactions", { transactionalId });
+    const { epoch } = await this.#brokers.repeat(timeoutMs, init, timeoutMs);
     return new TransactionalProducer(this.#brokers, transactionalId, epoch, timeoutMs);
   }
 

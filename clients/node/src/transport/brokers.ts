@@ -95,8 +95,8 @@ export class Brokers {
   }
 
   /** Repeats `attempt` after transient errors. */
-  async repeat<T>(timeoutMs: number, attempt: (call: Call) => Promise<T>): Promise<T> {
-    let silenceMs = SILENCE_MS;
+  async repeat<T>(timeoutMs: number, attempt: (call: Call) => Promise<T>, firstSilenceMs = SILENCE_MS): Promise<T> {
+    let silenceMs = firstSilenceMs;
     let last: WeirError | undefined;
     let timeout: WeirError | undefined;
     let interrupt: Cancel | undefined;

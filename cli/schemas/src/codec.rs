@@ -12,6 +12,8 @@ use std::sync::Arc;
 
 /// Largest value that is decoded. Its elements take many times their size in memory.
 const VALUE_BYTES_MAX: usize = 4 << 20;
+/// Stack for the deepest value. Without optimization, it is more than a thread has.
+const STACK_BYTES: usize = if cfg!(debug_assertions) { 16 << 20 } else { 1 << 20 };
 
 #[derive(Clone)]
 pub(crate) enum Format {
@@ -25,13 +27,13 @@ pub(crate) enum Format {
 impl Format {
     pub(crate) fn decode(&self, bytes: &[u8]) -> Result<String> {
         ensure!(bytes.len() <= VALUE_BYTES_MAX, "it is larger than {} MiB", VALUE_BYTES_MAX >> 20);
-        match self {
+        stacker::maybe_grow(STACK_BYTES, STACK_BYTES, || match self {
             Self::Avro(schema) => schema.decode(bytes).context("it does not fit the Avro schema"),
             Self::Protobuf(message) => protobuf::decode(message, bytes)
                 .with_context(|| format!("it does not fit the type {}", message.full_name())),
             Self::Json => json::checked(bytes),
             Self::Bytes => Ok(format!("\"{}\"", BASE64_STANDARD.encode(bytes))),
-        }
+        })
     }
 }
 

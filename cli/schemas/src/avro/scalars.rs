@@ -58,7 +58,8 @@ impl<'a> Scalar<'a> {
 
     fn integer<T: FromStr>(self) -> Option<T> {
         let Self::Number(text) = self else { return None };
-        text.parse().ok()
+        // pandas and spreadsheets export 7 as 7.0
+        text.strip_suffix(".0").unwrap_or(text).parse().ok()
     }
 
     fn float<T: FromStr + Into<f64> + Copy>(self) -> Option<T> {

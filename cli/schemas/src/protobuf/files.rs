@@ -88,7 +88,7 @@ pub(crate) fn read_set(path: &Path) -> Result<Vec<FileDescriptor>> {
              the output of `protoc --include_imports --descriptor_set_out`"
         )
     })?;
-    Ok(pool.files().filter(|file| file.package_name() != "google.protobuf").collect())
+    Ok(pool.files().filter(|file| !file.name().starts_with("google/")).collect())
 }
 
 struct Imports {

@@ -187,7 +187,7 @@ fn avro_fills_in_defaults_and_accepts_tagged_unions() {
     );
     let defaults = r#""count":7,"blob":"/w==","fee":0.05"#;
     assert_eq!(
-        round_trip(&codec, r#"{"note": {"string": "a"}, "next": {"A": {}}}"#),
+        round_trip(&codec, r#"{"note": {"string": "a"}, "next": {"A": {"count": 7.0}}}"#),
         format!(r#"{{{defaults},"note":"a","next":{{{defaults},"note":null,"next":null}}}}"#)
     );
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 )
@@ -51,6 +52,7 @@ func newConsumer(client *Client, subscription string, handler Handler) *consumer
 		leaseMax:     time.Hour,
 		log:          client.settings.log.With("subscription", subscription),
 		schedule:     newSchedule(),
+		reports:      reports{failed: map[nack][]*delivery{}},
 	}
 	c.hasWork.L = &c.mutex
 	c.hasChanged.L = &c.mutex
@@ -91,7 +93,7 @@ func (c *consumer) drain(end context.CancelFunc) {
 	defer c.mutex.Unlock()
 
 	isKept := func(d *delivery) bool { return d.phase == kept }
-	c.waitUntil(keptGrace, func() bool { return c.client.connections.isClosed() || c.schedule.find(isKept) == nil })
+	c.waitUntil(keptGrace, func() bool { return c.client.connections.isClosed() || !slices.ContainsFunc(c.schedule.held, isKept) })
 	c.waitUntil(settleWithin, c.reports.isEmpty)
 	end()
 }
@@ -253,6 +255,7 @@ func (c *consumer) endCommit(d *delivery, isCommitted bool) {
 	defer c.mutex.Unlock()
 
 	d.isCommitting = false
+	d.hasFailedCommit = !isCommitted
 	if isCommitted {
 		d.isSettled = true
 		c.releaseIfKept(d)

@@ -82,11 +82,6 @@ func (n nack) request(subscription string, ids []string) *weirv1.NackIdsRequest 
 	return request
 }
 
-type failedDelivery struct {
-	delivery *delivery
-	nack     nack
-}
-
 // reports has what the broker does not know yet, and counts the goroutines that tell it.
 type reports struct {
 	starts          []*delivery
@@ -98,7 +93,9 @@ type reports struct {
 	nextAck  uint64
 	ackCalls []uint64
 
-	failures       []failedDelivery
+	// The distinct failures, oldest first, and the messages of each.
+	failures       []nack
+	failed         map[nack][]*delivery
 	failureSenders int
 }
 
@@ -115,20 +112,25 @@ func (r *reports) hasUnansweredAckBefore(number uint64) bool {
 	return r.nextAck < number || (len(r.ackCalls) > 0 && r.ackCalls[0] < number)
 }
 
+func (r *reports) addFailure(d *delivery, failure nack) {
+	if r.failed[failure] == nil {
+		r.failures = append(r.failures, failure)
+	}
+	r.failed[failure] = append(r.failed[failure], d)
+}
+
 // takeFailures removes the oldest failure, and those that can share its call.
 func (r *reports) takeFailures() (shared nack, deliveries []*delivery) {
-	shared = r.failures[0].nack
-	var others []failedDelivery
-	for _, failure := range r.failures {
-		if failure.nack == shared && len(deliveries) < idsMax {
-			deliveries = append(deliveries, failure.delivery)
-		} else {
-			others = append(others, failure)
-		}
+	shared = popFirst(&r.failures)
+	deliveries = r.failed[shared]
+	if len(deliveries) <= idsMax {
+		delete(r.failed, shared)
+		return shared, deliveries
 	}
 
-	r.failures = others
-	return shared, deliveries
+	r.failures = append(r.failures, shared)
+	r.failed[shared] = deliveries[idsMax:]
+	return shared, deliveries[:idsMax]
 }
 
 func (c *consumer) reportStart(d *delivery) {
@@ -177,7 +179,7 @@ func (c *consumer) settle(d *delivery, failure *nack) {
 		c.schedule.doubt(d)
 		c.schedule.hold(d.partition)
 	}
-	r.failures = append(r.failures, failedDelivery{d, *failure})
+	r.addFailure(d, *failure)
 	if r.failureSenders < callsMax {
 		r.failureSenders++
 		c.spawn(c.sendFailures)
@@ -193,8 +195,9 @@ func (c *consumer) sendAcks() {
 		r.nextAck += uint64(len(deliveries))
 		r.ackCalls = append(r.ackCalls, first)
 
+		mayBeLate := !slices.ContainsFunc(deliveries, (*delivery).mayBeAbandoned)
 		expired := c.callWithIDs(deliveries, func(ctx context.Context, stub weirv1.SubscriberClient, ids []string) (*weirv1.SettleIdsResponse, error) {
-			return stub.AcknowledgeIds(ctx, &weirv1.AcknowledgeIdsRequest{Subscription: c.subscription, AckIds: ids, Late: true})
+			return stub.AcknowledgeIds(ctx, &weirv1.AcknowledgeIdsRequest{Subscription: c.subscription, AckIds: ids, Late: mayBeLate})
 		})
 		r.ackCalls = slices.DeleteFunc(r.ackCalls, func(number uint64) bool { return number == first })
 		c.noteTooLate(expired)

@@ -113,3 +113,37 @@ func TestAFailureBacksOffUnlessTheSubscriptionDoes(t *testing.T) {
 	Equal(t, nackOf(RetryAfter(time.Hour, long), d, false).delay, time.Hour)
 	Equal(t, nackOf(long, d, true), nack{kind: uncounted})
 }
+
+func TestEqualFailuresShareCalls(t *testing.T) {
+	_, all := scheduleOf(Shared, strings.Repeat("-", idsMax+2))
+	r := reports{failed: map[nack][]*delivery{}}
+	for at, d := range all {
+		r.addFailure(d, nack{hasDelay: at == 1})
+	}
+
+	var sizes []int
+	for len(r.failures) > 0 {
+		shared, deliveries := r.takeFailures()
+		Equal(t, shared.hasDelay, slices.Contains(deliveries, all[1]))
+		sizes = append(sizes, len(deliveries))
+	}
+	Equal(t, sizes, []int{idsMax, 1, 1})
+	Equal(t, len(r.failed), 0)
+}
+
+func TestAHandlerThatKnowsOfItsLostLeaseMayHaveAbandonedItsMessage(t *testing.T) {
+	s, all := scheduleOf(Shared, "----")
+	startAll(s)
+	c := &consumer{schedule: *s, active: t.Context()}
+	all[0].consumer = c
+
+	Equal(t, all[0].Err(), nil)
+	c.lose(all[1])
+	c.lose(all[2])
+	<-all[2].Done()
+	c.endCommit(all[3], false)
+
+	for at, expected := range []bool{false, false, true, true} {
+		Equal(t, all[at].mayBeAbandoned(), expected)
+	}
+}

@@ -168,7 +168,8 @@ class Client:
     ) -> None:
         """Answers a request. Raises Error.
 
-        The reply is discarded if its requester has left, or cannot be reached within `timeout` seconds.
+        The reply is discarded if its requester has left, or if the brokers report for `timeout`
+        seconds that they cannot reach it.
         """
         _requests.reply(self._brokers, request, message_of(value, None, headers), timeout)
 
@@ -212,7 +213,7 @@ class Client:
 
         This call and each commit are repeated for `timeout` seconds. Raises Error.
         """
-        return TransactionalProducer(self._brokers, self._consumers.note_acked, transactional_id, timeout)
+        return TransactionalProducer(self._brokers, self._consumers.note_commit, transactional_id, timeout)
 
     def producer_group(self, name: str, *, timeout: float = 60) -> ProducerGroup:
         """Returns a member of a producer group, whose calls are repeated for `timeout` seconds."""

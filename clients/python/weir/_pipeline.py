@@ -27,6 +27,8 @@ from ._stream import Stream
 _IDLE_MAX = 30.0
 # Seconds between two looks at the timeouts.
 _INTERVAL = 0.25
+# Seconds for which `close` waits for a thread. In a signal handler, it may hold the lock that the thread needs.
+_JOIN_WITHIN = 2.0
 
 _Stream = Stream[v1.PublishMessagesResponse]
 _running: set[Pipeline] = set()
@@ -132,6 +134,9 @@ class Pipeline(ForkAware):
                 return None
 
             batch = self._outbox.add(message, time.monotonic())
+            if self._rest is None:  # a signal handler has interrupted this call, and closed the publisher
+                self._outbox.fail_until(math.inf, unavailable("the publisher is closed"))
+                raise ValueError("the publisher is closed")
             if batch is None:
                 return None
             if batch.count == 1:
@@ -203,7 +208,7 @@ class Pipeline(ForkAware):
         with self._lock:
             self._stop()
         for thread in self._threads:
-            thread.join()
+            thread.join(_JOIN_WITHIN)
 
         self._unfinished.discard(self)
         if self._outbox.failures.unread:

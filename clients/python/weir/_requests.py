@@ -14,7 +14,7 @@ import grpc
 
 from . import _process, _trace, v1
 from ._brokers import Brokers
-from ._errors import Error, timed_out, unavailable
+from ._errors import Error, of_call, timed_out, unavailable
 from ._fork import ForkAware, ProcessLock, watch_forks
 from ._messages import header, set_header
 from ._settings import log
@@ -165,12 +165,27 @@ def reply(brokers: Brokers, got: v1.ReceivedMessage, message: v1.Message, timeou
 
     set_header(message, _CORRELATION_ID, correlation_id)
     _trace.add_current([message])
-    request = v1.ReplyRequest(address=address.decode(errors="replace"), message=message)
+    _send_reply(brokers, v1.ReplyRequest(address=address.decode(errors="replace"), message=message), timeout)
+
+
+def _send_reply(brokers: Brokers, request: v1.ReplyRequest, timeout: float) -> None:
+    """A requester that has left, or whose broker is dead or frozen, must not block the responder."""
+    last_reason = ""
+
+    def attempt(channel: grpc.Channel, left: float) -> None:
+        nonlocal last_reason
+        try:
+            v1.RequesterStub(channel).Reply(request, timeout=left)
+        except grpc.RpcError as failure:
+            last_reason = of_call(failure).reason or last_reason
+            raise
+
     try:
-        brokers.repeat(timeout, lambda channel, left: v1.RequesterStub(channel).Reply(request, timeout=left))
+        brokers.repeat(timeout, attempt)
     except Error as error:
-        # A requester that has left, or whose broker is dead or frozen, must not block the responder.
-        if error.reason != "NO_INBOX" and error.code != grpc.StatusCode.DEADLINE_EXCEEDED:
+        # A timeout alone proves nothing about the requester: the responder's own broker may be frozen.
+        reason = last_reason if error.code == grpc.StatusCode.DEADLINE_EXCEEDED else error.reason
+        if reason != "NO_INBOX":
             raise
         if error.is_transient:
             log.warning("discarding a reply: %s", error)

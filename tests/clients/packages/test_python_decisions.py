@@ -1,10 +1,15 @@
 """The parts of the Python package that need no broker."""
 
+import asyncio
 import random
+from unittest.mock import Mock
 
+import grpc
 import pytest
 import weir
-from weir import _scram, v1
+from google.rpc import error_details_pb2, status_pb2
+from weir import _scram, _settlement, v1
+from weir._consumer import Consumer
 from weir._errors import timed_out
 from weir._handling.delivery import Delivery
 from weir._handling.reports import Call, Kind, Nack, nack_of
@@ -113,6 +118,90 @@ def test_a_failure_has_a_bounded_delay_and_text() -> None:
 
     assert nack_of(delivery, weir.Retry("busy", 60)) == Nack("busy", 60_000)
     assert nack_of(delivery, weir.Reject("ö" * 300)).reject == "ö" * 127
+
+
+def test_an_exception_without_a_text_still_fails_its_message() -> None:
+    class Faulty(Exception):
+        def __str__(self) -> str:
+            raise AttributeError
+
+    scheduler = Scheduler(1)
+    deliver(scheduler, "a")
+    assert nack_of(start(scheduler), Faulty()) == Nack("Faulty: (no text)", 100)
+
+
+def test_an_asyncio_subscription_raises_a_base_exception_of_its_handler(monkeypatch: pytest.MonkeyPatch) -> None:
+    class Fatal(BaseException):
+        pass
+
+    async def subscribe() -> None:
+        async with weir.aio.Client() as client:
+            await client.subscribe("mailer", Mock(side_effect=Fatal))
+
+    monkeypatch.setattr(Consumer, "open", lambda consumer: deliver(consumer._scheduler, "a", now=float("inf")))
+    monkeypatch.setattr(Consumer, "has_settlements", lambda _: False)
+    with pytest.raises(Fatal):
+        asyncio.run(subscribe())
+
+
+def call_failure(code: grpc.StatusCode, reason: str = "") -> grpc.RpcError:
+    status = status_pb2.Status()
+    status.details.add().Pack(error_details_pb2.ErrorInfo(reason=reason))
+
+    failure = grpc.RpcError()
+    failure.code, failure.details = lambda: code, lambda: ""
+    failure.trailing_metadata = lambda: [("grpc-status-details-bin", status.SerializeToString())]
+    return failure
+
+
+def test_a_reply_is_discarded_only_if_a_broker_misses_its_inbox(monkeypatch: pytest.MonkeyPatch) -> None:
+    headers = [v1.Header(name=name, value=b"1") for name in ("weir-reply-to", "weir-correlation-id")]
+    request = v1.ReceivedMessage(message=v1.Message(headers=headers))
+    timeouts = [call_failure(grpc.StatusCode.DEADLINE_EXCEEDED)] * 20
+    stub = Mock()
+    monkeypatch.setattr(v1, "RequesterStub", lambda _: stub)
+
+    with weir.Client() as client:
+        for code in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.UNAVAILABLE):
+            stub.Reply.side_effect = [call_failure(code, "NO_INBOX"), *timeouts]
+            client.reply(request, "tea", timeout=0.5)
+
+        stub.Reply.side_effect = timeouts
+        with pytest.raises(weir.Error, match="DEADLINE_EXCEEDED"):
+            client.reply(request, "tea", timeout=0.5)
+
+
+def test_the_acknowledgement_after_a_failed_commit_needs_its_lease(monkeypatch: pytest.MonkeyPatch) -> None:
+    stub = Mock()
+    stub.InitTransactions.return_value.epoch = 1
+    stub.Commit.side_effect = call_failure(grpc.StatusCode.FAILED_PRECONDITION, "NOT_LEASED")
+    monkeypatch.setattr(v1, "TransactionsStub", lambda _: stub)
+
+    with weir.Client() as client:
+        consumer = Consumer(client._brokers, client._consumers, "mailer", None, 1, None, 60)
+        client._consumers.open.add(consumer)
+        deliver(consumer._scheduler, "a")
+        delivery = start(consumer._scheduler)
+        with pytest.raises(weir.Aborted), client.transactional("till").begin() as transaction:
+            transaction.ack("mailer", delivery.got)
+
+    consumer.finish(delivery, None)
+    [ack] = calls(consumer._scheduler)
+    _settlement._send(stub, "mailer", ack, ["a"], 1)
+    assert not stub.AcknowledgeIds.call_args.args[0].late
+
+
+def test_a_signal_handler_can_close_the_client_during_a_publish(monkeypatch: pytest.MonkeyPatch) -> None:
+    client = weir.Client()
+    publisher = client.publisher("orders")
+    add = Outbox.add
+    monkeypatch.setattr(Outbox, "add", lambda *arguments: client.close() or add(*arguments))
+    monkeypatch.setattr("weir._pipeline._JOIN_WITHIN", 0.01)
+
+    with pytest.raises(ValueError, match="closed"):
+        publisher.publish("tea")
+    with pytest.raises(weir.Error, match="closed"):
+        publisher.flush(timeout=0)
 
 
 def routed_outbox() -> Outbox:

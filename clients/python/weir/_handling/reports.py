@@ -34,13 +34,20 @@ def nack_of(delivery: Delivery, error: BaseException | str) -> Nack:
     if isinstance(error, Fenced):
         return Nack(uncounted=True)
     if isinstance(error, Reject):
-        return Nack(reject=_shortened(str(error)))
+        return Nack(reject=_shortened(_text(error)))
     if isinstance(error, Retry):
-        return Nack(_shortened(str(error)), round(1000 * error.delay))
+        return Nack(_shortened(_text(error)), round(1000 * error.delay))
 
-    text = error if isinstance(error, str) else f"{type(error).__name__}: {error}"
+    text = error if isinstance(error, str) else f"{type(error).__name__}: {_text(error)}"
     doublings = min(max(delivery.got.delivery_attempt - 1, 0), 7)
     return Nack(_shortened(text), min(100 << doublings, 10_000) if delivery.terms.needs_delay else None)
+
+
+def _text(error: BaseException) -> str:
+    try:
+        return str(error)
+    except Exception:  # noqa: BLE001, a faulty `__str__` must not end the worker
+        return "(no text)"
 
 
 def _shortened(text: str) -> str:

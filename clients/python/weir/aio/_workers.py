@@ -66,7 +66,9 @@ async def _work(consumer: Consumer, handler: Handler) -> None:
         except asyncio.CancelledError:
             # It may have awaited a cancelled task, which must not end its worker.
             nack = consumer.note_exception(delivery, RuntimeError("the handler was cancelled"))
-        except (Exception, KeyboardInterrupt, SystemExit) as error:  # noqa: BLE001
+        except GeneratorExit:  # the task is being destroyed
+            raise
+        except BaseException as error:  # noqa: BLE001
             nack = consumer.note_exception(delivery, error)
 
 

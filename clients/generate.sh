@@ -6,7 +6,7 @@ set -euo pipefail
 case ${1:-} in '' | --check) ;; *) echo "usage: generate.sh [--check]" >&2; exit 2 ;; esac
 here=$(cd "$(dirname "$0")" && pwd)
 # grpcio-tools contains protoc. Its version determines the oldest versions in pyproject.toml.
-tools=$("$here/venv.sh" generate grpcio-tools==1.76.0 mypy-protobuf==3.7.0)
+tools=$("$here/venv.sh" generate grpcio-tools==1.76.0 mypy-protobuf==5.0.0)
 GOBIN=$tools/bin go -C "$here/go" install tool
 
 work=$(mktemp -d)

@@ -3,530 +3,216 @@
 isort:skip_file
 Backups and restores, as `weir backup` and `weir restore` make them."""
 
-import abc
-import collections.abc
-import grpc
-import grpc.aio
+from collections import abc as _abc
+from grpc import aio as _aio
+from weir.v1 import backup_pb2 as _backup_pb2
+from weir.v1 import weir_pb2 as _weir_pb2
+import abc as _abc_1
+import grpc as _grpc
 import sys
-import typing
-import weir.v1.backup_pb2
-import weir.v1.weir_pb2
+import typing as _typing
 
-if sys.version_info >= (3, 13):
-    import typing as typing_extensions
+if sys.version_info >= (3, 11):
+    from typing import Self as _Self
 else:
-    import typing_extensions
+    from typing_extensions import Self as _Self
 
-_T = typing.TypeVar("_T")
+_T = _typing.TypeVar("_T")
 
-class _MaybeAsyncIterator(collections.abc.AsyncIterator[_T], collections.abc.Iterator[_T], metaclass=abc.ABCMeta): ...
+class _MaybeAsyncIterator(_abc.AsyncIterator[_T], _abc.Iterator[_T], metaclass=_abc_1.ABCMeta): ...
 
-class _ServicerContext(grpc.ServicerContext, grpc.aio.ServicerContext):  # type: ignore[misc, type-arg]
+class _ServicerContext(_grpc.ServicerContext, _aio.ServicerContext):  # type: ignore[misc, type-arg]
     ...
 
 GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
-_BackupReadPositionsType = typing_extensions.TypeVar(
-    '_BackupReadPositionsType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.ReadPositionsRequest,
-        weir.v1.backup_pb2.ReadPositionsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.ReadPositionsRequest,
-        weir.v1.backup_pb2.ReadPositionsResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.ReadPositionsRequest,
-        weir.v1.backup_pb2.ReadPositionsResponse,
-    ],
-)
 
-_BackupReadGroupsType = typing_extensions.TypeVar(
-    '_BackupReadGroupsType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.ReadGroupsRequest,
-        weir.v1.weir_pb2.ListGroupsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.ReadGroupsRequest,
-        weir.v1.weir_pb2.ListGroupsResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.ReadGroupsRequest,
-        weir.v1.weir_pb2.ListGroupsResponse,
-    ],
-)
-
-_BackupAwaitTransactionsType = typing_extensions.TypeVar(
-    '_BackupAwaitTransactionsType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.AwaitTransactionsRequest,
-        weir.v1.backup_pb2.AwaitTransactionsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.AwaitTransactionsRequest,
-        weir.v1.backup_pb2.AwaitTransactionsResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.AwaitTransactionsRequest,
-        weir.v1.backup_pb2.AwaitTransactionsResponse,
-    ],
-)
-
-_BackupReadTransactionEndsType = typing_extensions.TypeVar(
-    '_BackupReadTransactionEndsType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.ReadTransactionEndsRequest,
-        weir.v1.backup_pb2.ReadTransactionEndsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.ReadTransactionEndsRequest,
-        weir.v1.backup_pb2.ReadTransactionEndsResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.ReadTransactionEndsRequest,
-        weir.v1.backup_pb2.ReadTransactionEndsResponse,
-    ],
-)
-
-_BackupBeginRestoreType = typing_extensions.TypeVar(
-    '_BackupBeginRestoreType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.BeginRestoreRequest,
-        weir.v1.backup_pb2.RestoreResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.BeginRestoreRequest,
-        weir.v1.backup_pb2.RestoreResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.BeginRestoreRequest,
-        weir.v1.backup_pb2.RestoreResponse,
-    ],
-)
-
-_BackupStageTopicType = typing_extensions.TypeVar(
-    '_BackupStageTopicType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.StageTopicRequest,
-        weir.v1.backup_pb2.StageTopicResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.StageTopicRequest,
-        weir.v1.backup_pb2.StageTopicResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.StageTopicRequest,
-        weir.v1.backup_pb2.StageTopicResponse,
-    ],
-)
-
-_BackupRestorePartType = typing_extensions.TypeVar(
-    '_BackupRestorePartType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.RestorePartRequest,
-        weir.v1.backup_pb2.RestorePartResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.RestorePartRequest,
-        weir.v1.backup_pb2.RestorePartResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.RestorePartRequest,
-        weir.v1.backup_pb2.RestorePartResponse,
-    ],
-)
-
-_BackupRestoreGroupType = typing_extensions.TypeVar(
-    '_BackupRestoreGroupType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ResetGroupRequest,
-        weir.v1.weir_pb2.ResetGroupResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ResetGroupRequest,
-        weir.v1.weir_pb2.ResetGroupResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ResetGroupRequest,
-        weir.v1.weir_pb2.ResetGroupResponse,
-    ],
-)
-
-_BackupSealPartitionType = typing_extensions.TypeVar(
-    '_BackupSealPartitionType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.SealPartitionRequest,
-        weir.v1.backup_pb2.SealPartitionResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.SealPartitionRequest,
-        weir.v1.backup_pb2.SealPartitionResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.SealPartitionRequest,
-        weir.v1.backup_pb2.SealPartitionResponse,
-    ],
-)
-
-_BackupCommitRestoreType = typing_extensions.TypeVar(
-    '_BackupCommitRestoreType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.CommitRestoreRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.CommitRestoreRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.CommitRestoreRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-)
-
-_BackupRestoreExchangeType = typing_extensions.TypeVar(
-    '_BackupRestoreExchangeType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.RestoreExchangeRequest,
-        weir.v1.backup_pb2.RestoreExchangeResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.RestoreExchangeRequest,
-        weir.v1.backup_pb2.RestoreExchangeResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.RestoreExchangeRequest,
-        weir.v1.backup_pb2.RestoreExchangeResponse,
-    ],
-)
-
-_BackupAbortRestoreType = typing_extensions.TypeVar(
-    '_BackupAbortRestoreType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.AbortRestoreRequest,
-        weir.v1.backup_pb2.RestoreResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.AbortRestoreRequest,
-        weir.v1.backup_pb2.RestoreResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.AbortRestoreRequest,
-        weir.v1.backup_pb2.RestoreResponse,
-    ],
-)
-
-class BackupStub(typing.Generic[_BackupReadPositionsType, _BackupReadGroupsType, _BackupAwaitTransactionsType, _BackupReadTransactionEndsType, _BackupBeginRestoreType, _BackupStageTopicType, _BackupRestorePartType, _BackupRestoreGroupType, _BackupSealPartitionType, _BackupCommitRestoreType, _BackupRestoreExchangeType, _BackupAbortRestoreType]):
+class BackupStub:
     """All calls need an administrator, and can be repeated. A backup reads records with Log.Fetch. A
     restore, which requires feature level 7, writes them to staged topics that only administrators
     see, and then commits those. Calls about a partition or a group are answered by its leader.
     """
 
-    @typing.overload
-    def __init__(self: BackupStub[
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.backup_pb2.ReadPositionsRequest,
-            weir.v1.backup_pb2.ReadPositionsResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.backup_pb2.ReadGroupsRequest,
-            weir.v1.weir_pb2.ListGroupsResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.backup_pb2.AwaitTransactionsRequest,
-            weir.v1.backup_pb2.AwaitTransactionsResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.backup_pb2.ReadTransactionEndsRequest,
-            weir.v1.backup_pb2.ReadTransactionEndsResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.backup_pb2.BeginRestoreRequest,
-            weir.v1.backup_pb2.RestoreResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.backup_pb2.StageTopicRequest,
-            weir.v1.backup_pb2.StageTopicResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.backup_pb2.RestorePartRequest,
-            weir.v1.backup_pb2.RestorePartResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ResetGroupRequest,
-            weir.v1.weir_pb2.ResetGroupResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.backup_pb2.SealPartitionRequest,
-            weir.v1.backup_pb2.SealPartitionResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.backup_pb2.CommitRestoreRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.backup_pb2.RestoreExchangeRequest,
-            weir.v1.backup_pb2.RestoreExchangeResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.backup_pb2.AbortRestoreRequest,
-            weir.v1.backup_pb2.RestoreResponse,
-        ],
-    ], channel: grpc.Channel) -> None: ...
-
-    @typing.overload
-    def __init__(self: BackupStub[
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.backup_pb2.ReadPositionsRequest,
-            weir.v1.backup_pb2.ReadPositionsResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.backup_pb2.ReadGroupsRequest,
-            weir.v1.weir_pb2.ListGroupsResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.backup_pb2.AwaitTransactionsRequest,
-            weir.v1.backup_pb2.AwaitTransactionsResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.backup_pb2.ReadTransactionEndsRequest,
-            weir.v1.backup_pb2.ReadTransactionEndsResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.backup_pb2.BeginRestoreRequest,
-            weir.v1.backup_pb2.RestoreResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.backup_pb2.StageTopicRequest,
-            weir.v1.backup_pb2.StageTopicResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.backup_pb2.RestorePartRequest,
-            weir.v1.backup_pb2.RestorePartResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ResetGroupRequest,
-            weir.v1.weir_pb2.ResetGroupResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.backup_pb2.SealPartitionRequest,
-            weir.v1.backup_pb2.SealPartitionResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.backup_pb2.CommitRestoreRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.backup_pb2.RestoreExchangeRequest,
-            weir.v1.backup_pb2.RestoreExchangeResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.backup_pb2.AbortRestoreRequest,
-            weir.v1.backup_pb2.RestoreResponse,
-        ],
-    ], channel: grpc.aio.Channel) -> None: ...
-
-    ReadPositions: _BackupReadPositionsType
+    @_typing.overload
+    def __new__(cls, channel: _grpc.Channel) -> _Self: ...
+    @_typing.overload
+    def __new__(cls, channel: _aio.Channel) -> BackupAsyncStub: ...
+    ReadPositions: _grpc.UnaryUnaryMultiCallable[_backup_pb2.ReadPositionsRequest, _backup_pb2.ReadPositionsResponse]
     """Returns what the subscriptions of a partition have acknowledged."""
-
-    ReadGroups: _BackupReadGroupsType
+    ReadGroups: _grpc.UnaryUnaryMultiCallable[_backup_pb2.ReadGroupsRequest, _weir_pb2.ListGroupsResponse]
     """As Groups.ListGroups, for any namespace."""
-
-    AwaitTransactions: _BackupAwaitTransactionsType
+    AwaitTransactions: _grpc.UnaryUnaryMultiCallable[_backup_pb2.AwaitTransactionsRequest, _backup_pb2.AwaitTransactionsResponse]
     """Waits until every transaction that is decided now has taken effect in all its partitions."""
-
-    ReadTransactionEnds: _BackupReadTransactionEndsType
+    ReadTransactionEnds: _grpc.UnaryUnaryMultiCallable[_backup_pb2.ReadTransactionEndsRequest, _backup_pb2.ReadTransactionEndsResponse]
     """Returns where the transactions of Kafka's producers end in a partition. A transactional batch
     belongs to the first end of its producer that follows it.
     """
-
-    BeginRestore: _BackupBeginRestoreType
+    BeginRestore: _grpc.UnaryUnaryMultiCallable[_backup_pb2.BeginRestoreRequest, _backup_pb2.RestoreResponse]
     """Opens a restore. It aborts an earlier one that is still open."""
-
-    StageTopic: _BackupStageTopicType
+    StageTopic: _grpc.UnaryUnaryMultiCallable[_backup_pb2.StageTopicRequest, _backup_pb2.StageTopicResponse]
     """Creates a staged topic."""
-
-    RestorePart: _BackupRestorePartType
+    RestorePart: _grpc.UnaryUnaryMultiCallable[_backup_pb2.RestorePartRequest, _backup_pb2.RestorePartResponse]
     """Appends to a partition of a staged topic."""
-
-    RestoreGroup: _BackupRestoreGroupType
+    RestoreGroup: _grpc.UnaryUnaryMultiCallable[_weir_pb2.ResetGroupRequest, _weir_pb2.ResetGroupResponse]
     """As Groups.ResetGroup, with the names of staged topics. The group may have members."""
-
-    SealPartition: _BackupSealPartitionType
+    SealPartition: _grpc.UnaryUnaryMultiCallable[_backup_pb2.SealPartitionRequest, _backup_pb2.SealPartitionResponse]
     """Makes a partition that the restore replaces refuse publishes until the restore has ended. Fails
     with the reason CONFLICT if it has records.
     """
-
-    CommitRestore: _BackupCommitRestoreType
+    CommitRestore: _grpc.UnaryUnaryMultiCallable[_backup_pb2.CommitRestoreRequest, _weir_pb2.ApplyResponse]
     """Gives staged topics their names and creates subscriptions, all or none. Fails with the reason
     STALE if one of the names belongs to a topic that is not sealed.
     """
-
-    RestoreExchange: _BackupRestoreExchangeType
+    RestoreExchange: _grpc.UnaryUnaryMultiCallable[_backup_pb2.RestoreExchangeRequest, _backup_pb2.RestoreExchangeResponse]
     """Creates an exchange as a client declares it, unless it exists. Requires feature level 10."""
-
-    AbortRestore: _BackupAbortRestoreType
+    AbortRestore: _grpc.UnaryUnaryMultiCallable[_backup_pb2.AbortRestoreRequest, _backup_pb2.RestoreResponse]
     """Deletes the staged topics of a restore that is not committed."""
 
-BackupAsyncStub: typing_extensions.TypeAlias = BackupStub[
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.ReadPositionsRequest,
-        weir.v1.backup_pb2.ReadPositionsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.ReadGroupsRequest,
-        weir.v1.weir_pb2.ListGroupsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.AwaitTransactionsRequest,
-        weir.v1.backup_pb2.AwaitTransactionsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.ReadTransactionEndsRequest,
-        weir.v1.backup_pb2.ReadTransactionEndsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.BeginRestoreRequest,
-        weir.v1.backup_pb2.RestoreResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.StageTopicRequest,
-        weir.v1.backup_pb2.StageTopicResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.RestorePartRequest,
-        weir.v1.backup_pb2.RestorePartResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ResetGroupRequest,
-        weir.v1.weir_pb2.ResetGroupResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.SealPartitionRequest,
-        weir.v1.backup_pb2.SealPartitionResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.CommitRestoreRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.RestoreExchangeRequest,
-        weir.v1.backup_pb2.RestoreExchangeResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.backup_pb2.AbortRestoreRequest,
-        weir.v1.backup_pb2.RestoreResponse,
-    ],
-]
-
-class BackupServicer(metaclass=abc.ABCMeta):
+@_typing.type_check_only
+class BackupAsyncStub(BackupStub):
     """All calls need an administrator, and can be repeated. A backup reads records with Log.Fetch. A
     restore, which requires feature level 7, writes them to staged topics that only administrators
     see, and then commits those. Calls about a partition or a group are answered by its leader.
     """
 
-    @abc.abstractmethod
+    def __init__(self, channel: _aio.Channel) -> None: ...
+    ReadPositions: _aio.UnaryUnaryMultiCallable[_backup_pb2.ReadPositionsRequest, _backup_pb2.ReadPositionsResponse]  # type: ignore[assignment]
+    """Returns what the subscriptions of a partition have acknowledged."""
+    ReadGroups: _aio.UnaryUnaryMultiCallable[_backup_pb2.ReadGroupsRequest, _weir_pb2.ListGroupsResponse]  # type: ignore[assignment]
+    """As Groups.ListGroups, for any namespace."""
+    AwaitTransactions: _aio.UnaryUnaryMultiCallable[_backup_pb2.AwaitTransactionsRequest, _backup_pb2.AwaitTransactionsResponse]  # type: ignore[assignment]
+    """Waits until every transaction that is decided now has taken effect in all its partitions."""
+    ReadTransactionEnds: _aio.UnaryUnaryMultiCallable[_backup_pb2.ReadTransactionEndsRequest, _backup_pb2.ReadTransactionEndsResponse]  # type: ignore[assignment]
+    """Returns where the transactions of Kafka's producers end in a partition. A transactional batch
+    belongs to the first end of its producer that follows it.
+    """
+    BeginRestore: _aio.UnaryUnaryMultiCallable[_backup_pb2.BeginRestoreRequest, _backup_pb2.RestoreResponse]  # type: ignore[assignment]
+    """Opens a restore. It aborts an earlier one that is still open."""
+    StageTopic: _aio.UnaryUnaryMultiCallable[_backup_pb2.StageTopicRequest, _backup_pb2.StageTopicResponse]  # type: ignore[assignment]
+    """Creates a staged topic."""
+    RestorePart: _aio.UnaryUnaryMultiCallable[_backup_pb2.RestorePartRequest, _backup_pb2.RestorePartResponse]  # type: ignore[assignment]
+    """Appends to a partition of a staged topic."""
+    RestoreGroup: _aio.UnaryUnaryMultiCallable[_weir_pb2.ResetGroupRequest, _weir_pb2.ResetGroupResponse]  # type: ignore[assignment]
+    """As Groups.ResetGroup, with the names of staged topics. The group may have members."""
+    SealPartition: _aio.UnaryUnaryMultiCallable[_backup_pb2.SealPartitionRequest, _backup_pb2.SealPartitionResponse]  # type: ignore[assignment]
+    """Makes a partition that the restore replaces refuse publishes until the restore has ended. Fails
+    with the reason CONFLICT if it has records.
+    """
+    CommitRestore: _aio.UnaryUnaryMultiCallable[_backup_pb2.CommitRestoreRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    """Gives staged topics their names and creates subscriptions, all or none. Fails with the reason
+    STALE if one of the names belongs to a topic that is not sealed.
+    """
+    RestoreExchange: _aio.UnaryUnaryMultiCallable[_backup_pb2.RestoreExchangeRequest, _backup_pb2.RestoreExchangeResponse]  # type: ignore[assignment]
+    """Creates an exchange as a client declares it, unless it exists. Requires feature level 10."""
+    AbortRestore: _aio.UnaryUnaryMultiCallable[_backup_pb2.AbortRestoreRequest, _backup_pb2.RestoreResponse]  # type: ignore[assignment]
+    """Deletes the staged topics of a restore that is not committed."""
+
+class BackupServicer(metaclass=_abc_1.ABCMeta):
+    """All calls need an administrator, and can be repeated. A backup reads records with Log.Fetch. A
+    restore, which requires feature level 7, writes them to staged topics that only administrators
+    see, and then commits those. Calls about a partition or a group are answered by its leader.
+    """
+
+    @_abc_1.abstractmethod
     def ReadPositions(
         self,
-        request: weir.v1.backup_pb2.ReadPositionsRequest,
+        request: _backup_pb2.ReadPositionsRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.backup_pb2.ReadPositionsResponse, collections.abc.Awaitable[weir.v1.backup_pb2.ReadPositionsResponse]]:
+    ) -> _typing.Union[_backup_pb2.ReadPositionsResponse, _abc.Awaitable[_backup_pb2.ReadPositionsResponse]]:
         """Returns what the subscriptions of a partition have acknowledged."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def ReadGroups(
         self,
-        request: weir.v1.backup_pb2.ReadGroupsRequest,
+        request: _backup_pb2.ReadGroupsRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ListGroupsResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ListGroupsResponse]]:
+    ) -> _typing.Union[_weir_pb2.ListGroupsResponse, _abc.Awaitable[_weir_pb2.ListGroupsResponse]]:
         """As Groups.ListGroups, for any namespace."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def AwaitTransactions(
         self,
-        request: weir.v1.backup_pb2.AwaitTransactionsRequest,
+        request: _backup_pb2.AwaitTransactionsRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.backup_pb2.AwaitTransactionsResponse, collections.abc.Awaitable[weir.v1.backup_pb2.AwaitTransactionsResponse]]:
+    ) -> _typing.Union[_backup_pb2.AwaitTransactionsResponse, _abc.Awaitable[_backup_pb2.AwaitTransactionsResponse]]:
         """Waits until every transaction that is decided now has taken effect in all its partitions."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def ReadTransactionEnds(
         self,
-        request: weir.v1.backup_pb2.ReadTransactionEndsRequest,
+        request: _backup_pb2.ReadTransactionEndsRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.backup_pb2.ReadTransactionEndsResponse, collections.abc.Awaitable[weir.v1.backup_pb2.ReadTransactionEndsResponse]]:
+    ) -> _typing.Union[_backup_pb2.ReadTransactionEndsResponse, _abc.Awaitable[_backup_pb2.ReadTransactionEndsResponse]]:
         """Returns where the transactions of Kafka's producers end in a partition. A transactional batch
         belongs to the first end of its producer that follows it.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def BeginRestore(
         self,
-        request: weir.v1.backup_pb2.BeginRestoreRequest,
+        request: _backup_pb2.BeginRestoreRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.backup_pb2.RestoreResponse, collections.abc.Awaitable[weir.v1.backup_pb2.RestoreResponse]]:
+    ) -> _typing.Union[_backup_pb2.RestoreResponse, _abc.Awaitable[_backup_pb2.RestoreResponse]]:
         """Opens a restore. It aborts an earlier one that is still open."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def StageTopic(
         self,
-        request: weir.v1.backup_pb2.StageTopicRequest,
+        request: _backup_pb2.StageTopicRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.backup_pb2.StageTopicResponse, collections.abc.Awaitable[weir.v1.backup_pb2.StageTopicResponse]]:
+    ) -> _typing.Union[_backup_pb2.StageTopicResponse, _abc.Awaitable[_backup_pb2.StageTopicResponse]]:
         """Creates a staged topic."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def RestorePart(
         self,
-        request: weir.v1.backup_pb2.RestorePartRequest,
+        request: _backup_pb2.RestorePartRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.backup_pb2.RestorePartResponse, collections.abc.Awaitable[weir.v1.backup_pb2.RestorePartResponse]]:
+    ) -> _typing.Union[_backup_pb2.RestorePartResponse, _abc.Awaitable[_backup_pb2.RestorePartResponse]]:
         """Appends to a partition of a staged topic."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def RestoreGroup(
         self,
-        request: weir.v1.weir_pb2.ResetGroupRequest,
+        request: _weir_pb2.ResetGroupRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ResetGroupResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ResetGroupResponse]]:
+    ) -> _typing.Union[_weir_pb2.ResetGroupResponse, _abc.Awaitable[_weir_pb2.ResetGroupResponse]]:
         """As Groups.ResetGroup, with the names of staged topics. The group may have members."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def SealPartition(
         self,
-        request: weir.v1.backup_pb2.SealPartitionRequest,
+        request: _backup_pb2.SealPartitionRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.backup_pb2.SealPartitionResponse, collections.abc.Awaitable[weir.v1.backup_pb2.SealPartitionResponse]]:
+    ) -> _typing.Union[_backup_pb2.SealPartitionResponse, _abc.Awaitable[_backup_pb2.SealPartitionResponse]]:
         """Makes a partition that the restore replaces refuse publishes until the restore has ended. Fails
         with the reason CONFLICT if it has records.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def CommitRestore(
         self,
-        request: weir.v1.backup_pb2.CommitRestoreRequest,
+        request: _backup_pb2.CommitRestoreRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]:
+    ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]:
         """Gives staged topics their names and creates subscriptions, all or none. Fails with the reason
         STALE if one of the names belongs to a topic that is not sealed.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def RestoreExchange(
         self,
-        request: weir.v1.backup_pb2.RestoreExchangeRequest,
+        request: _backup_pb2.RestoreExchangeRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.backup_pb2.RestoreExchangeResponse, collections.abc.Awaitable[weir.v1.backup_pb2.RestoreExchangeResponse]]:
+    ) -> _typing.Union[_backup_pb2.RestoreExchangeResponse, _abc.Awaitable[_backup_pb2.RestoreExchangeResponse]]:
         """Creates an exchange as a client declares it, unless it exists. Requires feature level 10."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def AbortRestore(
         self,
-        request: weir.v1.backup_pb2.AbortRestoreRequest,
+        request: _backup_pb2.AbortRestoreRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.backup_pb2.RestoreResponse, collections.abc.Awaitable[weir.v1.backup_pb2.RestoreResponse]]:
+    ) -> _typing.Union[_backup_pb2.RestoreResponse, _abc.Awaitable[_backup_pb2.RestoreResponse]]:
         """Deletes the staged topics of a restore that is not committed."""
 
-def add_BackupServicer_to_server(servicer: BackupServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...
+def add_BackupServicer_to_server(servicer: BackupServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -8,806 +8,332 @@ A call carries its credential in the metadata `authorization`, as `Bearer TOKEN`
 credential. A call without a valid credential fails with UNAUTHENTICATED.
 """
 
-import abc
-import collections.abc
-import grpc
-import grpc.aio
+from collections import abc as _abc
+from grpc import aio as _aio
+from weir.v1 import security_pb2 as _security_pb2
+from weir.v1 import weir_pb2 as _weir_pb2
+import abc as _abc_1
+import grpc as _grpc
 import sys
-import typing
-import weir.v1.security_pb2
-import weir.v1.weir_pb2
+import typing as _typing
 
-if sys.version_info >= (3, 13):
-    import typing as typing_extensions
+if sys.version_info >= (3, 11):
+    from typing import Self as _Self
 else:
-    import typing_extensions
+    from typing_extensions import Self as _Self
 
-_T = typing.TypeVar("_T")
+_T = _typing.TypeVar("_T")
 
-class _MaybeAsyncIterator(collections.abc.AsyncIterator[_T], collections.abc.Iterator[_T], metaclass=abc.ABCMeta): ...
+class _MaybeAsyncIterator(_abc.AsyncIterator[_T], _abc.Iterator[_T], metaclass=_abc_1.ABCMeta): ...
 
-class _ServicerContext(grpc.ServicerContext, grpc.aio.ServicerContext):  # type: ignore[misc, type-arg]
+class _ServicerContext(_grpc.ServicerContext, _aio.ServicerContext):  # type: ignore[misc, type-arg]
     ...
 
 GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
-_SessionWhoAmIType = typing_extensions.TypeVar(
-    '_SessionWhoAmIType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.WhoAmIRequest,
-        weir.v1.security_pb2.WhoAmIResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.WhoAmIRequest,
-        weir.v1.security_pb2.WhoAmIResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.WhoAmIRequest,
-        weir.v1.security_pb2.WhoAmIResponse,
-    ],
-)
 
-_SessionRenewType = typing_extensions.TypeVar(
-    '_SessionRenewType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.RenewRequest,
-        weir.v1.security_pb2.RenewResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.RenewRequest,
-        weir.v1.security_pb2.RenewResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.RenewRequest,
-        weir.v1.security_pb2.RenewResponse,
-    ],
-)
-
-_SessionAuthenticateType = typing_extensions.TypeVar(
-    '_SessionAuthenticateType',
-    grpc.StreamStreamMultiCallable[
-        weir.v1.security_pb2.SaslRequest,
-        weir.v1.security_pb2.SaslResponse,
-    ],
-    grpc.aio.StreamStreamMultiCallable[
-        weir.v1.security_pb2.SaslRequest,
-        weir.v1.security_pb2.SaslResponse,
-    ],
-    default=grpc.StreamStreamMultiCallable[
-        weir.v1.security_pb2.SaslRequest,
-        weir.v1.security_pb2.SaslResponse,
-    ],
-)
-
-class SessionStub(typing.Generic[_SessionWhoAmIType, _SessionRenewType, _SessionAuthenticateType]):
+class SessionStub:
     """A session begins with the first call that has a credential, and ends when the credential expires
     or is revoked. Its open streams then end with UNAUTHENTICATED and the reason EXPIRED or REVOKED.
     Responses of a session that can expire have its id in the metadata `weir-session`.
     """
 
-    @typing.overload
-    def __init__(self: SessionStub[
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.WhoAmIRequest,
-            weir.v1.security_pb2.WhoAmIResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.RenewRequest,
-            weir.v1.security_pb2.RenewResponse,
-        ],
-        grpc.StreamStreamMultiCallable[
-            weir.v1.security_pb2.SaslRequest,
-            weir.v1.security_pb2.SaslResponse,
-        ],
-    ], channel: grpc.Channel) -> None: ...
-
-    @typing.overload
-    def __init__(self: SessionStub[
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.WhoAmIRequest,
-            weir.v1.security_pb2.WhoAmIResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.RenewRequest,
-            weir.v1.security_pb2.RenewResponse,
-        ],
-        grpc.aio.StreamStreamMultiCallable[
-            weir.v1.security_pb2.SaslRequest,
-            weir.v1.security_pb2.SaslResponse,
-        ],
-    ], channel: grpc.aio.Channel) -> None: ...
-
-    WhoAmI: _SessionWhoAmIType
+    @_typing.overload
+    def __new__(cls, channel: _grpc.Channel) -> _Self: ...
+    @_typing.overload
+    def __new__(cls, channel: _aio.Channel) -> SessionAsyncStub: ...
+    WhoAmI: _grpc.UnaryUnaryMultiCallable[_security_pb2.WhoAmIRequest, _security_pb2.WhoAmIResponse]
     """Returns the identity of the caller."""
-
-    Renew: _SessionRenewType
+    Renew: _grpc.UnaryUnaryMultiCallable[_security_pb2.RenewRequest, _security_pb2.RenewResponse]
     """Replaces the credential of sessions at this broker with that of this call, so that their
     streams continue. Fails with FAILED_PRECONDITION and the reason OTHER_PRINCIPAL if a session
     belongs to another principal.
     """
-
-    Authenticate: _SessionAuthenticateType
+    Authenticate: _grpc.StreamStreamMultiCallable[_security_pb2.SaslRequest, _security_pb2.SaslResponse]
     """Proves a password with SCRAM (RFC 5802), and returns a token for the calls to this broker. It
     needs no other credential.
     """
 
-SessionAsyncStub: typing_extensions.TypeAlias = SessionStub[
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.WhoAmIRequest,
-        weir.v1.security_pb2.WhoAmIResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.RenewRequest,
-        weir.v1.security_pb2.RenewResponse,
-    ],
-    grpc.aio.StreamStreamMultiCallable[
-        weir.v1.security_pb2.SaslRequest,
-        weir.v1.security_pb2.SaslResponse,
-    ],
-]
-
-class SessionServicer(metaclass=abc.ABCMeta):
+@_typing.type_check_only
+class SessionAsyncStub(SessionStub):
     """A session begins with the first call that has a credential, and ends when the credential expires
     or is revoked. Its open streams then end with UNAUTHENTICATED and the reason EXPIRED or REVOKED.
     Responses of a session that can expire have its id in the metadata `weir-session`.
     """
 
-    @abc.abstractmethod
+    def __init__(self, channel: _aio.Channel) -> None: ...
+    WhoAmI: _aio.UnaryUnaryMultiCallable[_security_pb2.WhoAmIRequest, _security_pb2.WhoAmIResponse]  # type: ignore[assignment]
+    """Returns the identity of the caller."""
+    Renew: _aio.UnaryUnaryMultiCallable[_security_pb2.RenewRequest, _security_pb2.RenewResponse]  # type: ignore[assignment]
+    """Replaces the credential of sessions at this broker with that of this call, so that their
+    streams continue. Fails with FAILED_PRECONDITION and the reason OTHER_PRINCIPAL if a session
+    belongs to another principal.
+    """
+    Authenticate: _aio.StreamStreamMultiCallable[_security_pb2.SaslRequest, _security_pb2.SaslResponse]  # type: ignore[assignment]
+    """Proves a password with SCRAM (RFC 5802), and returns a token for the calls to this broker. It
+    needs no other credential.
+    """
+
+class SessionServicer(metaclass=_abc_1.ABCMeta):
+    """A session begins with the first call that has a credential, and ends when the credential expires
+    or is revoked. Its open streams then end with UNAUTHENTICATED and the reason EXPIRED or REVOKED.
+    Responses of a session that can expire have its id in the metadata `weir-session`.
+    """
+
+    @_abc_1.abstractmethod
     def WhoAmI(
         self,
-        request: weir.v1.security_pb2.WhoAmIRequest,
+        request: _security_pb2.WhoAmIRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.security_pb2.WhoAmIResponse, collections.abc.Awaitable[weir.v1.security_pb2.WhoAmIResponse]]:
+    ) -> _typing.Union[_security_pb2.WhoAmIResponse, _abc.Awaitable[_security_pb2.WhoAmIResponse]]:
         """Returns the identity of the caller."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Renew(
         self,
-        request: weir.v1.security_pb2.RenewRequest,
+        request: _security_pb2.RenewRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.security_pb2.RenewResponse, collections.abc.Awaitable[weir.v1.security_pb2.RenewResponse]]:
+    ) -> _typing.Union[_security_pb2.RenewResponse, _abc.Awaitable[_security_pb2.RenewResponse]]:
         """Replaces the credential of sessions at this broker with that of this call, so that their
         streams continue. Fails with FAILED_PRECONDITION and the reason OTHER_PRINCIPAL if a session
         belongs to another principal.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Authenticate(
         self,
-        request_iterator: _MaybeAsyncIterator[weir.v1.security_pb2.SaslRequest],
+        request_iterator: _MaybeAsyncIterator[_security_pb2.SaslRequest],
         context: _ServicerContext,
-    ) -> typing.Union[collections.abc.Iterator[weir.v1.security_pb2.SaslResponse], collections.abc.AsyncIterator[weir.v1.security_pb2.SaslResponse]]:
+    ) -> _typing.Union[_abc.Iterator[_security_pb2.SaslResponse], _abc.AsyncIterator[_security_pb2.SaslResponse]]:
         """Proves a password with SCRAM (RFC 5802), and returns a token for the calls to this broker. It
         needs no other credential.
         """
 
-def add_SessionServicer_to_server(servicer: SessionServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...
+def add_SessionServicer_to_server(servicer: SessionServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 
-_SecurityApplyPolicyType = typing_extensions.TypeVar(
-    '_SecurityApplyPolicyType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.ApplyPolicyRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.ApplyPolicyRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.ApplyPolicyRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-)
-
-_SecurityDeletePolicyType = typing_extensions.TypeVar(
-    '_SecurityDeletePolicyType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-)
-
-_SecurityApplyUserType = typing_extensions.TypeVar(
-    '_SecurityApplyUserType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.ApplyUserRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.ApplyUserRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.ApplyUserRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-)
-
-_SecurityDeleteUserType = typing_extensions.TypeVar(
-    '_SecurityDeleteUserType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-)
-
-_SecurityApplyIssuerType = typing_extensions.TypeVar(
-    '_SecurityApplyIssuerType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.Issuer,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.Issuer,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.Issuer,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-)
-
-_SecurityDeleteIssuerType = typing_extensions.TypeVar(
-    '_SecurityDeleteIssuerType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-)
-
-_SecurityRevokeType = typing_extensions.TypeVar(
-    '_SecurityRevokeType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.Revocation,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.Revocation,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.Revocation,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-)
-
-_SecurityGetPolicyType = typing_extensions.TypeVar(
-    '_SecurityGetPolicyType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.GetRequest,
-        weir.v1.security_pb2.ApplyPolicyRequest,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.GetRequest,
-        weir.v1.security_pb2.ApplyPolicyRequest,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.GetRequest,
-        weir.v1.security_pb2.ApplyPolicyRequest,
-    ],
-)
-
-_SecurityGetUserType = typing_extensions.TypeVar(
-    '_SecurityGetUserType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.GetRequest,
-        weir.v1.security_pb2.ApplyUserRequest,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.GetRequest,
-        weir.v1.security_pb2.ApplyUserRequest,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.GetRequest,
-        weir.v1.security_pb2.ApplyUserRequest,
-    ],
-)
-
-_SecurityListObjectsType = typing_extensions.TypeVar(
-    '_SecurityListObjectsType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.ListObjectsRequest,
-        weir.v1.security_pb2.ListObjectsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.ListObjectsRequest,
-        weir.v1.security_pb2.ListObjectsResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.ListObjectsRequest,
-        weir.v1.security_pb2.ListObjectsResponse,
-    ],
-)
-
-_SecurityListIssuersType = typing_extensions.TypeVar(
-    '_SecurityListIssuersType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.ListIssuersRequest,
-        weir.v1.security_pb2.ListIssuersResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.ListIssuersRequest,
-        weir.v1.security_pb2.ListIssuersResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.ListIssuersRequest,
-        weir.v1.security_pb2.ListIssuersResponse,
-    ],
-)
-
-_SecurityGetSecurityType = typing_extensions.TypeVar(
-    '_SecurityGetSecurityType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.GetSecurityRequest,
-        weir.v1.security_pb2.SecurityReport,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.GetSecurityRequest,
-        weir.v1.security_pb2.SecurityReport,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.GetSecurityRequest,
-        weir.v1.security_pb2.SecurityReport,
-    ],
-)
-
-class SecurityStub(typing.Generic[_SecurityApplyPolicyType, _SecurityDeletePolicyType, _SecurityApplyUserType, _SecurityDeleteUserType, _SecurityApplyIssuerType, _SecurityDeleteIssuerType, _SecurityRevokeType, _SecurityGetPolicyType, _SecurityGetUserType, _SecurityListObjectsType, _SecurityListIssuersType, _SecurityGetSecurityType]):
+class SecurityStub:
     """Stores policies, users, token issuers and revocations. All calls need the action Administer, and
     changes need feature level 3.
     """
 
-    @typing.overload
-    def __init__(self: SecurityStub[
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.ApplyPolicyRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.DeleteRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.ApplyUserRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.DeleteRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.Issuer,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.DeleteRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.Revocation,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.GetRequest,
-            weir.v1.security_pb2.ApplyPolicyRequest,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.GetRequest,
-            weir.v1.security_pb2.ApplyUserRequest,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.ListObjectsRequest,
-            weir.v1.security_pb2.ListObjectsResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.ListIssuersRequest,
-            weir.v1.security_pb2.ListIssuersResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.GetSecurityRequest,
-            weir.v1.security_pb2.SecurityReport,
-        ],
-    ], channel: grpc.Channel) -> None: ...
-
-    @typing.overload
-    def __init__(self: SecurityStub[
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.ApplyPolicyRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.DeleteRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.ApplyUserRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.DeleteRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.Issuer,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.DeleteRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.Revocation,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.GetRequest,
-            weir.v1.security_pb2.ApplyPolicyRequest,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.GetRequest,
-            weir.v1.security_pb2.ApplyUserRequest,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.ListObjectsRequest,
-            weir.v1.security_pb2.ListObjectsResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.ListIssuersRequest,
-            weir.v1.security_pb2.ListIssuersResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.GetSecurityRequest,
-            weir.v1.security_pb2.SecurityReport,
-        ],
-    ], channel: grpc.aio.Channel) -> None: ...
-
-    ApplyPolicy: _SecurityApplyPolicyType
+    @_typing.overload
+    def __new__(cls, channel: _grpc.Channel) -> _Self: ...
+    @_typing.overload
+    def __new__(cls, channel: _aio.Channel) -> SecurityAsyncStub: ...
+    ApplyPolicy: _grpc.UnaryUnaryMultiCallable[_security_pb2.ApplyPolicyRequest, _weir_pb2.ApplyResponse]
     """Creates or changes a policy."""
-
-    DeletePolicy: _SecurityDeletePolicyType
-
-    ApplyUser: _SecurityApplyUserType
+    DeletePolicy: _grpc.UnaryUnaryMultiCallable[_weir_pb2.DeleteRequest, _weir_pb2.ApplyResponse]
+    ApplyUser: _grpc.UnaryUnaryMultiCallable[_security_pb2.ApplyUserRequest, _weir_pb2.ApplyResponse]
     """Creates or changes a user."""
-
-    DeleteUser: _SecurityDeleteUserType
-
-    ApplyIssuer: _SecurityApplyIssuerType
+    DeleteUser: _grpc.UnaryUnaryMultiCallable[_weir_pb2.DeleteRequest, _weir_pb2.ApplyResponse]
+    ApplyIssuer: _grpc.UnaryUnaryMultiCallable[_security_pb2.Issuer, _weir_pb2.ApplyResponse]
     """Creates or changes an issuer of tokens."""
-
-    DeleteIssuer: _SecurityDeleteIssuerType
-
-    Revoke: _SecurityRevokeType
+    DeleteIssuer: _grpc.UnaryUnaryMultiCallable[_weir_pb2.DeleteRequest, _weir_pb2.ApplyResponse]
+    Revoke: _grpc.UnaryUnaryMultiCallable[_security_pb2.Revocation, _weir_pb2.ApplyResponse]
     """Refuses credentials that are otherwise valid, and ends their sessions."""
-
-    GetPolicy: _SecurityGetPolicyType
+    GetPolicy: _grpc.UnaryUnaryMultiCallable[_security_pb2.GetRequest, _security_pb2.ApplyPolicyRequest]
     """Returns a policy as it was applied. Fails with NOT_FOUND if it does not exist."""
-
-    GetUser: _SecurityGetUserType
+    GetUser: _grpc.UnaryUnaryMultiCallable[_security_pb2.GetRequest, _security_pb2.ApplyUserRequest]
     """Returns a user as it was applied. Fails with NOT_FOUND if it does not exist."""
-
-    ListObjects: _SecurityListObjectsType
+    ListObjects: _grpc.UnaryUnaryMultiCallable[_security_pb2.ListObjectsRequest, _security_pb2.ListObjectsResponse]
     """Lists the names and owners of policies and users."""
-
-    ListIssuers: _SecurityListIssuersType
+    ListIssuers: _grpc.UnaryUnaryMultiCallable[_security_pb2.ListIssuersRequest, _security_pb2.ListIssuersResponse]
     """Returns all issuers."""
-
-    GetSecurity: _SecurityGetSecurityType
+    GetSecurity: _grpc.UnaryUnaryMultiCallable[_security_pb2.GetSecurityRequest, _security_pb2.SecurityReport]
     """Reports what the called broker has loaded and enforces."""
 
-SecurityAsyncStub: typing_extensions.TypeAlias = SecurityStub[
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.ApplyPolicyRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.ApplyUserRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.Issuer,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.Revocation,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.GetRequest,
-        weir.v1.security_pb2.ApplyPolicyRequest,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.GetRequest,
-        weir.v1.security_pb2.ApplyUserRequest,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.ListObjectsRequest,
-        weir.v1.security_pb2.ListObjectsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.ListIssuersRequest,
-        weir.v1.security_pb2.ListIssuersResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.GetSecurityRequest,
-        weir.v1.security_pb2.SecurityReport,
-    ],
-]
-
-class SecurityServicer(metaclass=abc.ABCMeta):
+@_typing.type_check_only
+class SecurityAsyncStub(SecurityStub):
     """Stores policies, users, token issuers and revocations. All calls need the action Administer, and
     changes need feature level 3.
     """
 
-    @abc.abstractmethod
+    def __init__(self, channel: _aio.Channel) -> None: ...
+    ApplyPolicy: _aio.UnaryUnaryMultiCallable[_security_pb2.ApplyPolicyRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    """Creates or changes a policy."""
+    DeletePolicy: _aio.UnaryUnaryMultiCallable[_weir_pb2.DeleteRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    ApplyUser: _aio.UnaryUnaryMultiCallable[_security_pb2.ApplyUserRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    """Creates or changes a user."""
+    DeleteUser: _aio.UnaryUnaryMultiCallable[_weir_pb2.DeleteRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    ApplyIssuer: _aio.UnaryUnaryMultiCallable[_security_pb2.Issuer, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    """Creates or changes an issuer of tokens."""
+    DeleteIssuer: _aio.UnaryUnaryMultiCallable[_weir_pb2.DeleteRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    Revoke: _aio.UnaryUnaryMultiCallable[_security_pb2.Revocation, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    """Refuses credentials that are otherwise valid, and ends their sessions."""
+    GetPolicy: _aio.UnaryUnaryMultiCallable[_security_pb2.GetRequest, _security_pb2.ApplyPolicyRequest]  # type: ignore[assignment]
+    """Returns a policy as it was applied. Fails with NOT_FOUND if it does not exist."""
+    GetUser: _aio.UnaryUnaryMultiCallable[_security_pb2.GetRequest, _security_pb2.ApplyUserRequest]  # type: ignore[assignment]
+    """Returns a user as it was applied. Fails with NOT_FOUND if it does not exist."""
+    ListObjects: _aio.UnaryUnaryMultiCallable[_security_pb2.ListObjectsRequest, _security_pb2.ListObjectsResponse]  # type: ignore[assignment]
+    """Lists the names and owners of policies and users."""
+    ListIssuers: _aio.UnaryUnaryMultiCallable[_security_pb2.ListIssuersRequest, _security_pb2.ListIssuersResponse]  # type: ignore[assignment]
+    """Returns all issuers."""
+    GetSecurity: _aio.UnaryUnaryMultiCallable[_security_pb2.GetSecurityRequest, _security_pb2.SecurityReport]  # type: ignore[assignment]
+    """Reports what the called broker has loaded and enforces."""
+
+class SecurityServicer(metaclass=_abc_1.ABCMeta):
+    """Stores policies, users, token issuers and revocations. All calls need the action Administer, and
+    changes need feature level 3.
+    """
+
+    @_abc_1.abstractmethod
     def ApplyPolicy(
         self,
-        request: weir.v1.security_pb2.ApplyPolicyRequest,
+        request: _security_pb2.ApplyPolicyRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]:
+    ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]:
         """Creates or changes a policy."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def DeletePolicy(
         self,
-        request: weir.v1.weir_pb2.DeleteRequest,
+        request: _weir_pb2.DeleteRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]: ...
+    ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]: ...
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def ApplyUser(
         self,
-        request: weir.v1.security_pb2.ApplyUserRequest,
+        request: _security_pb2.ApplyUserRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]:
+    ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]:
         """Creates or changes a user."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def DeleteUser(
         self,
-        request: weir.v1.weir_pb2.DeleteRequest,
+        request: _weir_pb2.DeleteRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]: ...
+    ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]: ...
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def ApplyIssuer(
         self,
-        request: weir.v1.security_pb2.Issuer,
+        request: _security_pb2.Issuer,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]:
+    ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]:
         """Creates or changes an issuer of tokens."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def DeleteIssuer(
         self,
-        request: weir.v1.weir_pb2.DeleteRequest,
+        request: _weir_pb2.DeleteRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]: ...
+    ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]: ...
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Revoke(
         self,
-        request: weir.v1.security_pb2.Revocation,
+        request: _security_pb2.Revocation,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]:
+    ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]:
         """Refuses credentials that are otherwise valid, and ends their sessions."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def GetPolicy(
         self,
-        request: weir.v1.security_pb2.GetRequest,
+        request: _security_pb2.GetRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.security_pb2.ApplyPolicyRequest, collections.abc.Awaitable[weir.v1.security_pb2.ApplyPolicyRequest]]:
+    ) -> _typing.Union[_security_pb2.ApplyPolicyRequest, _abc.Awaitable[_security_pb2.ApplyPolicyRequest]]:
         """Returns a policy as it was applied. Fails with NOT_FOUND if it does not exist."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def GetUser(
         self,
-        request: weir.v1.security_pb2.GetRequest,
+        request: _security_pb2.GetRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.security_pb2.ApplyUserRequest, collections.abc.Awaitable[weir.v1.security_pb2.ApplyUserRequest]]:
+    ) -> _typing.Union[_security_pb2.ApplyUserRequest, _abc.Awaitable[_security_pb2.ApplyUserRequest]]:
         """Returns a user as it was applied. Fails with NOT_FOUND if it does not exist."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def ListObjects(
         self,
-        request: weir.v1.security_pb2.ListObjectsRequest,
+        request: _security_pb2.ListObjectsRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.security_pb2.ListObjectsResponse, collections.abc.Awaitable[weir.v1.security_pb2.ListObjectsResponse]]:
+    ) -> _typing.Union[_security_pb2.ListObjectsResponse, _abc.Awaitable[_security_pb2.ListObjectsResponse]]:
         """Lists the names and owners of policies and users."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def ListIssuers(
         self,
-        request: weir.v1.security_pb2.ListIssuersRequest,
+        request: _security_pb2.ListIssuersRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.security_pb2.ListIssuersResponse, collections.abc.Awaitable[weir.v1.security_pb2.ListIssuersResponse]]:
+    ) -> _typing.Union[_security_pb2.ListIssuersResponse, _abc.Awaitable[_security_pb2.ListIssuersResponse]]:
         """Returns all issuers."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def GetSecurity(
         self,
-        request: weir.v1.security_pb2.GetSecurityRequest,
+        request: _security_pb2.GetSecurityRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.security_pb2.SecurityReport, collections.abc.Awaitable[weir.v1.security_pb2.SecurityReport]]:
+    ) -> _typing.Union[_security_pb2.SecurityReport, _abc.Awaitable[_security_pb2.SecurityReport]]:
         """Reports what the called broker has loaded and enforces."""
 
-def add_SecurityServicer_to_server(servicer: SecurityServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...
+def add_SecurityServicer_to_server(servicer: SecurityServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 
-_AccessCheckType = typing_extensions.TypeVar(
-    '_AccessCheckType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.CheckAccessRequest,
-        weir.v1.security_pb2.CheckAccessResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.CheckAccessRequest,
-        weir.v1.security_pb2.CheckAccessResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.CheckAccessRequest,
-        weir.v1.security_pb2.CheckAccessResponse,
-    ],
-)
-
-_AccessWhoCanType = typing_extensions.TypeVar(
-    '_AccessWhoCanType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.Permission,
-        weir.v1.security_pb2.WhoCanResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.Permission,
-        weir.v1.security_pb2.WhoCanResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.Permission,
-        weir.v1.security_pb2.WhoCanResponse,
-    ],
-)
-
-_AccessListDenialsType = typing_extensions.TypeVar(
-    '_AccessListDenialsType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.ListDenialsRequest,
-        weir.v1.security_pb2.ListDenialsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.ListDenialsRequest,
-        weir.v1.security_pb2.ListDenialsResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.ListDenialsRequest,
-        weir.v1.security_pb2.ListDenialsResponse,
-    ],
-)
-
-class AccessStub(typing.Generic[_AccessCheckType, _AccessWhoCanType, _AccessListDenialsType]):
+class AccessStub:
     """Answers questions about grants."""
 
-    @typing.overload
-    def __init__(self: AccessStub[
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.CheckAccessRequest,
-            weir.v1.security_pb2.CheckAccessResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.Permission,
-            weir.v1.security_pb2.WhoCanResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.ListDenialsRequest,
-            weir.v1.security_pb2.ListDenialsResponse,
-        ],
-    ], channel: grpc.Channel) -> None: ...
-
-    @typing.overload
-    def __init__(self: AccessStub[
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.CheckAccessRequest,
-            weir.v1.security_pb2.CheckAccessResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.Permission,
-            weir.v1.security_pb2.WhoCanResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.security_pb2.ListDenialsRequest,
-            weir.v1.security_pb2.ListDenialsResponse,
-        ],
-    ], channel: grpc.aio.Channel) -> None: ...
-
-    Check: _AccessCheckType
+    @_typing.overload
+    def __new__(cls, channel: _grpc.Channel) -> _Self: ...
+    @_typing.overload
+    def __new__(cls, channel: _aio.Channel) -> AccessAsyncStub: ...
+    Check: _grpc.UnaryUnaryMultiCallable[_security_pb2.CheckAccessRequest, _security_pb2.CheckAccessResponse]
     """Returns whether an action is allowed. To ask for another principal, the caller needs Manage on
     the object.
     """
-
-    WhoCan: _AccessWhoCanType
+    WhoCan: _grpc.UnaryUnaryMultiCallable[_security_pb2.Permission, _security_pb2.WhoCanResponse]
     """Lists the subjects that may take an action. The caller needs Manage on the object."""
-
-    ListDenials: _AccessListDenialsType
+    ListDenials: _grpc.UnaryUnaryMultiCallable[_security_pb2.ListDenialsRequest, _security_pb2.ListDenialsResponse]
     """Lists the requests without a grant that the called broker has seen since it started. It needs
     Administer.
     """
 
-AccessAsyncStub: typing_extensions.TypeAlias = AccessStub[
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.CheckAccessRequest,
-        weir.v1.security_pb2.CheckAccessResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.Permission,
-        weir.v1.security_pb2.WhoCanResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.security_pb2.ListDenialsRequest,
-        weir.v1.security_pb2.ListDenialsResponse,
-    ],
-]
-
-class AccessServicer(metaclass=abc.ABCMeta):
+@_typing.type_check_only
+class AccessAsyncStub(AccessStub):
     """Answers questions about grants."""
 
-    @abc.abstractmethod
+    def __init__(self, channel: _aio.Channel) -> None: ...
+    Check: _aio.UnaryUnaryMultiCallable[_security_pb2.CheckAccessRequest, _security_pb2.CheckAccessResponse]  # type: ignore[assignment]
+    """Returns whether an action is allowed. To ask for another principal, the caller needs Manage on
+    the object.
+    """
+    WhoCan: _aio.UnaryUnaryMultiCallable[_security_pb2.Permission, _security_pb2.WhoCanResponse]  # type: ignore[assignment]
+    """Lists the subjects that may take an action. The caller needs Manage on the object."""
+    ListDenials: _aio.UnaryUnaryMultiCallable[_security_pb2.ListDenialsRequest, _security_pb2.ListDenialsResponse]  # type: ignore[assignment]
+    """Lists the requests without a grant that the called broker has seen since it started. It needs
+    Administer.
+    """
+
+class AccessServicer(metaclass=_abc_1.ABCMeta):
+    """Answers questions about grants."""
+
+    @_abc_1.abstractmethod
     def Check(
         self,
-        request: weir.v1.security_pb2.CheckAccessRequest,
+        request: _security_pb2.CheckAccessRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.security_pb2.CheckAccessResponse, collections.abc.Awaitable[weir.v1.security_pb2.CheckAccessResponse]]:
+    ) -> _typing.Union[_security_pb2.CheckAccessResponse, _abc.Awaitable[_security_pb2.CheckAccessResponse]]:
         """Returns whether an action is allowed. To ask for another principal, the caller needs Manage on
         the object.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def WhoCan(
         self,
-        request: weir.v1.security_pb2.Permission,
+        request: _security_pb2.Permission,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.security_pb2.WhoCanResponse, collections.abc.Awaitable[weir.v1.security_pb2.WhoCanResponse]]:
+    ) -> _typing.Union[_security_pb2.WhoCanResponse, _abc.Awaitable[_security_pb2.WhoCanResponse]]:
         """Lists the subjects that may take an action. The caller needs Manage on the object."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def ListDenials(
         self,
-        request: weir.v1.security_pb2.ListDenialsRequest,
+        request: _security_pb2.ListDenialsRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.security_pb2.ListDenialsResponse, collections.abc.Awaitable[weir.v1.security_pb2.ListDenialsResponse]]:
+    ) -> _typing.Union[_security_pb2.ListDenialsResponse, _abc.Awaitable[_security_pb2.ListDenialsResponse]]:
         """Lists the requests without a grant that the called broker has seen since it started. It needs
         Administer.
         """
 
-def add_AccessServicer_to_server(servicer: AccessServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...
+def add_AccessServicer_to_server(servicer: AccessServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -3,410 +3,176 @@
 isort:skip_file
 Transactions: messages for several topics, and acknowledgements, that take effect together."""
 
-import abc
-import collections.abc
-import grpc
-import grpc.aio
+from collections import abc as _abc
+from grpc import aio as _aio
+from weir.v1 import transactions_pb2 as _transactions_pb2
+import abc as _abc_1
+import grpc as _grpc
 import sys
-import typing
-import weir.v1.transactions_pb2
+import typing as _typing
 
-if sys.version_info >= (3, 13):
-    import typing as typing_extensions
+if sys.version_info >= (3, 11):
+    from typing import Self as _Self
 else:
-    import typing_extensions
+    from typing_extensions import Self as _Self
 
-_T = typing.TypeVar("_T")
+_T = _typing.TypeVar("_T")
 
-class _MaybeAsyncIterator(collections.abc.AsyncIterator[_T], collections.abc.Iterator[_T], metaclass=abc.ABCMeta): ...
+class _MaybeAsyncIterator(_abc.AsyncIterator[_T], _abc.Iterator[_T], metaclass=_abc_1.ABCMeta): ...
 
-class _ServicerContext(grpc.ServicerContext, grpc.aio.ServicerContext):  # type: ignore[misc, type-arg]
+class _ServicerContext(_grpc.ServicerContext, _aio.ServicerContext):  # type: ignore[misc, type-arg]
     ...
 
 GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
-_TransactionsInitTransactionsType = typing_extensions.TypeVar(
-    '_TransactionsInitTransactionsType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.InitTransactionsRequest,
-        weir.v1.transactions_pb2.InitTransactionsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.InitTransactionsRequest,
-        weir.v1.transactions_pb2.InitTransactionsResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.InitTransactionsRequest,
-        weir.v1.transactions_pb2.InitTransactionsResponse,
-    ],
-)
 
-_TransactionsCommitType = typing_extensions.TypeVar(
-    '_TransactionsCommitType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.CommitRequest,
-        weir.v1.transactions_pb2.CommitResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.CommitRequest,
-        weir.v1.transactions_pb2.CommitResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.CommitRequest,
-        weir.v1.transactions_pb2.CommitResponse,
-    ],
-)
-
-_TransactionsPrepareType = typing_extensions.TypeVar(
-    '_TransactionsPrepareType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.PrepareRequest,
-        weir.v1.transactions_pb2.PrepareResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.PrepareRequest,
-        weir.v1.transactions_pb2.PrepareResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.PrepareRequest,
-        weir.v1.transactions_pb2.PrepareResponse,
-    ],
-)
-
-_TransactionsDecideType = typing_extensions.TypeVar(
-    '_TransactionsDecideType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.DecideRequest,
-        weir.v1.transactions_pb2.DecideResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.DecideRequest,
-        weir.v1.transactions_pb2.DecideResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.DecideRequest,
-        weir.v1.transactions_pb2.DecideResponse,
-    ],
-)
-
-_TransactionsCheckType = typing_extensions.TypeVar(
-    '_TransactionsCheckType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.CheckRequest,
-        weir.v1.transactions_pb2.CheckResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.CheckRequest,
-        weir.v1.transactions_pb2.CheckResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.CheckRequest,
-        weir.v1.transactions_pb2.CheckResponse,
-    ],
-)
-
-_TransactionsListTransactionsType = typing_extensions.TypeVar(
-    '_TransactionsListTransactionsType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.ListTransactionsRequest,
-        weir.v1.transactions_pb2.ListTransactionsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.ListTransactionsRequest,
-        weir.v1.transactions_pb2.ListTransactionsResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.ListTransactionsRequest,
-        weir.v1.transactions_pb2.ListTransactionsResponse,
-    ],
-)
-
-_TransactionsGetTransactionType = typing_extensions.TypeVar(
-    '_TransactionsGetTransactionType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.TransactionRequest,
-        weir.v1.transactions_pb2.TransactionStatus,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.TransactionRequest,
-        weir.v1.transactions_pb2.TransactionStatus,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.TransactionRequest,
-        weir.v1.transactions_pb2.TransactionStatus,
-    ],
-)
-
-_TransactionsAbortTransactionType = typing_extensions.TypeVar(
-    '_TransactionsAbortTransactionType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.TransactionRequest,
-        weir.v1.transactions_pb2.DecideResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.TransactionRequest,
-        weir.v1.transactions_pb2.DecideResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.TransactionRequest,
-        weir.v1.transactions_pb2.DecideResponse,
-    ],
-)
-
-_TransactionsResumeTransactionType = typing_extensions.TypeVar(
-    '_TransactionsResumeTransactionType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.TransactionRequest,
-        weir.v1.transactions_pb2.DecideResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.TransactionRequest,
-        weir.v1.transactions_pb2.DecideResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.TransactionRequest,
-        weir.v1.transactions_pb2.DecideResponse,
-    ],
-)
-
-class TransactionsStub(typing.Generic[_TransactionsInitTransactionsType, _TransactionsCommitType, _TransactionsPrepareType, _TransactionsDecideType, _TransactionsCheckType, _TransactionsListTransactionsType, _TransactionsGetTransactionType, _TransactionsAbortTransactionType, _TransactionsResumeTransactionType]):
+class TransactionsStub:
     """Any broker answers these calls. They require feature level 9. After UNAVAILABLE or a timeout the
     outcome is unknown: repeat the call unchanged. Transactional ids and producer groups are named
     and granted like topics; the calls need Publish on that name, and Describe to list or get.
     """
 
-    @typing.overload
-    def __init__(self: TransactionsStub[
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.transactions_pb2.InitTransactionsRequest,
-            weir.v1.transactions_pb2.InitTransactionsResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.transactions_pb2.CommitRequest,
-            weir.v1.transactions_pb2.CommitResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.transactions_pb2.PrepareRequest,
-            weir.v1.transactions_pb2.PrepareResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.transactions_pb2.DecideRequest,
-            weir.v1.transactions_pb2.DecideResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.transactions_pb2.CheckRequest,
-            weir.v1.transactions_pb2.CheckResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.transactions_pb2.ListTransactionsRequest,
-            weir.v1.transactions_pb2.ListTransactionsResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.transactions_pb2.TransactionRequest,
-            weir.v1.transactions_pb2.TransactionStatus,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.transactions_pb2.TransactionRequest,
-            weir.v1.transactions_pb2.DecideResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.transactions_pb2.TransactionRequest,
-            weir.v1.transactions_pb2.DecideResponse,
-        ],
-    ], channel: grpc.Channel) -> None: ...
-
-    @typing.overload
-    def __init__(self: TransactionsStub[
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.transactions_pb2.InitTransactionsRequest,
-            weir.v1.transactions_pb2.InitTransactionsResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.transactions_pb2.CommitRequest,
-            weir.v1.transactions_pb2.CommitResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.transactions_pb2.PrepareRequest,
-            weir.v1.transactions_pb2.PrepareResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.transactions_pb2.DecideRequest,
-            weir.v1.transactions_pb2.DecideResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.transactions_pb2.CheckRequest,
-            weir.v1.transactions_pb2.CheckResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.transactions_pb2.ListTransactionsRequest,
-            weir.v1.transactions_pb2.ListTransactionsResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.transactions_pb2.TransactionRequest,
-            weir.v1.transactions_pb2.TransactionStatus,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.transactions_pb2.TransactionRequest,
-            weir.v1.transactions_pb2.DecideResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.transactions_pb2.TransactionRequest,
-            weir.v1.transactions_pb2.DecideResponse,
-        ],
-    ], channel: grpc.aio.Channel) -> None: ...
-
-    InitTransactions: _TransactionsInitTransactionsType
+    @_typing.overload
+    def __new__(cls, channel: _grpc.Channel) -> _Self: ...
+    @_typing.overload
+    def __new__(cls, channel: _aio.Channel) -> TransactionsAsyncStub: ...
+    InitTransactions: _grpc.UnaryUnaryMultiCallable[_transactions_pb2.InitTransactionsRequest, _transactions_pb2.InitTransactionsResponse]
     """Starts a producer under a transactional id, and fences the earlier ones with that id."""
-
-    Commit: _TransactionsCommitType
+    Commit: _grpc.UnaryUnaryMultiCallable[_transactions_pb2.CommitRequest, _transactions_pb2.CommitResponse]
     """Publishes and acknowledges, all or nothing. The transaction is aborted if the call fails with
     the reason RESERVED, NOT_LEASED or ALREADY_ACKNOWLEDGED.
     """
-
-    Prepare: _TransactionsPrepareType
+    Prepare: _grpc.UnaryUnaryMultiCallable[_transactions_pb2.PrepareRequest, _transactions_pb2.PrepareResponse]
     """Stores a half message: messages that no reader sees until Decide commits them."""
-
-    Decide: _TransactionsDecideType
+    Decide: _grpc.UnaryUnaryMultiCallable[_transactions_pb2.DecideRequest, _transactions_pb2.DecideResponse]
     """Commits a half message, rolls it back, or answers a check without a decision. Fails with the
     reason DECIDED if it was decided the other way.
     """
-
-    Check: _TransactionsCheckType
+    Check: _grpc.UnaryUnaryMultiCallable[_transactions_pb2.CheckRequest, _transactions_pb2.CheckResponse]
     """Returns undecided half messages of a producer group that are due for a check. Answer each with
     Decide; one without an answer is returned again after 10 s, and that check does not count.
     """
-
-    ListTransactions: _TransactionsListTransactionsType
+    ListTransactions: _grpc.UnaryUnaryMultiCallable[_transactions_pb2.ListTransactionsRequest, _transactions_pb2.ListTransactionsResponse]
     """Lists the transactions of the caller's namespace, by name."""
-
-    GetTransaction: _TransactionsGetTransactionType
-
-    AbortTransaction: _TransactionsAbortTransactionType
+    GetTransaction: _grpc.UnaryUnaryMultiCallable[_transactions_pb2.TransactionRequest, _transactions_pb2.TransactionStatus]
+    AbortTransaction: _grpc.UnaryUnaryMultiCallable[_transactions_pb2.TransactionRequest, _transactions_pb2.DecideResponse]
     """Aborts the open transaction of a Kafka producer, as its timeout would."""
-
-    ResumeTransaction: _TransactionsResumeTransactionType
+    ResumeTransaction: _grpc.UnaryUnaryMultiCallable[_transactions_pb2.TransactionRequest, _transactions_pb2.DecideResponse]
     """Starts the checks of a parked half message again."""
 
-TransactionsAsyncStub: typing_extensions.TypeAlias = TransactionsStub[
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.InitTransactionsRequest,
-        weir.v1.transactions_pb2.InitTransactionsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.CommitRequest,
-        weir.v1.transactions_pb2.CommitResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.PrepareRequest,
-        weir.v1.transactions_pb2.PrepareResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.DecideRequest,
-        weir.v1.transactions_pb2.DecideResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.CheckRequest,
-        weir.v1.transactions_pb2.CheckResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.ListTransactionsRequest,
-        weir.v1.transactions_pb2.ListTransactionsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.TransactionRequest,
-        weir.v1.transactions_pb2.TransactionStatus,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.TransactionRequest,
-        weir.v1.transactions_pb2.DecideResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.transactions_pb2.TransactionRequest,
-        weir.v1.transactions_pb2.DecideResponse,
-    ],
-]
-
-class TransactionsServicer(metaclass=abc.ABCMeta):
+@_typing.type_check_only
+class TransactionsAsyncStub(TransactionsStub):
     """Any broker answers these calls. They require feature level 9. After UNAVAILABLE or a timeout the
     outcome is unknown: repeat the call unchanged. Transactional ids and producer groups are named
     and granted like topics; the calls need Publish on that name, and Describe to list or get.
     """
 
-    @abc.abstractmethod
+    def __init__(self, channel: _aio.Channel) -> None: ...
+    InitTransactions: _aio.UnaryUnaryMultiCallable[_transactions_pb2.InitTransactionsRequest, _transactions_pb2.InitTransactionsResponse]  # type: ignore[assignment]
+    """Starts a producer under a transactional id, and fences the earlier ones with that id."""
+    Commit: _aio.UnaryUnaryMultiCallable[_transactions_pb2.CommitRequest, _transactions_pb2.CommitResponse]  # type: ignore[assignment]
+    """Publishes and acknowledges, all or nothing. The transaction is aborted if the call fails with
+    the reason RESERVED, NOT_LEASED or ALREADY_ACKNOWLEDGED.
+    """
+    Prepare: _aio.UnaryUnaryMultiCallable[_transactions_pb2.PrepareRequest, _transactions_pb2.PrepareResponse]  # type: ignore[assignment]
+    """Stores a half message: messages that no reader sees until Decide commits them."""
+    Decide: _aio.UnaryUnaryMultiCallable[_transactions_pb2.DecideRequest, _transactions_pb2.DecideResponse]  # type: ignore[assignment]
+    """Commits a half message, rolls it back, or answers a check without a decision. Fails with the
+    reason DECIDED if it was decided the other way.
+    """
+    Check: _aio.UnaryUnaryMultiCallable[_transactions_pb2.CheckRequest, _transactions_pb2.CheckResponse]  # type: ignore[assignment]
+    """Returns undecided half messages of a producer group that are due for a check. Answer each with
+    Decide; one without an answer is returned again after 10 s, and that check does not count.
+    """
+    ListTransactions: _aio.UnaryUnaryMultiCallable[_transactions_pb2.ListTransactionsRequest, _transactions_pb2.ListTransactionsResponse]  # type: ignore[assignment]
+    """Lists the transactions of the caller's namespace, by name."""
+    GetTransaction: _aio.UnaryUnaryMultiCallable[_transactions_pb2.TransactionRequest, _transactions_pb2.TransactionStatus]  # type: ignore[assignment]
+    AbortTransaction: _aio.UnaryUnaryMultiCallable[_transactions_pb2.TransactionRequest, _transactions_pb2.DecideResponse]  # type: ignore[assignment]
+    """Aborts the open transaction of a Kafka producer, as its timeout would."""
+    ResumeTransaction: _aio.UnaryUnaryMultiCallable[_transactions_pb2.TransactionRequest, _transactions_pb2.DecideResponse]  # type: ignore[assignment]
+    """Starts the checks of a parked half message again."""
+
+class TransactionsServicer(metaclass=_abc_1.ABCMeta):
+    """Any broker answers these calls. They require feature level 9. After UNAVAILABLE or a timeout the
+    outcome is unknown: repeat the call unchanged. Transactional ids and producer groups are named
+    and granted like topics; the calls need Publish on that name, and Describe to list or get.
+    """
+
+    @_abc_1.abstractmethod
     def InitTransactions(
         self,
-        request: weir.v1.transactions_pb2.InitTransactionsRequest,
+        request: _transactions_pb2.InitTransactionsRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.transactions_pb2.InitTransactionsResponse, collections.abc.Awaitable[weir.v1.transactions_pb2.InitTransactionsResponse]]:
+    ) -> _typing.Union[_transactions_pb2.InitTransactionsResponse, _abc.Awaitable[_transactions_pb2.InitTransactionsResponse]]:
         """Starts a producer under a transactional id, and fences the earlier ones with that id."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Commit(
         self,
-        request: weir.v1.transactions_pb2.CommitRequest,
+        request: _transactions_pb2.CommitRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.transactions_pb2.CommitResponse, collections.abc.Awaitable[weir.v1.transactions_pb2.CommitResponse]]:
+    ) -> _typing.Union[_transactions_pb2.CommitResponse, _abc.Awaitable[_transactions_pb2.CommitResponse]]:
         """Publishes and acknowledges, all or nothing. The transaction is aborted if the call fails with
         the reason RESERVED, NOT_LEASED or ALREADY_ACKNOWLEDGED.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Prepare(
         self,
-        request: weir.v1.transactions_pb2.PrepareRequest,
+        request: _transactions_pb2.PrepareRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.transactions_pb2.PrepareResponse, collections.abc.Awaitable[weir.v1.transactions_pb2.PrepareResponse]]:
+    ) -> _typing.Union[_transactions_pb2.PrepareResponse, _abc.Awaitable[_transactions_pb2.PrepareResponse]]:
         """Stores a half message: messages that no reader sees until Decide commits them."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Decide(
         self,
-        request: weir.v1.transactions_pb2.DecideRequest,
+        request: _transactions_pb2.DecideRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.transactions_pb2.DecideResponse, collections.abc.Awaitable[weir.v1.transactions_pb2.DecideResponse]]:
+    ) -> _typing.Union[_transactions_pb2.DecideResponse, _abc.Awaitable[_transactions_pb2.DecideResponse]]:
         """Commits a half message, rolls it back, or answers a check without a decision. Fails with the
         reason DECIDED if it was decided the other way.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Check(
         self,
-        request: weir.v1.transactions_pb2.CheckRequest,
+        request: _transactions_pb2.CheckRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.transactions_pb2.CheckResponse, collections.abc.Awaitable[weir.v1.transactions_pb2.CheckResponse]]:
+    ) -> _typing.Union[_transactions_pb2.CheckResponse, _abc.Awaitable[_transactions_pb2.CheckResponse]]:
         """Returns undecided half messages of a producer group that are due for a check. Answer each with
         Decide; one without an answer is returned again after 10 s, and that check does not count.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def ListTransactions(
         self,
-        request: weir.v1.transactions_pb2.ListTransactionsRequest,
+        request: _transactions_pb2.ListTransactionsRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.transactions_pb2.ListTransactionsResponse, collections.abc.Awaitable[weir.v1.transactions_pb2.ListTransactionsResponse]]:
+    ) -> _typing.Union[_transactions_pb2.ListTransactionsResponse, _abc.Awaitable[_transactions_pb2.ListTransactionsResponse]]:
         """Lists the transactions of the caller's namespace, by name."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def GetTransaction(
         self,
-        request: weir.v1.transactions_pb2.TransactionRequest,
+        request: _transactions_pb2.TransactionRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.transactions_pb2.TransactionStatus, collections.abc.Awaitable[weir.v1.transactions_pb2.TransactionStatus]]: ...
+    ) -> _typing.Union[_transactions_pb2.TransactionStatus, _abc.Awaitable[_transactions_pb2.TransactionStatus]]: ...
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def AbortTransaction(
         self,
-        request: weir.v1.transactions_pb2.TransactionRequest,
+        request: _transactions_pb2.TransactionRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.transactions_pb2.DecideResponse, collections.abc.Awaitable[weir.v1.transactions_pb2.DecideResponse]]:
+    ) -> _typing.Union[_transactions_pb2.DecideResponse, _abc.Awaitable[_transactions_pb2.DecideResponse]]:
         """Aborts the open transaction of a Kafka producer, as its timeout would."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def ResumeTransaction(
         self,
-        request: weir.v1.transactions_pb2.TransactionRequest,
+        request: _transactions_pb2.TransactionRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.transactions_pb2.DecideResponse, collections.abc.Awaitable[weir.v1.transactions_pb2.DecideResponse]]:
+    ) -> _typing.Union[_transactions_pb2.DecideResponse, _abc.Awaitable[_transactions_pb2.DecideResponse]]:
         """Starts the checks of a parked half message again."""
 
-def add_TransactionsServicer_to_server(servicer: TransactionsServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...
+def add_TransactionsServicer_to_server(servicer: TransactionsServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -24,272 +24,126 @@ read by offset. All other requests for them are refused with the reason INTERNAL
 A client names itself with the metadata `weir-client`, of which brokers keep 128 characters.
 """
 
-import abc
-import collections.abc
-import grpc
-import grpc.aio
+from collections import abc as _abc
+from grpc import aio as _aio
+from weir.v1 import weir_pb2 as _weir_pb2
+import abc as _abc_1
+import grpc as _grpc
 import sys
-import typing
-import weir.v1.weir_pb2
+import typing as _typing
 
-if sys.version_info >= (3, 13):
-    import typing as typing_extensions
+if sys.version_info >= (3, 11):
+    from typing import Self as _Self
 else:
-    import typing_extensions
+    from typing_extensions import Self as _Self
 
-_T = typing.TypeVar("_T")
+_T = _typing.TypeVar("_T")
 
-class _MaybeAsyncIterator(collections.abc.AsyncIterator[_T], collections.abc.Iterator[_T], metaclass=abc.ABCMeta): ...
+class _MaybeAsyncIterator(_abc.AsyncIterator[_T], _abc.Iterator[_T], metaclass=_abc_1.ABCMeta): ...
 
-class _ServicerContext(grpc.ServicerContext, grpc.aio.ServicerContext):  # type: ignore[misc, type-arg]
+class _ServicerContext(_grpc.ServicerContext, _aio.ServicerContext):  # type: ignore[misc, type-arg]
     ...
 
 GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
-_PublisherPublishType = typing_extensions.TypeVar(
-    '_PublisherPublishType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.PublishRequest,
-        weir.v1.weir_pb2.PublishResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.PublishRequest,
-        weir.v1.weir_pb2.PublishResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.PublishRequest,
-        weir.v1.weir_pb2.PublishResponse,
-    ],
-)
 
-_PublisherPublishStreamType = typing_extensions.TypeVar(
-    '_PublisherPublishStreamType',
-    grpc.StreamStreamMultiCallable[
-        weir.v1.weir_pb2.PublishBatch,
-        weir.v1.weir_pb2.PublishAck,
-    ],
-    grpc.aio.StreamStreamMultiCallable[
-        weir.v1.weir_pb2.PublishBatch,
-        weir.v1.weir_pb2.PublishAck,
-    ],
-    default=grpc.StreamStreamMultiCallable[
-        weir.v1.weir_pb2.PublishBatch,
-        weir.v1.weir_pb2.PublishAck,
-    ],
-)
-
-_PublisherPublishMessagesType = typing_extensions.TypeVar(
-    '_PublisherPublishMessagesType',
-    grpc.StreamStreamMultiCallable[
-        weir.v1.weir_pb2.PublishMessagesRequest,
-        weir.v1.weir_pb2.PublishMessagesResponse,
-    ],
-    grpc.aio.StreamStreamMultiCallable[
-        weir.v1.weir_pb2.PublishMessagesRequest,
-        weir.v1.weir_pb2.PublishMessagesResponse,
-    ],
-    default=grpc.StreamStreamMultiCallable[
-        weir.v1.weir_pb2.PublishMessagesRequest,
-        weir.v1.weir_pb2.PublishMessagesResponse,
-    ],
-)
-
-_PublisherPublishToExchangeType = typing_extensions.TypeVar(
-    '_PublisherPublishToExchangeType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.PublishToExchangeRequest,
-        weir.v1.weir_pb2.PublishToExchangeResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.PublishToExchangeRequest,
-        weir.v1.weir_pb2.PublishToExchangeResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.PublishToExchangeRequest,
-        weir.v1.weir_pb2.PublishToExchangeResponse,
-    ],
-)
-
-_PublisherCancelScheduledType = typing_extensions.TypeVar(
-    '_PublisherCancelScheduledType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.CancelScheduledRequest,
-        weir.v1.weir_pb2.CancelScheduledResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.CancelScheduledRequest,
-        weir.v1.weir_pb2.CancelScheduledResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.CancelScheduledRequest,
-        weir.v1.weir_pb2.CancelScheduledResponse,
-    ],
-)
-
-_PublisherAllocateProducerIdsType = typing_extensions.TypeVar(
-    '_PublisherAllocateProducerIdsType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.AllocateProducerIdsRequest,
-        weir.v1.weir_pb2.AllocateProducerIdsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.AllocateProducerIdsRequest,
-        weir.v1.weir_pb2.AllocateProducerIdsResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.AllocateProducerIdsRequest,
-        weir.v1.weir_pb2.AllocateProducerIdsResponse,
-    ],
-)
-
-class PublisherStub(typing.Generic[_PublisherPublishType, _PublisherPublishStreamType, _PublisherPublishMessagesType, _PublisherPublishToExchangeType, _PublisherCancelScheduledType, _PublisherAllocateProducerIdsType]):
+class PublisherStub:
     """Publishes messages to topics."""
 
-    @typing.overload
-    def __init__(self: PublisherStub[
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.PublishRequest,
-            weir.v1.weir_pb2.PublishResponse,
-        ],
-        grpc.StreamStreamMultiCallable[
-            weir.v1.weir_pb2.PublishBatch,
-            weir.v1.weir_pb2.PublishAck,
-        ],
-        grpc.StreamStreamMultiCallable[
-            weir.v1.weir_pb2.PublishMessagesRequest,
-            weir.v1.weir_pb2.PublishMessagesResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.PublishToExchangeRequest,
-            weir.v1.weir_pb2.PublishToExchangeResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.CancelScheduledRequest,
-            weir.v1.weir_pb2.CancelScheduledResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.AllocateProducerIdsRequest,
-            weir.v1.weir_pb2.AllocateProducerIdsResponse,
-        ],
-    ], channel: grpc.Channel) -> None: ...
-
-    @typing.overload
-    def __init__(self: PublisherStub[
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.PublishRequest,
-            weir.v1.weir_pb2.PublishResponse,
-        ],
-        grpc.aio.StreamStreamMultiCallable[
-            weir.v1.weir_pb2.PublishBatch,
-            weir.v1.weir_pb2.PublishAck,
-        ],
-        grpc.aio.StreamStreamMultiCallable[
-            weir.v1.weir_pb2.PublishMessagesRequest,
-            weir.v1.weir_pb2.PublishMessagesResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.PublishToExchangeRequest,
-            weir.v1.weir_pb2.PublishToExchangeResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.CancelScheduledRequest,
-            weir.v1.weir_pb2.CancelScheduledResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.AllocateProducerIdsRequest,
-            weir.v1.weir_pb2.AllocateProducerIdsResponse,
-        ],
-    ], channel: grpc.aio.Channel) -> None: ...
-
-    Publish: _PublisherPublishType
+    @_typing.overload
+    def __new__(cls, channel: _grpc.Channel) -> _Self: ...
+    @_typing.overload
+    def __new__(cls, channel: _aio.Channel) -> PublisherAsyncStub: ...
+    Publish: _grpc.UnaryUnaryMultiCallable[_weir_pb2.PublishRequest, _weir_pb2.PublishResponse]
     """Publishes messages, at any broker. Returns once all are committed. If the call fails, some of its
     partitions may have stored their messages; `message_id` makes a repetition safe.
     """
-
-    PublishStream: _PublisherPublishStreamType
+    PublishStream: _grpc.StreamStreamMultiCallable[_weir_pb2.PublishBatch, _weir_pb2.PublishAck]
     """Publishes record batches, of which many may be in flight. Acknowledgements may arrive in any
     order and carry the id of their batch.
     """
-
-    PublishMessages: _PublisherPublishMessagesType
+    PublishMessages: _grpc.StreamStreamMultiCallable[_weir_pb2.PublishMessagesRequest, _weir_pb2.PublishMessagesResponse]
     """Publishes plain messages to one topic, at any broker, with several requests in flight. Each
     partition stores its messages in the order of their numbers. When the stream ends, repeat all
     unanswered requests unchanged and in order, on a new stream at any broker; their messages are
     stored once. A failure that a repetition may overcome ends the stream with UNAVAILABLE.
     Requires feature level 11.
     """
-
-    PublishToExchange: _PublisherPublishToExchangeType
+    PublishToExchange: _grpc.UnaryUnaryMultiCallable[_weir_pb2.PublishToExchangeRequest, _weir_pb2.PublishToExchangeResponse]
     """Publishes a copy of a message to each topic that an exchange selects, at any broker. Returns once
     all copies are committed. If the call fails, some may be stored; `message_id` makes a repetition
     safe.
     """
-
-    CancelScheduled: _PublisherCancelScheduledType
+    CancelScheduled: _grpc.UnaryUnaryMultiCallable[_weir_pb2.CancelScheduledRequest, _weir_pb2.CancelScheduledResponse]
     """Cancels a scheduled message. Fails with NOT_FOUND and the reason NOT_SCHEDULED if the message
     was already published or cancelled, and with the reason NEVER_SCHEDULED if no message was ever
     scheduled at this offset.
     """
-
-    AllocateProducerIds: _PublisherAllocateProducerIdsType
+    AllocateProducerIds: _grpc.UnaryUnaryMultiCallable[_weir_pb2.AllocateProducerIdsRequest, _weir_pb2.AllocateProducerIdsResponse]
     """Allocates producer ids for idempotent publishing."""
 
-PublisherAsyncStub: typing_extensions.TypeAlias = PublisherStub[
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.PublishRequest,
-        weir.v1.weir_pb2.PublishResponse,
-    ],
-    grpc.aio.StreamStreamMultiCallable[
-        weir.v1.weir_pb2.PublishBatch,
-        weir.v1.weir_pb2.PublishAck,
-    ],
-    grpc.aio.StreamStreamMultiCallable[
-        weir.v1.weir_pb2.PublishMessagesRequest,
-        weir.v1.weir_pb2.PublishMessagesResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.PublishToExchangeRequest,
-        weir.v1.weir_pb2.PublishToExchangeResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.CancelScheduledRequest,
-        weir.v1.weir_pb2.CancelScheduledResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.AllocateProducerIdsRequest,
-        weir.v1.weir_pb2.AllocateProducerIdsResponse,
-    ],
-]
-
-class PublisherServicer(metaclass=abc.ABCMeta):
+@_typing.type_check_only
+class PublisherAsyncStub(PublisherStub):
     """Publishes messages to topics."""
 
-    @abc.abstractmethod
+    def __init__(self, channel: _aio.Channel) -> None: ...
+    Publish: _aio.UnaryUnaryMultiCallable[_weir_pb2.PublishRequest, _weir_pb2.PublishResponse]  # type: ignore[assignment]
+    """Publishes messages, at any broker. Returns once all are committed. If the call fails, some of its
+    partitions may have stored their messages; `message_id` makes a repetition safe.
+    """
+    PublishStream: _aio.StreamStreamMultiCallable[_weir_pb2.PublishBatch, _weir_pb2.PublishAck]  # type: ignore[assignment]
+    """Publishes record batches, of which many may be in flight. Acknowledgements may arrive in any
+    order and carry the id of their batch.
+    """
+    PublishMessages: _aio.StreamStreamMultiCallable[_weir_pb2.PublishMessagesRequest, _weir_pb2.PublishMessagesResponse]  # type: ignore[assignment]
+    """Publishes plain messages to one topic, at any broker, with several requests in flight. Each
+    partition stores its messages in the order of their numbers. When the stream ends, repeat all
+    unanswered requests unchanged and in order, on a new stream at any broker; their messages are
+    stored once. A failure that a repetition may overcome ends the stream with UNAVAILABLE.
+    Requires feature level 11.
+    """
+    PublishToExchange: _aio.UnaryUnaryMultiCallable[_weir_pb2.PublishToExchangeRequest, _weir_pb2.PublishToExchangeResponse]  # type: ignore[assignment]
+    """Publishes a copy of a message to each topic that an exchange selects, at any broker. Returns once
+    all copies are committed. If the call fails, some may be stored; `message_id` makes a repetition
+    safe.
+    """
+    CancelScheduled: _aio.UnaryUnaryMultiCallable[_weir_pb2.CancelScheduledRequest, _weir_pb2.CancelScheduledResponse]  # type: ignore[assignment]
+    """Cancels a scheduled message. Fails with NOT_FOUND and the reason NOT_SCHEDULED if the message
+    was already published or cancelled, and with the reason NEVER_SCHEDULED if no message was ever
+    scheduled at this offset.
+    """
+    AllocateProducerIds: _aio.UnaryUnaryMultiCallable[_weir_pb2.AllocateProducerIdsRequest, _weir_pb2.AllocateProducerIdsResponse]  # type: ignore[assignment]
+    """Allocates producer ids for idempotent publishing."""
+
+class PublisherServicer(metaclass=_abc_1.ABCMeta):
+    """Publishes messages to topics."""
+
+    @_abc_1.abstractmethod
     def Publish(
         self,
-        request: weir.v1.weir_pb2.PublishRequest,
+        request: _weir_pb2.PublishRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.PublishResponse, collections.abc.Awaitable[weir.v1.weir_pb2.PublishResponse]]:
+    ) -> _typing.Union[_weir_pb2.PublishResponse, _abc.Awaitable[_weir_pb2.PublishResponse]]:
         """Publishes messages, at any broker. Returns once all are committed. If the call fails, some of its
         partitions may have stored their messages; `message_id` makes a repetition safe.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def PublishStream(
         self,
-        request_iterator: _MaybeAsyncIterator[weir.v1.weir_pb2.PublishBatch],
+        request_iterator: _MaybeAsyncIterator[_weir_pb2.PublishBatch],
         context: _ServicerContext,
-    ) -> typing.Union[collections.abc.Iterator[weir.v1.weir_pb2.PublishAck], collections.abc.AsyncIterator[weir.v1.weir_pb2.PublishAck]]:
+    ) -> _typing.Union[_abc.Iterator[_weir_pb2.PublishAck], _abc.AsyncIterator[_weir_pb2.PublishAck]]:
         """Publishes record batches, of which many may be in flight. Acknowledgements may arrive in any
         order and carry the id of their batch.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def PublishMessages(
         self,
-        request_iterator: _MaybeAsyncIterator[weir.v1.weir_pb2.PublishMessagesRequest],
+        request_iterator: _MaybeAsyncIterator[_weir_pb2.PublishMessagesRequest],
         context: _ServicerContext,
-    ) -> typing.Union[collections.abc.Iterator[weir.v1.weir_pb2.PublishMessagesResponse], collections.abc.AsyncIterator[weir.v1.weir_pb2.PublishMessagesResponse]]:
+    ) -> _typing.Union[_abc.Iterator[_weir_pb2.PublishMessagesResponse], _abc.AsyncIterator[_weir_pb2.PublishMessagesResponse]]:
         """Publishes plain messages to one topic, at any broker, with several requests in flight. Each
         partition stores its messages in the order of their numbers. When the stream ends, repeat all
         unanswered requests unchanged and in order, on a new stream at any broker; their messages are
@@ -297,3017 +151,1261 @@ class PublisherServicer(metaclass=abc.ABCMeta):
         Requires feature level 11.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def PublishToExchange(
         self,
-        request: weir.v1.weir_pb2.PublishToExchangeRequest,
+        request: _weir_pb2.PublishToExchangeRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.PublishToExchangeResponse, collections.abc.Awaitable[weir.v1.weir_pb2.PublishToExchangeResponse]]:
+    ) -> _typing.Union[_weir_pb2.PublishToExchangeResponse, _abc.Awaitable[_weir_pb2.PublishToExchangeResponse]]:
         """Publishes a copy of a message to each topic that an exchange selects, at any broker. Returns once
         all copies are committed. If the call fails, some may be stored; `message_id` makes a repetition
         safe.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def CancelScheduled(
         self,
-        request: weir.v1.weir_pb2.CancelScheduledRequest,
+        request: _weir_pb2.CancelScheduledRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.CancelScheduledResponse, collections.abc.Awaitable[weir.v1.weir_pb2.CancelScheduledResponse]]:
+    ) -> _typing.Union[_weir_pb2.CancelScheduledResponse, _abc.Awaitable[_weir_pb2.CancelScheduledResponse]]:
         """Cancels a scheduled message. Fails with NOT_FOUND and the reason NOT_SCHEDULED if the message
         was already published or cancelled, and with the reason NEVER_SCHEDULED if no message was ever
         scheduled at this offset.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def AllocateProducerIds(
         self,
-        request: weir.v1.weir_pb2.AllocateProducerIdsRequest,
+        request: _weir_pb2.AllocateProducerIdsRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.AllocateProducerIdsResponse, collections.abc.Awaitable[weir.v1.weir_pb2.AllocateProducerIdsResponse]]:
+    ) -> _typing.Union[_weir_pb2.AllocateProducerIdsResponse, _abc.Awaitable[_weir_pb2.AllocateProducerIdsResponse]]:
         """Allocates producer ids for idempotent publishing."""
 
-def add_PublisherServicer_to_server(servicer: PublisherServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...
+def add_PublisherServicer_to_server(servicer: PublisherServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 
-_LogFetchType = typing_extensions.TypeVar(
-    '_LogFetchType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.FetchRequest,
-        weir.v1.weir_pb2.FetchResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.FetchRequest,
-        weir.v1.weir_pb2.FetchResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.FetchRequest,
-        weir.v1.weir_pb2.FetchResponse,
-    ],
-)
-
-_LogFetchStreamType = typing_extensions.TypeVar(
-    '_LogFetchStreamType',
-    grpc.UnaryStreamMultiCallable[
-        weir.v1.weir_pb2.FetchRequest,
-        weir.v1.weir_pb2.FetchResponse,
-    ],
-    grpc.aio.UnaryStreamMultiCallable[
-        weir.v1.weir_pb2.FetchRequest,
-        weir.v1.weir_pb2.FetchResponse,
-    ],
-    default=grpc.UnaryStreamMultiCallable[
-        weir.v1.weir_pb2.FetchRequest,
-        weir.v1.weir_pb2.FetchResponse,
-    ],
-)
-
-_LogReadType = typing_extensions.TypeVar(
-    '_LogReadType',
-    grpc.UnaryStreamMultiCallable[
-        weir.v1.weir_pb2.ReadRequest,
-        weir.v1.weir_pb2.ReadResponse,
-    ],
-    grpc.aio.UnaryStreamMultiCallable[
-        weir.v1.weir_pb2.ReadRequest,
-        weir.v1.weir_pb2.ReadResponse,
-    ],
-    default=grpc.UnaryStreamMultiCallable[
-        weir.v1.weir_pb2.ReadRequest,
-        weir.v1.weir_pb2.ReadResponse,
-    ],
-)
-
-_LogListOffsetsType = typing_extensions.TypeVar(
-    '_LogListOffsetsType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListOffsetsRequest,
-        weir.v1.weir_pb2.ListOffsetsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListOffsetsRequest,
-        weir.v1.weir_pb2.ListOffsetsResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListOffsetsRequest,
-        weir.v1.weir_pb2.ListOffsetsResponse,
-    ],
-)
-
-_LogGetLatestType = typing_extensions.TypeVar(
-    '_LogGetLatestType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.GetLatestRequest,
-        weir.v1.weir_pb2.GetLatestResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.GetLatestRequest,
-        weir.v1.weir_pb2.GetLatestResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.GetLatestRequest,
-        weir.v1.weir_pb2.GetLatestResponse,
-    ],
-)
-
-_LogListPendingType = typing_extensions.TypeVar(
-    '_LogListPendingType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListPendingRequest,
-        weir.v1.weir_pb2.ListPendingResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListPendingRequest,
-        weir.v1.weir_pb2.ListPendingResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListPendingRequest,
-        weir.v1.weir_pb2.ListPendingResponse,
-    ],
-)
-
-_LogDeleteRecordsType = typing_extensions.TypeVar(
-    '_LogDeleteRecordsType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRecordsRequest,
-        weir.v1.weir_pb2.DeleteRecordsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRecordsRequest,
-        weir.v1.weir_pb2.DeleteRecordsResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRecordsRequest,
-        weir.v1.weir_pb2.DeleteRecordsResponse,
-    ],
-)
-
-class LogStub(typing.Generic[_LogFetchType, _LogFetchStreamType, _LogReadType, _LogListOffsetsType, _LogGetLatestType, _LogListPendingType, _LogDeleteRecordsType]):
+class LogStub:
     """Reads the log of a partition by offset, for replay and for tools."""
 
-    @typing.overload
-    def __init__(self: LogStub[
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.FetchRequest,
-            weir.v1.weir_pb2.FetchResponse,
-        ],
-        grpc.UnaryStreamMultiCallable[
-            weir.v1.weir_pb2.FetchRequest,
-            weir.v1.weir_pb2.FetchResponse,
-        ],
-        grpc.UnaryStreamMultiCallable[
-            weir.v1.weir_pb2.ReadRequest,
-            weir.v1.weir_pb2.ReadResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ListOffsetsRequest,
-            weir.v1.weir_pb2.ListOffsetsResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.GetLatestRequest,
-            weir.v1.weir_pb2.GetLatestResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ListPendingRequest,
-            weir.v1.weir_pb2.ListPendingResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.DeleteRecordsRequest,
-            weir.v1.weir_pb2.DeleteRecordsResponse,
-        ],
-    ], channel: grpc.Channel) -> None: ...
-
-    @typing.overload
-    def __init__(self: LogStub[
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.FetchRequest,
-            weir.v1.weir_pb2.FetchResponse,
-        ],
-        grpc.aio.UnaryStreamMultiCallable[
-            weir.v1.weir_pb2.FetchRequest,
-            weir.v1.weir_pb2.FetchResponse,
-        ],
-        grpc.aio.UnaryStreamMultiCallable[
-            weir.v1.weir_pb2.ReadRequest,
-            weir.v1.weir_pb2.ReadResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ListOffsetsRequest,
-            weir.v1.weir_pb2.ListOffsetsResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.GetLatestRequest,
-            weir.v1.weir_pb2.GetLatestResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ListPendingRequest,
-            weir.v1.weir_pb2.ListPendingResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.DeleteRecordsRequest,
-            weir.v1.weir_pb2.DeleteRecordsResponse,
-        ],
-    ], channel: grpc.aio.Channel) -> None: ...
-
-    Fetch: _LogFetchType
+    @_typing.overload
+    def __new__(cls, channel: _grpc.Channel) -> _Self: ...
+    @_typing.overload
+    def __new__(cls, channel: _aio.Channel) -> LogAsyncStub: ...
+    Fetch: _grpc.UnaryUnaryMultiCallable[_weir_pb2.FetchRequest, _weir_pb2.FetchResponse]
     """Returns batches from an offset on. Waits for new batches if the log has no more."""
-
-    FetchStream: _LogFetchStreamType
+    FetchStream: _grpc.UnaryStreamMultiCallable[_weir_pb2.FetchRequest, _weir_pb2.FetchResponse]
     """Returns batches from an offset on, and new ones until the caller ends the stream."""
-
-    Read: _LogReadType
+    Read: _grpc.UnaryStreamMultiCallable[_weir_pb2.ReadRequest, _weir_pb2.ReadResponse]
     """Returns the plain messages of a topic or of one partition, at any broker and through failovers."""
-
-    ListOffsets: _LogListOffsetsType
+    ListOffsets: _grpc.UnaryUnaryMultiCallable[_weir_pb2.ListOffsetsRequest, _weir_pb2.ListOffsetsResponse]
     """Returns the start and the end of the log, and the offset for a time."""
-
-    GetLatest: _LogGetLatestType
+    GetLatest: _grpc.UnaryUnaryMultiCallable[_weir_pb2.GetLatestRequest, _weir_pb2.GetLatestResponse]
     """Returns the latest message with a key in a compacted topic. Other topics are refused with the
     reason NOT_COMPACTED. The first call at a leader reads its partition; if that takes too long
     and fails with UNAVAILABLE, a repetition continues it.
     """
-
-    ListPending: _LogListPendingType
+    ListPending: _grpc.UnaryUnaryMultiCallable[_weir_pb2.ListPendingRequest, _weir_pb2.ListPendingResponse]
     """Returns the offsets that a subscription has not acknowledged. It leases nothing."""
-
-    DeleteRecords: _LogDeleteRecordsType
+    DeleteRecords: _grpc.UnaryUnaryMultiCallable[_weir_pb2.DeleteRecordsRequest, _weir_pb2.DeleteRecordsResponse]
     """Deletes the records before an offset. Fails with the reason CONFLICT if a subscription or a
     snapshot still needs one of them, or if the cleanup policy is COMPACT.
     """
 
-LogAsyncStub: typing_extensions.TypeAlias = LogStub[
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.FetchRequest,
-        weir.v1.weir_pb2.FetchResponse,
-    ],
-    grpc.aio.UnaryStreamMultiCallable[
-        weir.v1.weir_pb2.FetchRequest,
-        weir.v1.weir_pb2.FetchResponse,
-    ],
-    grpc.aio.UnaryStreamMultiCallable[
-        weir.v1.weir_pb2.ReadRequest,
-        weir.v1.weir_pb2.ReadResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListOffsetsRequest,
-        weir.v1.weir_pb2.ListOffsetsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.GetLatestRequest,
-        weir.v1.weir_pb2.GetLatestResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListPendingRequest,
-        weir.v1.weir_pb2.ListPendingResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRecordsRequest,
-        weir.v1.weir_pb2.DeleteRecordsResponse,
-    ],
-]
-
-class LogServicer(metaclass=abc.ABCMeta):
+@_typing.type_check_only
+class LogAsyncStub(LogStub):
     """Reads the log of a partition by offset, for replay and for tools."""
 
-    @abc.abstractmethod
+    def __init__(self, channel: _aio.Channel) -> None: ...
+    Fetch: _aio.UnaryUnaryMultiCallable[_weir_pb2.FetchRequest, _weir_pb2.FetchResponse]  # type: ignore[assignment]
+    """Returns batches from an offset on. Waits for new batches if the log has no more."""
+    FetchStream: _aio.UnaryStreamMultiCallable[_weir_pb2.FetchRequest, _weir_pb2.FetchResponse]  # type: ignore[assignment]
+    """Returns batches from an offset on, and new ones until the caller ends the stream."""
+    Read: _aio.UnaryStreamMultiCallable[_weir_pb2.ReadRequest, _weir_pb2.ReadResponse]  # type: ignore[assignment]
+    """Returns the plain messages of a topic or of one partition, at any broker and through failovers."""
+    ListOffsets: _aio.UnaryUnaryMultiCallable[_weir_pb2.ListOffsetsRequest, _weir_pb2.ListOffsetsResponse]  # type: ignore[assignment]
+    """Returns the start and the end of the log, and the offset for a time."""
+    GetLatest: _aio.UnaryUnaryMultiCallable[_weir_pb2.GetLatestRequest, _weir_pb2.GetLatestResponse]  # type: ignore[assignment]
+    """Returns the latest message with a key in a compacted topic. Other topics are refused with the
+    reason NOT_COMPACTED. The first call at a leader reads its partition; if that takes too long
+    and fails with UNAVAILABLE, a repetition continues it.
+    """
+    ListPending: _aio.UnaryUnaryMultiCallable[_weir_pb2.ListPendingRequest, _weir_pb2.ListPendingResponse]  # type: ignore[assignment]
+    """Returns the offsets that a subscription has not acknowledged. It leases nothing."""
+    DeleteRecords: _aio.UnaryUnaryMultiCallable[_weir_pb2.DeleteRecordsRequest, _weir_pb2.DeleteRecordsResponse]  # type: ignore[assignment]
+    """Deletes the records before an offset. Fails with the reason CONFLICT if a subscription or a
+    snapshot still needs one of them, or if the cleanup policy is COMPACT.
+    """
+
+class LogServicer(metaclass=_abc_1.ABCMeta):
+    """Reads the log of a partition by offset, for replay and for tools."""
+
+    @_abc_1.abstractmethod
     def Fetch(
         self,
-        request: weir.v1.weir_pb2.FetchRequest,
+        request: _weir_pb2.FetchRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.FetchResponse, collections.abc.Awaitable[weir.v1.weir_pb2.FetchResponse]]:
+    ) -> _typing.Union[_weir_pb2.FetchResponse, _abc.Awaitable[_weir_pb2.FetchResponse]]:
         """Returns batches from an offset on. Waits for new batches if the log has no more."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def FetchStream(
         self,
-        request: weir.v1.weir_pb2.FetchRequest,
+        request: _weir_pb2.FetchRequest,
         context: _ServicerContext,
-    ) -> typing.Union[collections.abc.Iterator[weir.v1.weir_pb2.FetchResponse], collections.abc.AsyncIterator[weir.v1.weir_pb2.FetchResponse]]:
+    ) -> _typing.Union[_abc.Iterator[_weir_pb2.FetchResponse], _abc.AsyncIterator[_weir_pb2.FetchResponse]]:
         """Returns batches from an offset on, and new ones until the caller ends the stream."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Read(
         self,
-        request: weir.v1.weir_pb2.ReadRequest,
+        request: _weir_pb2.ReadRequest,
         context: _ServicerContext,
-    ) -> typing.Union[collections.abc.Iterator[weir.v1.weir_pb2.ReadResponse], collections.abc.AsyncIterator[weir.v1.weir_pb2.ReadResponse]]:
+    ) -> _typing.Union[_abc.Iterator[_weir_pb2.ReadResponse], _abc.AsyncIterator[_weir_pb2.ReadResponse]]:
         """Returns the plain messages of a topic or of one partition, at any broker and through failovers."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def ListOffsets(
         self,
-        request: weir.v1.weir_pb2.ListOffsetsRequest,
+        request: _weir_pb2.ListOffsetsRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ListOffsetsResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ListOffsetsResponse]]:
+    ) -> _typing.Union[_weir_pb2.ListOffsetsResponse, _abc.Awaitable[_weir_pb2.ListOffsetsResponse]]:
         """Returns the start and the end of the log, and the offset for a time."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def GetLatest(
         self,
-        request: weir.v1.weir_pb2.GetLatestRequest,
+        request: _weir_pb2.GetLatestRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.GetLatestResponse, collections.abc.Awaitable[weir.v1.weir_pb2.GetLatestResponse]]:
+    ) -> _typing.Union[_weir_pb2.GetLatestResponse, _abc.Awaitable[_weir_pb2.GetLatestResponse]]:
         """Returns the latest message with a key in a compacted topic. Other topics are refused with the
         reason NOT_COMPACTED. The first call at a leader reads its partition; if that takes too long
         and fails with UNAVAILABLE, a repetition continues it.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def ListPending(
         self,
-        request: weir.v1.weir_pb2.ListPendingRequest,
+        request: _weir_pb2.ListPendingRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ListPendingResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ListPendingResponse]]:
+    ) -> _typing.Union[_weir_pb2.ListPendingResponse, _abc.Awaitable[_weir_pb2.ListPendingResponse]]:
         """Returns the offsets that a subscription has not acknowledged. It leases nothing."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def DeleteRecords(
         self,
-        request: weir.v1.weir_pb2.DeleteRecordsRequest,
+        request: _weir_pb2.DeleteRecordsRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.DeleteRecordsResponse, collections.abc.Awaitable[weir.v1.weir_pb2.DeleteRecordsResponse]]:
+    ) -> _typing.Union[_weir_pb2.DeleteRecordsResponse, _abc.Awaitable[_weir_pb2.DeleteRecordsResponse]]:
         """Deletes the records before an offset. Fails with the reason CONFLICT if a subscription or a
         snapshot still needs one of them, or if the cleanup policy is COMPACT.
         """
 
-def add_LogServicer_to_server(servicer: LogServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...
+def add_LogServicer_to_server(servicer: LogServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 
-_SubscriberStreamingPullType = typing_extensions.TypeVar(
-    '_SubscriberStreamingPullType',
-    grpc.StreamStreamMultiCallable[
-        weir.v1.weir_pb2.PullRequest,
-        weir.v1.weir_pb2.PullResponse,
-    ],
-    grpc.aio.StreamStreamMultiCallable[
-        weir.v1.weir_pb2.PullRequest,
-        weir.v1.weir_pb2.PullResponse,
-    ],
-    default=grpc.StreamStreamMultiCallable[
-        weir.v1.weir_pb2.PullRequest,
-        weir.v1.weir_pb2.PullResponse,
-    ],
-)
-
-_SubscriberPullType = typing_extensions.TypeVar(
-    '_SubscriberPullType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.PullMessagesRequest,
-        weir.v1.weir_pb2.PullMessagesResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.PullMessagesRequest,
-        weir.v1.weir_pb2.PullMessagesResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.PullMessagesRequest,
-        weir.v1.weir_pb2.PullMessagesResponse,
-    ],
-)
-
-_SubscriberReceiveType = typing_extensions.TypeVar(
-    '_SubscriberReceiveType',
-    grpc.UnaryStreamMultiCallable[
-        weir.v1.weir_pb2.ReceiveRequest,
-        weir.v1.weir_pb2.ReceiveResponse,
-    ],
-    grpc.aio.UnaryStreamMultiCallable[
-        weir.v1.weir_pb2.ReceiveRequest,
-        weir.v1.weir_pb2.ReceiveResponse,
-    ],
-    default=grpc.UnaryStreamMultiCallable[
-        weir.v1.weir_pb2.ReceiveRequest,
-        weir.v1.weir_pb2.ReceiveResponse,
-    ],
-)
-
-_SubscriberAcknowledgeIdsType = typing_extensions.TypeVar(
-    '_SubscriberAcknowledgeIdsType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.AcknowledgeIdsRequest,
-        weir.v1.weir_pb2.SettleIdsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.AcknowledgeIdsRequest,
-        weir.v1.weir_pb2.SettleIdsResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.AcknowledgeIdsRequest,
-        weir.v1.weir_pb2.SettleIdsResponse,
-    ],
-)
-
-_SubscriberNackIdsType = typing_extensions.TypeVar(
-    '_SubscriberNackIdsType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.NackIdsRequest,
-        weir.v1.weir_pb2.SettleIdsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.NackIdsRequest,
-        weir.v1.weir_pb2.SettleIdsResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.NackIdsRequest,
-        weir.v1.weir_pb2.SettleIdsResponse,
-    ],
-)
-
-_SubscriberExtendIdsType = typing_extensions.TypeVar(
-    '_SubscriberExtendIdsType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ExtendIdsRequest,
-        weir.v1.weir_pb2.SettleIdsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ExtendIdsRequest,
-        weir.v1.weir_pb2.SettleIdsResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ExtendIdsRequest,
-        weir.v1.weir_pb2.SettleIdsResponse,
-    ],
-)
-
-_SubscriberAcknowledgeType = typing_extensions.TypeVar(
-    '_SubscriberAcknowledgeType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.AcknowledgeRequest,
-        weir.v1.weir_pb2.AcknowledgeResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.AcknowledgeRequest,
-        weir.v1.weir_pb2.AcknowledgeResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.AcknowledgeRequest,
-        weir.v1.weir_pb2.AcknowledgeResponse,
-    ],
-)
-
-_SubscriberNackType = typing_extensions.TypeVar(
-    '_SubscriberNackType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.NackRequest,
-        weir.v1.weir_pb2.NackResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.NackRequest,
-        weir.v1.weir_pb2.NackResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.NackRequest,
-        weir.v1.weir_pb2.NackResponse,
-    ],
-)
-
-_SubscriberAcknowledgeWithPublishType = typing_extensions.TypeVar(
-    '_SubscriberAcknowledgeWithPublishType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.AcknowledgeWithPublishRequest,
-        weir.v1.weir_pb2.AcknowledgeWithPublishResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.AcknowledgeWithPublishRequest,
-        weir.v1.weir_pb2.AcknowledgeWithPublishResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.AcknowledgeWithPublishRequest,
-        weir.v1.weir_pb2.AcknowledgeWithPublishResponse,
-    ],
-)
-
-_SubscriberExtendDeadlineType = typing_extensions.TypeVar(
-    '_SubscriberExtendDeadlineType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ExtendDeadlineRequest,
-        weir.v1.weir_pb2.ExtendDeadlineResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ExtendDeadlineRequest,
-        weir.v1.weir_pb2.ExtendDeadlineResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ExtendDeadlineRequest,
-        weir.v1.weir_pb2.ExtendDeadlineResponse,
-    ],
-)
-
-_SubscriberSettleType = typing_extensions.TypeVar(
-    '_SubscriberSettleType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SettleRequest,
-        weir.v1.weir_pb2.SettleResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SettleRequest,
-        weir.v1.weir_pb2.SettleResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SettleRequest,
-        weir.v1.weir_pb2.SettleResponse,
-    ],
-)
-
-_SubscriberSeekType = typing_extensions.TypeVar(
-    '_SubscriberSeekType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SeekRequest,
-        weir.v1.weir_pb2.SeekResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SeekRequest,
-        weir.v1.weir_pb2.SeekResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SeekRequest,
-        weir.v1.weir_pb2.SeekResponse,
-    ],
-)
-
-_SubscriberGetPositionType = typing_extensions.TypeVar(
-    '_SubscriberGetPositionType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.GetPositionRequest,
-        weir.v1.weir_pb2.GetPositionResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.GetPositionRequest,
-        weir.v1.weir_pb2.GetPositionResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.GetPositionRequest,
-        weir.v1.weir_pb2.GetPositionResponse,
-    ],
-)
-
-_SubscriberListConsumersType = typing_extensions.TypeVar(
-    '_SubscriberListConsumersType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListConsumersRequest,
-        weir.v1.weir_pb2.ListConsumersResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListConsumersRequest,
-        weir.v1.weir_pb2.ListConsumersResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListConsumersRequest,
-        weir.v1.weir_pb2.ListConsumersResponse,
-    ],
-)
-
-_SubscriberDescribeMessageType = typing_extensions.TypeVar(
-    '_SubscriberDescribeMessageType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.MessageRequest,
-        weir.v1.weir_pb2.DescribeMessageResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.MessageRequest,
-        weir.v1.weir_pb2.DescribeMessageResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.MessageRequest,
-        weir.v1.weir_pb2.DescribeMessageResponse,
-    ],
-)
-
-_SubscriberSkipType = typing_extensions.TypeVar(
-    '_SubscriberSkipType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SkipRequest,
-        weir.v1.weir_pb2.SkipResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SkipRequest,
-        weir.v1.weir_pb2.SkipResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SkipRequest,
-        weir.v1.weir_pb2.SkipResponse,
-    ],
-)
-
-_SubscriberRedriveType = typing_extensions.TypeVar(
-    '_SubscriberRedriveType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.MessageRequest,
-        weir.v1.weir_pb2.AcknowledgeWithPublishResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.MessageRequest,
-        weir.v1.weir_pb2.AcknowledgeWithPublishResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.MessageRequest,
-        weir.v1.weir_pb2.AcknowledgeWithPublishResponse,
-    ],
-)
-
-class SubscriberStub(typing.Generic[_SubscriberStreamingPullType, _SubscriberPullType, _SubscriberReceiveType, _SubscriberAcknowledgeIdsType, _SubscriberNackIdsType, _SubscriberExtendIdsType, _SubscriberAcknowledgeType, _SubscriberNackType, _SubscriberAcknowledgeWithPublishType, _SubscriberExtendDeadlineType, _SubscriberSettleType, _SubscriberSeekType, _SubscriberGetPositionType, _SubscriberListConsumersType, _SubscriberDescribeMessageType, _SubscriberSkipType, _SubscriberRedriveType]):
+class SubscriberStub:
     """Delivers the messages of subscriptions. The leader of a partition delivers its messages."""
 
-    @typing.overload
-    def __init__(self: SubscriberStub[
-        grpc.StreamStreamMultiCallable[
-            weir.v1.weir_pb2.PullRequest,
-            weir.v1.weir_pb2.PullResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.PullMessagesRequest,
-            weir.v1.weir_pb2.PullMessagesResponse,
-        ],
-        grpc.UnaryStreamMultiCallable[
-            weir.v1.weir_pb2.ReceiveRequest,
-            weir.v1.weir_pb2.ReceiveResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.AcknowledgeIdsRequest,
-            weir.v1.weir_pb2.SettleIdsResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.NackIdsRequest,
-            weir.v1.weir_pb2.SettleIdsResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ExtendIdsRequest,
-            weir.v1.weir_pb2.SettleIdsResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.AcknowledgeRequest,
-            weir.v1.weir_pb2.AcknowledgeResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.NackRequest,
-            weir.v1.weir_pb2.NackResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.AcknowledgeWithPublishRequest,
-            weir.v1.weir_pb2.AcknowledgeWithPublishResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ExtendDeadlineRequest,
-            weir.v1.weir_pb2.ExtendDeadlineResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.SettleRequest,
-            weir.v1.weir_pb2.SettleResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.SeekRequest,
-            weir.v1.weir_pb2.SeekResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.GetPositionRequest,
-            weir.v1.weir_pb2.GetPositionResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ListConsumersRequest,
-            weir.v1.weir_pb2.ListConsumersResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.MessageRequest,
-            weir.v1.weir_pb2.DescribeMessageResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.SkipRequest,
-            weir.v1.weir_pb2.SkipResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.MessageRequest,
-            weir.v1.weir_pb2.AcknowledgeWithPublishResponse,
-        ],
-    ], channel: grpc.Channel) -> None: ...
-
-    @typing.overload
-    def __init__(self: SubscriberStub[
-        grpc.aio.StreamStreamMultiCallable[
-            weir.v1.weir_pb2.PullRequest,
-            weir.v1.weir_pb2.PullResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.PullMessagesRequest,
-            weir.v1.weir_pb2.PullMessagesResponse,
-        ],
-        grpc.aio.UnaryStreamMultiCallable[
-            weir.v1.weir_pb2.ReceiveRequest,
-            weir.v1.weir_pb2.ReceiveResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.AcknowledgeIdsRequest,
-            weir.v1.weir_pb2.SettleIdsResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.NackIdsRequest,
-            weir.v1.weir_pb2.SettleIdsResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ExtendIdsRequest,
-            weir.v1.weir_pb2.SettleIdsResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.AcknowledgeRequest,
-            weir.v1.weir_pb2.AcknowledgeResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.NackRequest,
-            weir.v1.weir_pb2.NackResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.AcknowledgeWithPublishRequest,
-            weir.v1.weir_pb2.AcknowledgeWithPublishResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ExtendDeadlineRequest,
-            weir.v1.weir_pb2.ExtendDeadlineResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.SettleRequest,
-            weir.v1.weir_pb2.SettleResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.SeekRequest,
-            weir.v1.weir_pb2.SeekResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.GetPositionRequest,
-            weir.v1.weir_pb2.GetPositionResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ListConsumersRequest,
-            weir.v1.weir_pb2.ListConsumersResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.MessageRequest,
-            weir.v1.weir_pb2.DescribeMessageResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.SkipRequest,
-            weir.v1.weir_pb2.SkipResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.MessageRequest,
-            weir.v1.weir_pb2.AcknowledgeWithPublishResponse,
-        ],
-    ], channel: grpc.aio.Channel) -> None: ...
-
-    StreamingPull: _SubscriberStreamingPullType
+    @_typing.overload
+    def __new__(cls, channel: _grpc.Channel) -> _Self: ...
+    @_typing.overload
+    def __new__(cls, channel: _aio.Channel) -> SubscriberAsyncStub: ...
+    StreamingPull: _grpc.StreamStreamMultiCallable[_weir_pb2.PullRequest, _weir_pb2.PullResponse]
     """Delivers one partition of a subscription. The first request opens the partition; later requests
     grant credit and acknowledge messages.
     """
-
-    Pull: _SubscriberPullType
+    Pull: _grpc.UnaryUnaryMultiCallable[_weir_pb2.PullMessagesRequest, _weir_pb2.PullMessagesResponse]
     """Returns messages in one call, for small clients and for grpcurl. The messages are leased until
     the acknowledgement deadline. An answer has at most 3 MiB, or a single message that is larger.
     The same limit applies to each response of a stream.
     """
-
-    Receive: _SubscriberReceiveType
+    Receive: _grpc.UnaryStreamMultiCallable[_weir_pb2.ReceiveRequest, _weir_pb2.ReceiveResponse]
     """Delivers all partitions of a subscription on one stream. The messages are settled by their ack
     ids. The stream ends with its session.
     """
-
-    AcknowledgeIds: _SubscriberAcknowledgeIdsType
+    AcknowledgeIds: _grpc.UnaryUnaryMultiCallable[_weir_pb2.AcknowledgeIdsRequest, _weir_pb2.SettleIdsResponse]
     """Acknowledges messages by their ack ids. They are never redelivered after the response."""
-
-    NackIds: _SubscriberNackIdsType
+    NackIds: _grpc.UnaryUnaryMultiCallable[_weir_pb2.NackIdsRequest, _weir_pb2.SettleIdsResponse]
     """Returns or rejects messages by their ack ids."""
-
-    ExtendIds: _SubscriberExtendIdsType
+    ExtendIds: _grpc.UnaryUnaryMultiCallable[_weir_pb2.ExtendIdsRequest, _weir_pb2.SettleIdsResponse]
     """Extends the acknowledgement deadline of messages by their ack ids."""
-
-    Acknowledge: _SubscriberAcknowledgeType
+    Acknowledge: _grpc.UnaryUnaryMultiCallable[_weir_pb2.AcknowledgeRequest, _weir_pb2.AcknowledgeResponse]
     """Acknowledges messages. They are never redelivered after the response."""
-
-    Nack: _SubscriberNackType
+    Nack: _grpc.UnaryUnaryMultiCallable[_weir_pb2.NackRequest, _weir_pb2.NackResponse]
     """Negatively acknowledges messages, so that they are redelivered."""
-
-    AcknowledgeWithPublish: _SubscriberAcknowledgeWithPublishType
+    AcknowledgeWithPublish: _grpc.UnaryUnaryMultiCallable[_weir_pb2.AcknowledgeWithPublishRequest, _weir_pb2.AcknowledgeWithPublishResponse]
     """Acknowledges one message and publishes its results, atomically. A repeated call publishes once,
     also after a failover.
     """
-
-    ExtendDeadline: _SubscriberExtendDeadlineType
+    ExtendDeadline: _grpc.UnaryUnaryMultiCallable[_weir_pb2.ExtendDeadlineRequest, _weir_pb2.ExtendDeadlineResponse]
     """Extends the acknowledgement deadline of messages."""
-
-    Settle: _SubscriberSettleType
+    Settle: _grpc.UnaryUnaryMultiCallable[_weir_pb2.SettleRequest, _weir_pb2.SettleResponse]
     """Ends or extends leases in one partition, at its leader and from any connection. Each item is
     accepted only while exactly that lease lasts. The response follows once the log has the outcome.
     """
-
-    Seek: _SubscriberSeekType
+    Seek: _grpc.UnaryUnaryMultiCallable[_weir_pb2.SeekRequest, _weir_pb2.SeekResponse]
     """Moves the position of a subscription in one partition."""
-
-    GetPosition: _SubscriberGetPositionType
+    GetPosition: _grpc.UnaryUnaryMultiCallable[_weir_pb2.GetPositionRequest, _weir_pb2.GetPositionResponse]
     """Returns the position in one partition. Only the leader of the partition answers."""
-
-    ListConsumers: _SubscriberListConsumersType
+    ListConsumers: _grpc.UnaryUnaryMultiCallable[_weir_pb2.ListConsumersRequest, _weir_pb2.ListConsumersResponse]
     """Lists the consumers in the partitions that the called broker leads. To list all, call all
     brokers. Those of other principals require the grant Manage, or Read on the topic if they belong
     to the subscription's namespace.
     """
-
-    DescribeMessage: _SubscriberDescribeMessageType
+    DescribeMessage: _grpc.UnaryUnaryMultiCallable[_weir_pb2.MessageRequest, _weir_pb2.DescribeMessageResponse]
     """Returns the state of one message, and the consumer that holds it. It leases nothing."""
-
-    Skip: _SubscriberSkipType
+    Skip: _grpc.UnaryUnaryMultiCallable[_weir_pb2.SkipRequest, _weir_pb2.SkipResponse]
     """Acknowledges messages whether they are leased, waiting or not yet delivered, and writes no dead
     letters. Requires the grant Seek. If a transaction has reserved one of them, or its result is
     being published, the call fails with the reason CONFLICT and skips none.
     """
-
-    Redrive: _SubscriberRedriveType
+    Redrive: _grpc.UnaryUnaryMultiCallable[_weir_pb2.MessageRequest, _weir_pb2.AcknowledgeWithPublishResponse]
     """As AcknowledgeWithPublish with `give_back`, for a dead letter that need not be delivered first.
     The subscription is a position from OpenRedrive.
     """
 
-SubscriberAsyncStub: typing_extensions.TypeAlias = SubscriberStub[
-    grpc.aio.StreamStreamMultiCallable[
-        weir.v1.weir_pb2.PullRequest,
-        weir.v1.weir_pb2.PullResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.PullMessagesRequest,
-        weir.v1.weir_pb2.PullMessagesResponse,
-    ],
-    grpc.aio.UnaryStreamMultiCallable[
-        weir.v1.weir_pb2.ReceiveRequest,
-        weir.v1.weir_pb2.ReceiveResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.AcknowledgeIdsRequest,
-        weir.v1.weir_pb2.SettleIdsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.NackIdsRequest,
-        weir.v1.weir_pb2.SettleIdsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ExtendIdsRequest,
-        weir.v1.weir_pb2.SettleIdsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.AcknowledgeRequest,
-        weir.v1.weir_pb2.AcknowledgeResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.NackRequest,
-        weir.v1.weir_pb2.NackResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.AcknowledgeWithPublishRequest,
-        weir.v1.weir_pb2.AcknowledgeWithPublishResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ExtendDeadlineRequest,
-        weir.v1.weir_pb2.ExtendDeadlineResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SettleRequest,
-        weir.v1.weir_pb2.SettleResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SeekRequest,
-        weir.v1.weir_pb2.SeekResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.GetPositionRequest,
-        weir.v1.weir_pb2.GetPositionResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListConsumersRequest,
-        weir.v1.weir_pb2.ListConsumersResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.MessageRequest,
-        weir.v1.weir_pb2.DescribeMessageResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SkipRequest,
-        weir.v1.weir_pb2.SkipResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.MessageRequest,
-        weir.v1.weir_pb2.AcknowledgeWithPublishResponse,
-    ],
-]
-
-class SubscriberServicer(metaclass=abc.ABCMeta):
+@_typing.type_check_only
+class SubscriberAsyncStub(SubscriberStub):
     """Delivers the messages of subscriptions. The leader of a partition delivers its messages."""
 
-    @abc.abstractmethod
+    def __init__(self, channel: _aio.Channel) -> None: ...
+    StreamingPull: _aio.StreamStreamMultiCallable[_weir_pb2.PullRequest, _weir_pb2.PullResponse]  # type: ignore[assignment]
+    """Delivers one partition of a subscription. The first request opens the partition; later requests
+    grant credit and acknowledge messages.
+    """
+    Pull: _aio.UnaryUnaryMultiCallable[_weir_pb2.PullMessagesRequest, _weir_pb2.PullMessagesResponse]  # type: ignore[assignment]
+    """Returns messages in one call, for small clients and for grpcurl. The messages are leased until
+    the acknowledgement deadline. An answer has at most 3 MiB, or a single message that is larger.
+    The same limit applies to each response of a stream.
+    """
+    Receive: _aio.UnaryStreamMultiCallable[_weir_pb2.ReceiveRequest, _weir_pb2.ReceiveResponse]  # type: ignore[assignment]
+    """Delivers all partitions of a subscription on one stream. The messages are settled by their ack
+    ids. The stream ends with its session.
+    """
+    AcknowledgeIds: _aio.UnaryUnaryMultiCallable[_weir_pb2.AcknowledgeIdsRequest, _weir_pb2.SettleIdsResponse]  # type: ignore[assignment]
+    """Acknowledges messages by their ack ids. They are never redelivered after the response."""
+    NackIds: _aio.UnaryUnaryMultiCallable[_weir_pb2.NackIdsRequest, _weir_pb2.SettleIdsResponse]  # type: ignore[assignment]
+    """Returns or rejects messages by their ack ids."""
+    ExtendIds: _aio.UnaryUnaryMultiCallable[_weir_pb2.ExtendIdsRequest, _weir_pb2.SettleIdsResponse]  # type: ignore[assignment]
+    """Extends the acknowledgement deadline of messages by their ack ids."""
+    Acknowledge: _aio.UnaryUnaryMultiCallable[_weir_pb2.AcknowledgeRequest, _weir_pb2.AcknowledgeResponse]  # type: ignore[assignment]
+    """Acknowledges messages. They are never redelivered after the response."""
+    Nack: _aio.UnaryUnaryMultiCallable[_weir_pb2.NackRequest, _weir_pb2.NackResponse]  # type: ignore[assignment]
+    """Negatively acknowledges messages, so that they are redelivered."""
+    AcknowledgeWithPublish: _aio.UnaryUnaryMultiCallable[_weir_pb2.AcknowledgeWithPublishRequest, _weir_pb2.AcknowledgeWithPublishResponse]  # type: ignore[assignment]
+    """Acknowledges one message and publishes its results, atomically. A repeated call publishes once,
+    also after a failover.
+    """
+    ExtendDeadline: _aio.UnaryUnaryMultiCallable[_weir_pb2.ExtendDeadlineRequest, _weir_pb2.ExtendDeadlineResponse]  # type: ignore[assignment]
+    """Extends the acknowledgement deadline of messages."""
+    Settle: _aio.UnaryUnaryMultiCallable[_weir_pb2.SettleRequest, _weir_pb2.SettleResponse]  # type: ignore[assignment]
+    """Ends or extends leases in one partition, at its leader and from any connection. Each item is
+    accepted only while exactly that lease lasts. The response follows once the log has the outcome.
+    """
+    Seek: _aio.UnaryUnaryMultiCallable[_weir_pb2.SeekRequest, _weir_pb2.SeekResponse]  # type: ignore[assignment]
+    """Moves the position of a subscription in one partition."""
+    GetPosition: _aio.UnaryUnaryMultiCallable[_weir_pb2.GetPositionRequest, _weir_pb2.GetPositionResponse]  # type: ignore[assignment]
+    """Returns the position in one partition. Only the leader of the partition answers."""
+    ListConsumers: _aio.UnaryUnaryMultiCallable[_weir_pb2.ListConsumersRequest, _weir_pb2.ListConsumersResponse]  # type: ignore[assignment]
+    """Lists the consumers in the partitions that the called broker leads. To list all, call all
+    brokers. Those of other principals require the grant Manage, or Read on the topic if they belong
+    to the subscription's namespace.
+    """
+    DescribeMessage: _aio.UnaryUnaryMultiCallable[_weir_pb2.MessageRequest, _weir_pb2.DescribeMessageResponse]  # type: ignore[assignment]
+    """Returns the state of one message, and the consumer that holds it. It leases nothing."""
+    Skip: _aio.UnaryUnaryMultiCallable[_weir_pb2.SkipRequest, _weir_pb2.SkipResponse]  # type: ignore[assignment]
+    """Acknowledges messages whether they are leased, waiting or not yet delivered, and writes no dead
+    letters. Requires the grant Seek. If a transaction has reserved one of them, or its result is
+    being published, the call fails with the reason CONFLICT and skips none.
+    """
+    Redrive: _aio.UnaryUnaryMultiCallable[_weir_pb2.MessageRequest, _weir_pb2.AcknowledgeWithPublishResponse]  # type: ignore[assignment]
+    """As AcknowledgeWithPublish with `give_back`, for a dead letter that need not be delivered first.
+    The subscription is a position from OpenRedrive.
+    """
+
+class SubscriberServicer(metaclass=_abc_1.ABCMeta):
+    """Delivers the messages of subscriptions. The leader of a partition delivers its messages."""
+
+    @_abc_1.abstractmethod
     def StreamingPull(
         self,
-        request_iterator: _MaybeAsyncIterator[weir.v1.weir_pb2.PullRequest],
+        request_iterator: _MaybeAsyncIterator[_weir_pb2.PullRequest],
         context: _ServicerContext,
-    ) -> typing.Union[collections.abc.Iterator[weir.v1.weir_pb2.PullResponse], collections.abc.AsyncIterator[weir.v1.weir_pb2.PullResponse]]:
+    ) -> _typing.Union[_abc.Iterator[_weir_pb2.PullResponse], _abc.AsyncIterator[_weir_pb2.PullResponse]]:
         """Delivers one partition of a subscription. The first request opens the partition; later requests
         grant credit and acknowledge messages.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Pull(
         self,
-        request: weir.v1.weir_pb2.PullMessagesRequest,
+        request: _weir_pb2.PullMessagesRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.PullMessagesResponse, collections.abc.Awaitable[weir.v1.weir_pb2.PullMessagesResponse]]:
+    ) -> _typing.Union[_weir_pb2.PullMessagesResponse, _abc.Awaitable[_weir_pb2.PullMessagesResponse]]:
         """Returns messages in one call, for small clients and for grpcurl. The messages are leased until
         the acknowledgement deadline. An answer has at most 3 MiB, or a single message that is larger.
         The same limit applies to each response of a stream.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Receive(
         self,
-        request: weir.v1.weir_pb2.ReceiveRequest,
+        request: _weir_pb2.ReceiveRequest,
         context: _ServicerContext,
-    ) -> typing.Union[collections.abc.Iterator[weir.v1.weir_pb2.ReceiveResponse], collections.abc.AsyncIterator[weir.v1.weir_pb2.ReceiveResponse]]:
+    ) -> _typing.Union[_abc.Iterator[_weir_pb2.ReceiveResponse], _abc.AsyncIterator[_weir_pb2.ReceiveResponse]]:
         """Delivers all partitions of a subscription on one stream. The messages are settled by their ack
         ids. The stream ends with its session.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def AcknowledgeIds(
         self,
-        request: weir.v1.weir_pb2.AcknowledgeIdsRequest,
+        request: _weir_pb2.AcknowledgeIdsRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.SettleIdsResponse, collections.abc.Awaitable[weir.v1.weir_pb2.SettleIdsResponse]]:
+    ) -> _typing.Union[_weir_pb2.SettleIdsResponse, _abc.Awaitable[_weir_pb2.SettleIdsResponse]]:
         """Acknowledges messages by their ack ids. They are never redelivered after the response."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def NackIds(
         self,
-        request: weir.v1.weir_pb2.NackIdsRequest,
+        request: _weir_pb2.NackIdsRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.SettleIdsResponse, collections.abc.Awaitable[weir.v1.weir_pb2.SettleIdsResponse]]:
+    ) -> _typing.Union[_weir_pb2.SettleIdsResponse, _abc.Awaitable[_weir_pb2.SettleIdsResponse]]:
         """Returns or rejects messages by their ack ids."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def ExtendIds(
         self,
-        request: weir.v1.weir_pb2.ExtendIdsRequest,
+        request: _weir_pb2.ExtendIdsRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.SettleIdsResponse, collections.abc.Awaitable[weir.v1.weir_pb2.SettleIdsResponse]]:
+    ) -> _typing.Union[_weir_pb2.SettleIdsResponse, _abc.Awaitable[_weir_pb2.SettleIdsResponse]]:
         """Extends the acknowledgement deadline of messages by their ack ids."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Acknowledge(
         self,
-        request: weir.v1.weir_pb2.AcknowledgeRequest,
+        request: _weir_pb2.AcknowledgeRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.AcknowledgeResponse, collections.abc.Awaitable[weir.v1.weir_pb2.AcknowledgeResponse]]:
+    ) -> _typing.Union[_weir_pb2.AcknowledgeResponse, _abc.Awaitable[_weir_pb2.AcknowledgeResponse]]:
         """Acknowledges messages. They are never redelivered after the response."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Nack(
         self,
-        request: weir.v1.weir_pb2.NackRequest,
+        request: _weir_pb2.NackRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.NackResponse, collections.abc.Awaitable[weir.v1.weir_pb2.NackResponse]]:
+    ) -> _typing.Union[_weir_pb2.NackResponse, _abc.Awaitable[_weir_pb2.NackResponse]]:
         """Negatively acknowledges messages, so that they are redelivered."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def AcknowledgeWithPublish(
         self,
-        request: weir.v1.weir_pb2.AcknowledgeWithPublishRequest,
+        request: _weir_pb2.AcknowledgeWithPublishRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.AcknowledgeWithPublishResponse, collections.abc.Awaitable[weir.v1.weir_pb2.AcknowledgeWithPublishResponse]]:
+    ) -> _typing.Union[_weir_pb2.AcknowledgeWithPublishResponse, _abc.Awaitable[_weir_pb2.AcknowledgeWithPublishResponse]]:
         """Acknowledges one message and publishes its results, atomically. A repeated call publishes once,
         also after a failover.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def ExtendDeadline(
         self,
-        request: weir.v1.weir_pb2.ExtendDeadlineRequest,
+        request: _weir_pb2.ExtendDeadlineRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ExtendDeadlineResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ExtendDeadlineResponse]]:
+    ) -> _typing.Union[_weir_pb2.ExtendDeadlineResponse, _abc.Awaitable[_weir_pb2.ExtendDeadlineResponse]]:
         """Extends the acknowledgement deadline of messages."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Settle(
         self,
-        request: weir.v1.weir_pb2.SettleRequest,
+        request: _weir_pb2.SettleRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.SettleResponse, collections.abc.Awaitable[weir.v1.weir_pb2.SettleResponse]]:
+    ) -> _typing.Union[_weir_pb2.SettleResponse, _abc.Awaitable[_weir_pb2.SettleResponse]]:
         """Ends or extends leases in one partition, at its leader and from any connection. Each item is
         accepted only while exactly that lease lasts. The response follows once the log has the outcome.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Seek(
         self,
-        request: weir.v1.weir_pb2.SeekRequest,
+        request: _weir_pb2.SeekRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.SeekResponse, collections.abc.Awaitable[weir.v1.weir_pb2.SeekResponse]]:
+    ) -> _typing.Union[_weir_pb2.SeekResponse, _abc.Awaitable[_weir_pb2.SeekResponse]]:
         """Moves the position of a subscription in one partition."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def GetPosition(
         self,
-        request: weir.v1.weir_pb2.GetPositionRequest,
+        request: _weir_pb2.GetPositionRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.GetPositionResponse, collections.abc.Awaitable[weir.v1.weir_pb2.GetPositionResponse]]:
+    ) -> _typing.Union[_weir_pb2.GetPositionResponse, _abc.Awaitable[_weir_pb2.GetPositionResponse]]:
         """Returns the position in one partition. Only the leader of the partition answers."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def ListConsumers(
         self,
-        request: weir.v1.weir_pb2.ListConsumersRequest,
+        request: _weir_pb2.ListConsumersRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ListConsumersResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ListConsumersResponse]]:
+    ) -> _typing.Union[_weir_pb2.ListConsumersResponse, _abc.Awaitable[_weir_pb2.ListConsumersResponse]]:
         """Lists the consumers in the partitions that the called broker leads. To list all, call all
         brokers. Those of other principals require the grant Manage, or Read on the topic if they belong
         to the subscription's namespace.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def DescribeMessage(
         self,
-        request: weir.v1.weir_pb2.MessageRequest,
+        request: _weir_pb2.MessageRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.DescribeMessageResponse, collections.abc.Awaitable[weir.v1.weir_pb2.DescribeMessageResponse]]:
+    ) -> _typing.Union[_weir_pb2.DescribeMessageResponse, _abc.Awaitable[_weir_pb2.DescribeMessageResponse]]:
         """Returns the state of one message, and the consumer that holds it. It leases nothing."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Skip(
         self,
-        request: weir.v1.weir_pb2.SkipRequest,
+        request: _weir_pb2.SkipRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.SkipResponse, collections.abc.Awaitable[weir.v1.weir_pb2.SkipResponse]]:
+    ) -> _typing.Union[_weir_pb2.SkipResponse, _abc.Awaitable[_weir_pb2.SkipResponse]]:
         """Acknowledges messages whether they are leased, waiting or not yet delivered, and writes no dead
         letters. Requires the grant Seek. If a transaction has reserved one of them, or its result is
         being published, the call fails with the reason CONFLICT and skips none.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Redrive(
         self,
-        request: weir.v1.weir_pb2.MessageRequest,
+        request: _weir_pb2.MessageRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.AcknowledgeWithPublishResponse, collections.abc.Awaitable[weir.v1.weir_pb2.AcknowledgeWithPublishResponse]]:
+    ) -> _typing.Union[_weir_pb2.AcknowledgeWithPublishResponse, _abc.Awaitable[_weir_pb2.AcknowledgeWithPublishResponse]]:
         """As AcknowledgeWithPublish with `give_back`, for a dead letter that need not be delivered first.
         The subscription is a position from OpenRedrive.
         """
 
-def add_SubscriberServicer_to_server(servicer: SubscriberServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...
+def add_SubscriberServicer_to_server(servicer: SubscriberServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 
-_ConnectionsListConnectionsType = typing_extensions.TypeVar(
-    '_ConnectionsListConnectionsType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListConnectionsRequest,
-        weir.v1.weir_pb2.ListConnectionsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListConnectionsRequest,
-        weir.v1.weir_pb2.ListConnectionsResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListConnectionsRequest,
-        weir.v1.weir_pb2.ListConnectionsResponse,
-    ],
-)
-
-class ConnectionsStub(typing.Generic[_ConnectionsListConnectionsType]):
+class ConnectionsStub:
     """The connections of clients, in all protocols."""
 
-    @typing.overload
-    def __init__(self: ConnectionsStub[
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ListConnectionsRequest,
-            weir.v1.weir_pb2.ListConnectionsResponse,
-        ],
-    ], channel: grpc.Channel) -> None: ...
-
-    @typing.overload
-    def __init__(self: ConnectionsStub[
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ListConnectionsRequest,
-            weir.v1.weir_pb2.ListConnectionsResponse,
-        ],
-    ], channel: grpc.aio.Channel) -> None: ...
-
-    ListConnections: _ConnectionsListConnectionsType
+    @_typing.overload
+    def __new__(cls, channel: _grpc.Channel) -> _Self: ...
+    @_typing.overload
+    def __new__(cls, channel: _aio.Channel) -> ConnectionsAsyncStub: ...
+    ListConnections: _grpc.UnaryUnaryMultiCallable[_weir_pb2.ListConnectionsRequest, _weir_pb2.ListConnectionsResponse]
     """Lists the connections to the called broker. Only administrators see those of other principals."""
 
-ConnectionsAsyncStub: typing_extensions.TypeAlias = ConnectionsStub[
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListConnectionsRequest,
-        weir.v1.weir_pb2.ListConnectionsResponse,
-    ],
-]
-
-class ConnectionsServicer(metaclass=abc.ABCMeta):
+@_typing.type_check_only
+class ConnectionsAsyncStub(ConnectionsStub):
     """The connections of clients, in all protocols."""
 
-    @abc.abstractmethod
+    def __init__(self, channel: _aio.Channel) -> None: ...
+    ListConnections: _aio.UnaryUnaryMultiCallable[_weir_pb2.ListConnectionsRequest, _weir_pb2.ListConnectionsResponse]  # type: ignore[assignment]
+    """Lists the connections to the called broker. Only administrators see those of other principals."""
+
+class ConnectionsServicer(metaclass=_abc_1.ABCMeta):
+    """The connections of clients, in all protocols."""
+
+    @_abc_1.abstractmethod
     def ListConnections(
         self,
-        request: weir.v1.weir_pb2.ListConnectionsRequest,
+        request: _weir_pb2.ListConnectionsRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ListConnectionsResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ListConnectionsResponse]]:
+    ) -> _typing.Union[_weir_pb2.ListConnectionsResponse, _abc.Awaitable[_weir_pb2.ListConnectionsResponse]]:
         """Lists the connections to the called broker. Only administrators see those of other principals."""
 
-def add_ConnectionsServicer_to_server(servicer: ConnectionsServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...
+def add_ConnectionsServicer_to_server(servicer: ConnectionsServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 
-_MetadataGetType = typing_extensions.TypeVar(
-    '_MetadataGetType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.GetMetadataRequest,
-        weir.v1.weir_pb2.GetMetadataResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.GetMetadataRequest,
-        weir.v1.weir_pb2.GetMetadataResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.GetMetadataRequest,
-        weir.v1.weir_pb2.GetMetadataResponse,
-    ],
-)
-
-_MetadataDescribeType = typing_extensions.TypeVar(
-    '_MetadataDescribeType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DescribeRequest,
-        weir.v1.weir_pb2.DescribeResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DescribeRequest,
-        weir.v1.weir_pb2.DescribeResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DescribeRequest,
-        weir.v1.weir_pb2.DescribeResponse,
-    ],
-)
-
-class MetadataStub(typing.Generic[_MetadataGetType, _MetadataDescribeType]):
+class MetadataStub:
     """Cluster metadata. Answers are pages of at most 3 MiB. If `next_page_token` is not empty, the same
     request with this token returns the next page; Describe requires the same broker for it. Each
     page reflects the time of its request. Objects that exist from the first page to the last are
     listed, provided that no page has a lower version than the first.
     """
 
-    @typing.overload
-    def __init__(self: MetadataStub[
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.GetMetadataRequest,
-            weir.v1.weir_pb2.GetMetadataResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.DescribeRequest,
-            weir.v1.weir_pb2.DescribeResponse,
-        ],
-    ], channel: grpc.Channel) -> None: ...
-
-    @typing.overload
-    def __init__(self: MetadataStub[
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.GetMetadataRequest,
-            weir.v1.weir_pb2.GetMetadataResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.DescribeRequest,
-            weir.v1.weir_pb2.DescribeResponse,
-        ],
-    ], channel: grpc.aio.Channel) -> None: ...
-
-    Get: _MetadataGetType
+    @_typing.overload
+    def __new__(cls, channel: _grpc.Channel) -> _Self: ...
+    @_typing.overload
+    def __new__(cls, channel: _aio.Channel) -> MetadataAsyncStub: ...
+    Get: _grpc.UnaryUnaryMultiCallable[_weir_pb2.GetMetadataRequest, _weir_pb2.GetMetadataResponse]
     """Returns brokers, topics and subscriptions."""
-
-    Describe: _MetadataDescribeType
+    Describe: _grpc.UnaryUnaryMultiCallable[_weir_pb2.DescribeRequest, _weir_pb2.DescribeResponse]
     """Returns the status of the partitions that the called broker leads: replicas in sync, sizes and
     backlogs. To describe all partitions, call all brokers.
     """
 
-MetadataAsyncStub: typing_extensions.TypeAlias = MetadataStub[
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.GetMetadataRequest,
-        weir.v1.weir_pb2.GetMetadataResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DescribeRequest,
-        weir.v1.weir_pb2.DescribeResponse,
-    ],
-]
-
-class MetadataServicer(metaclass=abc.ABCMeta):
+@_typing.type_check_only
+class MetadataAsyncStub(MetadataStub):
     """Cluster metadata. Answers are pages of at most 3 MiB. If `next_page_token` is not empty, the same
     request with this token returns the next page; Describe requires the same broker for it. Each
     page reflects the time of its request. Objects that exist from the first page to the last are
     listed, provided that no page has a lower version than the first.
     """
 
-    @abc.abstractmethod
+    def __init__(self, channel: _aio.Channel) -> None: ...
+    Get: _aio.UnaryUnaryMultiCallable[_weir_pb2.GetMetadataRequest, _weir_pb2.GetMetadataResponse]  # type: ignore[assignment]
+    """Returns brokers, topics and subscriptions."""
+    Describe: _aio.UnaryUnaryMultiCallable[_weir_pb2.DescribeRequest, _weir_pb2.DescribeResponse]  # type: ignore[assignment]
+    """Returns the status of the partitions that the called broker leads: replicas in sync, sizes and
+    backlogs. To describe all partitions, call all brokers.
+    """
+
+class MetadataServicer(metaclass=_abc_1.ABCMeta):
+    """Cluster metadata. Answers are pages of at most 3 MiB. If `next_page_token` is not empty, the same
+    request with this token returns the next page; Describe requires the same broker for it. Each
+    page reflects the time of its request. Objects that exist from the first page to the last are
+    listed, provided that no page has a lower version than the first.
+    """
+
+    @_abc_1.abstractmethod
     def Get(
         self,
-        request: weir.v1.weir_pb2.GetMetadataRequest,
+        request: _weir_pb2.GetMetadataRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.GetMetadataResponse, collections.abc.Awaitable[weir.v1.weir_pb2.GetMetadataResponse]]:
+    ) -> _typing.Union[_weir_pb2.GetMetadataResponse, _abc.Awaitable[_weir_pb2.GetMetadataResponse]]:
         """Returns brokers, topics and subscriptions."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Describe(
         self,
-        request: weir.v1.weir_pb2.DescribeRequest,
+        request: _weir_pb2.DescribeRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.DescribeResponse, collections.abc.Awaitable[weir.v1.weir_pb2.DescribeResponse]]:
+    ) -> _typing.Union[_weir_pb2.DescribeResponse, _abc.Awaitable[_weir_pb2.DescribeResponse]]:
         """Returns the status of the partitions that the called broker leads: replicas in sync, sizes and
         backlogs. To describe all partitions, call all brokers.
         """
 
-def add_MetadataServicer_to_server(servicer: MetadataServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...
+def add_MetadataServicer_to_server(servicer: MetadataServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 
-_GroupsListGroupsType = typing_extensions.TypeVar(
-    '_GroupsListGroupsType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListGroupsRequest,
-        weir.v1.weir_pb2.ListGroupsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListGroupsRequest,
-        weir.v1.weir_pb2.ListGroupsResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListGroupsRequest,
-        weir.v1.weir_pb2.ListGroupsResponse,
-    ],
-)
-
-_GroupsDescribeGroupType = typing_extensions.TypeVar(
-    '_GroupsDescribeGroupType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DescribeGroupRequest,
-        weir.v1.weir_pb2.DescribeGroupResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DescribeGroupRequest,
-        weir.v1.weir_pb2.DescribeGroupResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DescribeGroupRequest,
-        weir.v1.weir_pb2.DescribeGroupResponse,
-    ],
-)
-
-_GroupsResetGroupType = typing_extensions.TypeVar(
-    '_GroupsResetGroupType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ResetGroupRequest,
-        weir.v1.weir_pb2.ResetGroupResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ResetGroupRequest,
-        weir.v1.weir_pb2.ResetGroupResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ResetGroupRequest,
-        weir.v1.weir_pb2.ResetGroupResponse,
-    ],
-)
-
-_GroupsDeleteGroupType = typing_extensions.TypeVar(
-    '_GroupsDeleteGroupType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteGroupRequest,
-        weir.v1.weir_pb2.DeleteGroupResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteGroupRequest,
-        weir.v1.weir_pb2.DeleteGroupResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteGroupRequest,
-        weir.v1.weir_pb2.DeleteGroupResponse,
-    ],
-)
-
-class GroupsStub(typing.Generic[_GroupsListGroupsType, _GroupsDescribeGroupType, _GroupsResetGroupType, _GroupsDeleteGroupType]):
+class GroupsStub:
     """Shows and moves the consumer groups of Kafka's clients. Their names follow the rules for
     subscriptions, and so do their grants. A broker that does not lead the coordinator of a group
     answers with the reason NOT_LEADER.
     """
 
-    @typing.overload
-    def __init__(self: GroupsStub[
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ListGroupsRequest,
-            weir.v1.weir_pb2.ListGroupsResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.DescribeGroupRequest,
-            weir.v1.weir_pb2.DescribeGroupResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ResetGroupRequest,
-            weir.v1.weir_pb2.ResetGroupResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.DeleteGroupRequest,
-            weir.v1.weir_pb2.DeleteGroupResponse,
-        ],
-    ], channel: grpc.Channel) -> None: ...
-
-    @typing.overload
-    def __init__(self: GroupsStub[
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ListGroupsRequest,
-            weir.v1.weir_pb2.ListGroupsResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.DescribeGroupRequest,
-            weir.v1.weir_pb2.DescribeGroupResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ResetGroupRequest,
-            weir.v1.weir_pb2.ResetGroupResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.DeleteGroupRequest,
-            weir.v1.weir_pb2.DeleteGroupResponse,
-        ],
-    ], channel: grpc.aio.Channel) -> None: ...
-
-    ListGroups: _GroupsListGroupsType
+    @_typing.overload
+    def __new__(cls, channel: _grpc.Channel) -> _Self: ...
+    @_typing.overload
+    def __new__(cls, channel: _aio.Channel) -> GroupsAsyncStub: ...
+    ListGroups: _grpc.UnaryUnaryMultiCallable[_weir_pb2.ListGroupsRequest, _weir_pb2.ListGroupsResponse]
     """Lists the groups of one coordinator that are in the caller's namespace, by name."""
-
-    DescribeGroup: _GroupsDescribeGroupType
+    DescribeGroup: _grpc.UnaryUnaryMultiCallable[_weir_pb2.DescribeGroupRequest, _weir_pb2.DescribeGroupResponse]
     """Returns the members and the offsets of a group."""
-
-    ResetGroup: _GroupsResetGroupType
+    ResetGroup: _grpc.UnaryUnaryMultiCallable[_weir_pb2.ResetGroupRequest, _weir_pb2.ResetGroupResponse]
     """Sets offsets of a group, and creates it if necessary. Fails with the reason CONFLICT while the
     group has members. Requires feature level 5.
     """
-
-    DeleteGroup: _GroupsDeleteGroupType
+    DeleteGroup: _grpc.UnaryUnaryMultiCallable[_weir_pb2.DeleteGroupRequest, _weir_pb2.DeleteGroupResponse]
     """Deletes a group with its offsets. Fails with the reason CONFLICT while the group has members."""
 
-GroupsAsyncStub: typing_extensions.TypeAlias = GroupsStub[
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListGroupsRequest,
-        weir.v1.weir_pb2.ListGroupsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DescribeGroupRequest,
-        weir.v1.weir_pb2.DescribeGroupResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ResetGroupRequest,
-        weir.v1.weir_pb2.ResetGroupResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteGroupRequest,
-        weir.v1.weir_pb2.DeleteGroupResponse,
-    ],
-]
-
-class GroupsServicer(metaclass=abc.ABCMeta):
+@_typing.type_check_only
+class GroupsAsyncStub(GroupsStub):
     """Shows and moves the consumer groups of Kafka's clients. Their names follow the rules for
     subscriptions, and so do their grants. A broker that does not lead the coordinator of a group
     answers with the reason NOT_LEADER.
     """
 
-    @abc.abstractmethod
+    def __init__(self, channel: _aio.Channel) -> None: ...
+    ListGroups: _aio.UnaryUnaryMultiCallable[_weir_pb2.ListGroupsRequest, _weir_pb2.ListGroupsResponse]  # type: ignore[assignment]
+    """Lists the groups of one coordinator that are in the caller's namespace, by name."""
+    DescribeGroup: _aio.UnaryUnaryMultiCallable[_weir_pb2.DescribeGroupRequest, _weir_pb2.DescribeGroupResponse]  # type: ignore[assignment]
+    """Returns the members and the offsets of a group."""
+    ResetGroup: _aio.UnaryUnaryMultiCallable[_weir_pb2.ResetGroupRequest, _weir_pb2.ResetGroupResponse]  # type: ignore[assignment]
+    """Sets offsets of a group, and creates it if necessary. Fails with the reason CONFLICT while the
+    group has members. Requires feature level 5.
+    """
+    DeleteGroup: _aio.UnaryUnaryMultiCallable[_weir_pb2.DeleteGroupRequest, _weir_pb2.DeleteGroupResponse]  # type: ignore[assignment]
+    """Deletes a group with its offsets. Fails with the reason CONFLICT while the group has members."""
+
+class GroupsServicer(metaclass=_abc_1.ABCMeta):
+    """Shows and moves the consumer groups of Kafka's clients. Their names follow the rules for
+    subscriptions, and so do their grants. A broker that does not lead the coordinator of a group
+    answers with the reason NOT_LEADER.
+    """
+
+    @_abc_1.abstractmethod
     def ListGroups(
         self,
-        request: weir.v1.weir_pb2.ListGroupsRequest,
+        request: _weir_pb2.ListGroupsRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ListGroupsResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ListGroupsResponse]]:
+    ) -> _typing.Union[_weir_pb2.ListGroupsResponse, _abc.Awaitable[_weir_pb2.ListGroupsResponse]]:
         """Lists the groups of one coordinator that are in the caller's namespace, by name."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def DescribeGroup(
         self,
-        request: weir.v1.weir_pb2.DescribeGroupRequest,
+        request: _weir_pb2.DescribeGroupRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.DescribeGroupResponse, collections.abc.Awaitable[weir.v1.weir_pb2.DescribeGroupResponse]]:
+    ) -> _typing.Union[_weir_pb2.DescribeGroupResponse, _abc.Awaitable[_weir_pb2.DescribeGroupResponse]]:
         """Returns the members and the offsets of a group."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def ResetGroup(
         self,
-        request: weir.v1.weir_pb2.ResetGroupRequest,
+        request: _weir_pb2.ResetGroupRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ResetGroupResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ResetGroupResponse]]:
+    ) -> _typing.Union[_weir_pb2.ResetGroupResponse, _abc.Awaitable[_weir_pb2.ResetGroupResponse]]:
         """Sets offsets of a group, and creates it if necessary. Fails with the reason CONFLICT while the
         group has members. Requires feature level 5.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def DeleteGroup(
         self,
-        request: weir.v1.weir_pb2.DeleteGroupRequest,
+        request: _weir_pb2.DeleteGroupRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.DeleteGroupResponse, collections.abc.Awaitable[weir.v1.weir_pb2.DeleteGroupResponse]]:
+    ) -> _typing.Union[_weir_pb2.DeleteGroupResponse, _abc.Awaitable[_weir_pb2.DeleteGroupResponse]]:
         """Deletes a group with its offsets. Fails with the reason CONFLICT while the group has members."""
 
-def add_GroupsServicer_to_server(servicer: GroupsServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...
+def add_GroupsServicer_to_server(servicer: GroupsServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 
-_RequesterInboxType = typing_extensions.TypeVar(
-    '_RequesterInboxType',
-    grpc.UnaryStreamMultiCallable[
-        weir.v1.weir_pb2.InboxRequest,
-        weir.v1.weir_pb2.InboxMessage,
-    ],
-    grpc.aio.UnaryStreamMultiCallable[
-        weir.v1.weir_pb2.InboxRequest,
-        weir.v1.weir_pb2.InboxMessage,
-    ],
-    default=grpc.UnaryStreamMultiCallable[
-        weir.v1.weir_pb2.InboxRequest,
-        weir.v1.weir_pb2.InboxMessage,
-    ],
-)
-
-_RequesterReplyType = typing_extensions.TypeVar(
-    '_RequesterReplyType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ReplyRequest,
-        weir.v1.weir_pb2.ReplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ReplyRequest,
-        weir.v1.weir_pb2.ReplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ReplyRequest,
-        weir.v1.weir_pb2.ReplyResponse,
-    ],
-)
-
-class RequesterStub(typing.Generic[_RequesterInboxType, _RequesterReplyType]):
+class RequesterStub:
     """Request and reply without a topic for each requester. A request is an ordinary message with two
     headers: `weir-reply-to` is the address of the requester's inbox, and the reply repeats
     `weir-correlation-id`. Inboxes are not stored. A requester that may restart before the reply
     arrives should receive replies through a topic instead.
     """
 
-    @typing.overload
-    def __init__(self: RequesterStub[
-        grpc.UnaryStreamMultiCallable[
-            weir.v1.weir_pb2.InboxRequest,
-            weir.v1.weir_pb2.InboxMessage,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ReplyRequest,
-            weir.v1.weir_pb2.ReplyResponse,
-        ],
-    ], channel: grpc.Channel) -> None: ...
-
-    @typing.overload
-    def __init__(self: RequesterStub[
-        grpc.aio.UnaryStreamMultiCallable[
-            weir.v1.weir_pb2.InboxRequest,
-            weir.v1.weir_pb2.InboxMessage,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ReplyRequest,
-            weir.v1.weir_pb2.ReplyResponse,
-        ],
-    ], channel: grpc.aio.Channel) -> None: ...
-
-    Inbox: _RequesterInboxType
+    @_typing.overload
+    def __new__(cls, channel: _grpc.Channel) -> _Self: ...
+    @_typing.overload
+    def __new__(cls, channel: _aio.Channel) -> RequesterAsyncStub: ...
+    Inbox: _grpc.UnaryStreamMultiCallable[_weir_pb2.InboxRequest, _weir_pb2.InboxMessage]
     """Opens an inbox at the called broker. It exists as long as the stream."""
-
-    Reply: _RequesterReplyType
+    Reply: _grpc.UnaryUnaryMultiCallable[_weir_pb2.ReplyRequest, _weir_pb2.ReplyResponse]
     """Delivers a reply to an inbox at any broker. Fails with NOT_FOUND if the inbox is closed."""
 
-RequesterAsyncStub: typing_extensions.TypeAlias = RequesterStub[
-    grpc.aio.UnaryStreamMultiCallable[
-        weir.v1.weir_pb2.InboxRequest,
-        weir.v1.weir_pb2.InboxMessage,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ReplyRequest,
-        weir.v1.weir_pb2.ReplyResponse,
-    ],
-]
-
-class RequesterServicer(metaclass=abc.ABCMeta):
+@_typing.type_check_only
+class RequesterAsyncStub(RequesterStub):
     """Request and reply without a topic for each requester. A request is an ordinary message with two
     headers: `weir-reply-to` is the address of the requester's inbox, and the reply repeats
     `weir-correlation-id`. Inboxes are not stored. A requester that may restart before the reply
     arrives should receive replies through a topic instead.
     """
 
-    @abc.abstractmethod
+    def __init__(self, channel: _aio.Channel) -> None: ...
+    Inbox: _aio.UnaryStreamMultiCallable[_weir_pb2.InboxRequest, _weir_pb2.InboxMessage]  # type: ignore[assignment]
+    """Opens an inbox at the called broker. It exists as long as the stream."""
+    Reply: _aio.UnaryUnaryMultiCallable[_weir_pb2.ReplyRequest, _weir_pb2.ReplyResponse]  # type: ignore[assignment]
+    """Delivers a reply to an inbox at any broker. Fails with NOT_FOUND if the inbox is closed."""
+
+class RequesterServicer(metaclass=_abc_1.ABCMeta):
+    """Request and reply without a topic for each requester. A request is an ordinary message with two
+    headers: `weir-reply-to` is the address of the requester's inbox, and the reply repeats
+    `weir-correlation-id`. Inboxes are not stored. A requester that may restart before the reply
+    arrives should receive replies through a topic instead.
+    """
+
+    @_abc_1.abstractmethod
     def Inbox(
         self,
-        request: weir.v1.weir_pb2.InboxRequest,
+        request: _weir_pb2.InboxRequest,
         context: _ServicerContext,
-    ) -> typing.Union[collections.abc.Iterator[weir.v1.weir_pb2.InboxMessage], collections.abc.AsyncIterator[weir.v1.weir_pb2.InboxMessage]]:
+    ) -> _typing.Union[_abc.Iterator[_weir_pb2.InboxMessage], _abc.AsyncIterator[_weir_pb2.InboxMessage]]:
         """Opens an inbox at the called broker. It exists as long as the stream."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Reply(
         self,
-        request: weir.v1.weir_pb2.ReplyRequest,
+        request: _weir_pb2.ReplyRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ReplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ReplyResponse]]:
+    ) -> _typing.Union[_weir_pb2.ReplyResponse, _abc.Awaitable[_weir_pb2.ReplyResponse]]:
         """Delivers a reply to an inbox at any broker. Fails with NOT_FOUND if the inbox is closed."""
 
-def add_RequesterServicer_to_server(servicer: RequesterServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...
+def add_RequesterServicer_to_server(servicer: RequesterServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 
-_AdminApplyTopicType = typing_extensions.TypeVar(
-    '_AdminApplyTopicType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ApplyTopicRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ApplyTopicRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ApplyTopicRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-)
-
-_AdminChangeTopicType = typing_extensions.TypeVar(
-    '_AdminChangeTopicType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ChangeTopicRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ChangeTopicRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ChangeTopicRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-)
-
-_AdminDeleteTopicType = typing_extensions.TypeVar(
-    '_AdminDeleteTopicType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-)
-
-_AdminApplySubscriptionType = typing_extensions.TypeVar(
-    '_AdminApplySubscriptionType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ApplySubscriptionRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ApplySubscriptionRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ApplySubscriptionRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-)
-
-_AdminChangeSubscriptionType = typing_extensions.TypeVar(
-    '_AdminChangeSubscriptionType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ChangeSubscriptionRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ChangeSubscriptionRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ChangeSubscriptionRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-)
-
-_AdminDeleteSubscriptionType = typing_extensions.TypeVar(
-    '_AdminDeleteSubscriptionType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-)
-
-_AdminTakeSnapshotType = typing_extensions.TypeVar(
-    '_AdminTakeSnapshotType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SnapshotRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SnapshotRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SnapshotRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-)
-
-_AdminDeleteSnapshotType = typing_extensions.TypeVar(
-    '_AdminDeleteSnapshotType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SnapshotRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SnapshotRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SnapshotRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-)
-
-_AdminOpenRedriveType = typing_extensions.TypeVar(
-    '_AdminOpenRedriveType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.OpenRedriveRequest,
-        weir.v1.weir_pb2.OpenRedriveResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.OpenRedriveRequest,
-        weir.v1.weir_pb2.OpenRedriveResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.OpenRedriveRequest,
-        weir.v1.weir_pb2.OpenRedriveResponse,
-    ],
-)
-
-_AdminAddBrokerType = typing_extensions.TypeVar(
-    '_AdminAddBrokerType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.AddBrokerRequest,
-        weir.v1.weir_pb2.AddBrokerResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.AddBrokerRequest,
-        weir.v1.weir_pb2.AddBrokerResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.AddBrokerRequest,
-        weir.v1.weir_pb2.AddBrokerResponse,
-    ],
-)
-
-_AdminDrainBrokerType = typing_extensions.TypeVar(
-    '_AdminDrainBrokerType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DrainBrokerRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DrainBrokerRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DrainBrokerRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-)
-
-_AdminSetBrokerRackType = typing_extensions.TypeVar(
-    '_AdminSetBrokerRackType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SetBrokerRackRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SetBrokerRackRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SetBrokerRackRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-)
-
-_AdminFinalizeUpgradeType = typing_extensions.TypeVar(
-    '_AdminFinalizeUpgradeType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.FinalizeUpgradeRequest,
-        weir.v1.weir_pb2.FinalizeUpgradeResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.FinalizeUpgradeRequest,
-        weir.v1.weir_pb2.FinalizeUpgradeResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.FinalizeUpgradeRequest,
-        weir.v1.weir_pb2.FinalizeUpgradeResponse,
-    ],
-)
-
-_AdminSetLogLevelType = typing_extensions.TypeVar(
-    '_AdminSetLogLevelType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SetLogLevelRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SetLogLevelRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SetLogLevelRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-)
-
-class AdminStub(typing.Generic[_AdminApplyTopicType, _AdminChangeTopicType, _AdminDeleteTopicType, _AdminApplySubscriptionType, _AdminChangeSubscriptionType, _AdminDeleteSubscriptionType, _AdminTakeSnapshotType, _AdminDeleteSnapshotType, _AdminOpenRedriveType, _AdminAddBrokerType, _AdminDrainBrokerType, _AdminSetBrokerRackType, _AdminFinalizeUpgradeType, _AdminSetLogLevelType]):
+class AdminStub:
     """Administration. All calls are idempotent. Any broker accepts them and forwards them to the
     metadata leader.
     """
 
-    @typing.overload
-    def __init__(self: AdminStub[
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ApplyTopicRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ChangeTopicRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.DeleteRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ApplySubscriptionRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ChangeSubscriptionRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.DeleteRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.SnapshotRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.SnapshotRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.OpenRedriveRequest,
-            weir.v1.weir_pb2.OpenRedriveResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.AddBrokerRequest,
-            weir.v1.weir_pb2.AddBrokerResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.DrainBrokerRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.SetBrokerRackRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.FinalizeUpgradeRequest,
-            weir.v1.weir_pb2.FinalizeUpgradeResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.SetLogLevelRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-    ], channel: grpc.Channel) -> None: ...
-
-    @typing.overload
-    def __init__(self: AdminStub[
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ApplyTopicRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ChangeTopicRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.DeleteRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ApplySubscriptionRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ChangeSubscriptionRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.DeleteRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.SnapshotRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.SnapshotRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.OpenRedriveRequest,
-            weir.v1.weir_pb2.OpenRedriveResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.AddBrokerRequest,
-            weir.v1.weir_pb2.AddBrokerResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.DrainBrokerRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.SetBrokerRackRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.FinalizeUpgradeRequest,
-            weir.v1.weir_pb2.FinalizeUpgradeResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.SetLogLevelRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-    ], channel: grpc.aio.Channel) -> None: ...
-
-    ApplyTopic: _AdminApplyTopicType
+    @_typing.overload
+    def __new__(cls, channel: _grpc.Channel) -> _Self: ...
+    @_typing.overload
+    def __new__(cls, channel: _aio.Channel) -> AdminAsyncStub: ...
+    ApplyTopic: _grpc.UnaryUnaryMultiCallable[_weir_pb2.ApplyTopicRequest, _weir_pb2.ApplyResponse]
     """Creates or changes a topic."""
-
-    ChangeTopic: _AdminChangeTopicType
+    ChangeTopic: _grpc.UnaryUnaryMultiCallable[_weir_pb2.ChangeTopicRequest, _weir_pb2.ApplyResponse]
     """As ApplyTopic, under a condition. The topic keeps its owner, and the settings that only other
     protocols show. Fails with the reason CONFLICT if the topic must not exist and does, and with
     STALE if it is not the expected one.
     """
-
-    DeleteTopic: _AdminDeleteTopicType
-
-    ApplySubscription: _AdminApplySubscriptionType
+    DeleteTopic: _grpc.UnaryUnaryMultiCallable[_weir_pb2.DeleteRequest, _weir_pb2.ApplyResponse]
+    ApplySubscription: _grpc.UnaryUnaryMultiCallable[_weir_pb2.ApplySubscriptionRequest, _weir_pb2.ApplyResponse]
     """Creates or changes a subscription. A new one receives everything that is published after the
     response. Fails with UNAVAILABLE if a partition has no leader; the change is stored then.
     """
-
-    ChangeSubscription: _AdminChangeSubscriptionType
+    ChangeSubscription: _grpc.UnaryUnaryMultiCallable[_weir_pb2.ChangeSubscriptionRequest, _weir_pb2.ApplyResponse]
     """As ApplySubscription, with the conditions of ChangeTopic. A secret header without a value keeps
     its value, unless the endpoint changes.
     """
-
-    DeleteSubscription: _AdminDeleteSubscriptionType
-
-    TakeSnapshot: _AdminTakeSnapshotType
+    DeleteSubscription: _grpc.UnaryUnaryMultiCallable[_weir_pb2.DeleteRequest, _weir_pb2.ApplyResponse]
+    TakeSnapshot: _grpc.UnaryUnaryMultiCallable[_weir_pb2.SnapshotRequest, _weir_pb2.ApplyResponse]
     """Stores the current position and acknowledgements of a subscription under a name, for
     SeekRequest. Until the snapshot is deleted, the records after its position are retained as for
     a subscription.
     """
-
-    DeleteSnapshot: _AdminDeleteSnapshotType
-
-    OpenRedrive: _AdminOpenRedriveType
+    DeleteSnapshot: _grpc.UnaryUnaryMultiCallable[_weir_pb2.SnapshotRequest, _weir_pb2.ApplyResponse]
+    OpenRedrive: _grpc.UnaryUnaryMultiCallable[_weir_pb2.OpenRedriveRequest, _weir_pb2.OpenRedriveResponse]
     """Returns the positions that record which dead letters of a subscription were redriven, and
     creates them if necessary. They are deleted with the subscription. They do not affect
     retention: dead letters that expire before a redrive are lost.
     """
-
-    AddBroker: _AdminAddBrokerType
+    AddBroker: _grpc.UnaryUnaryMultiCallable[_weir_pb2.AddBrokerRequest, _weir_pb2.AddBrokerResponse]
     """Registers the name of a broker, which may then join the cluster."""
-
-    DrainBroker: _AdminDrainBrokerType
+    DrainBroker: _grpc.UnaryUnaryMultiCallable[_weir_pb2.DrainBrokerRequest, _weir_pb2.ApplyResponse]
     """Moves all replicas off a broker, then removes it. Metadata.Get shows the progress. Fails with
     the reason TOO_FEW_BROKERS if a topic has more replicas than there are other active brokers.
     """
-
-    SetBrokerRack: _AdminSetBrokerRackType
+    SetBrokerRack: _grpc.UnaryUnaryMultiCallable[_weir_pb2.SetBrokerRackRequest, _weir_pb2.ApplyResponse]
     """Sets the failure domain of a broker that was started without `--rack`."""
-
-    FinalizeUpgrade: _AdminFinalizeUpgradeType
+    FinalizeUpgrade: _grpc.UnaryUnaryMultiCallable[_weir_pb2.FinalizeUpgradeRequest, _weir_pb2.FinalizeUpgradeResponse]
     """Raises the feature level of the cluster to the highest one that all its brokers support. From
     then on no broker can return to an earlier version.
     """
-
-    SetLogLevel: _AdminSetLogLevelType
+    SetLogLevel: _grpc.UnaryUnaryMultiCallable[_weir_pb2.SetLogLevelRequest, _weir_pb2.ApplyResponse]
     """Changes the log level of the called broker."""
 
-AdminAsyncStub: typing_extensions.TypeAlias = AdminStub[
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ApplyTopicRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ChangeTopicRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ApplySubscriptionRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ChangeSubscriptionRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SnapshotRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SnapshotRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.OpenRedriveRequest,
-        weir.v1.weir_pb2.OpenRedriveResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.AddBrokerRequest,
-        weir.v1.weir_pb2.AddBrokerResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DrainBrokerRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SetBrokerRackRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.FinalizeUpgradeRequest,
-        weir.v1.weir_pb2.FinalizeUpgradeResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.SetLogLevelRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-]
-
-class AdminServicer(metaclass=abc.ABCMeta):
+@_typing.type_check_only
+class AdminAsyncStub(AdminStub):
     """Administration. All calls are idempotent. Any broker accepts them and forwards them to the
     metadata leader.
     """
 
-    @abc.abstractmethod
+    def __init__(self, channel: _aio.Channel) -> None: ...
+    ApplyTopic: _aio.UnaryUnaryMultiCallable[_weir_pb2.ApplyTopicRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    """Creates or changes a topic."""
+    ChangeTopic: _aio.UnaryUnaryMultiCallable[_weir_pb2.ChangeTopicRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    """As ApplyTopic, under a condition. The topic keeps its owner, and the settings that only other
+    protocols show. Fails with the reason CONFLICT if the topic must not exist and does, and with
+    STALE if it is not the expected one.
+    """
+    DeleteTopic: _aio.UnaryUnaryMultiCallable[_weir_pb2.DeleteRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    ApplySubscription: _aio.UnaryUnaryMultiCallable[_weir_pb2.ApplySubscriptionRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    """Creates or changes a subscription. A new one receives everything that is published after the
+    response. Fails with UNAVAILABLE if a partition has no leader; the change is stored then.
+    """
+    ChangeSubscription: _aio.UnaryUnaryMultiCallable[_weir_pb2.ChangeSubscriptionRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    """As ApplySubscription, with the conditions of ChangeTopic. A secret header without a value keeps
+    its value, unless the endpoint changes.
+    """
+    DeleteSubscription: _aio.UnaryUnaryMultiCallable[_weir_pb2.DeleteRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    TakeSnapshot: _aio.UnaryUnaryMultiCallable[_weir_pb2.SnapshotRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    """Stores the current position and acknowledgements of a subscription under a name, for
+    SeekRequest. Until the snapshot is deleted, the records after its position are retained as for
+    a subscription.
+    """
+    DeleteSnapshot: _aio.UnaryUnaryMultiCallable[_weir_pb2.SnapshotRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    OpenRedrive: _aio.UnaryUnaryMultiCallable[_weir_pb2.OpenRedriveRequest, _weir_pb2.OpenRedriveResponse]  # type: ignore[assignment]
+    """Returns the positions that record which dead letters of a subscription were redriven, and
+    creates them if necessary. They are deleted with the subscription. They do not affect
+    retention: dead letters that expire before a redrive are lost.
+    """
+    AddBroker: _aio.UnaryUnaryMultiCallable[_weir_pb2.AddBrokerRequest, _weir_pb2.AddBrokerResponse]  # type: ignore[assignment]
+    """Registers the name of a broker, which may then join the cluster."""
+    DrainBroker: _aio.UnaryUnaryMultiCallable[_weir_pb2.DrainBrokerRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    """Moves all replicas off a broker, then removes it. Metadata.Get shows the progress. Fails with
+    the reason TOO_FEW_BROKERS if a topic has more replicas than there are other active brokers.
+    """
+    SetBrokerRack: _aio.UnaryUnaryMultiCallable[_weir_pb2.SetBrokerRackRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    """Sets the failure domain of a broker that was started without `--rack`."""
+    FinalizeUpgrade: _aio.UnaryUnaryMultiCallable[_weir_pb2.FinalizeUpgradeRequest, _weir_pb2.FinalizeUpgradeResponse]  # type: ignore[assignment]
+    """Raises the feature level of the cluster to the highest one that all its brokers support. From
+    then on no broker can return to an earlier version.
+    """
+    SetLogLevel: _aio.UnaryUnaryMultiCallable[_weir_pb2.SetLogLevelRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    """Changes the log level of the called broker."""
+
+class AdminServicer(metaclass=_abc_1.ABCMeta):
+    """Administration. All calls are idempotent. Any broker accepts them and forwards them to the
+    metadata leader.
+    """
+
+    @_abc_1.abstractmethod
     def ApplyTopic(
         self,
-        request: weir.v1.weir_pb2.ApplyTopicRequest,
+        request: _weir_pb2.ApplyTopicRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]:
+    ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]:
         """Creates or changes a topic."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def ChangeTopic(
         self,
-        request: weir.v1.weir_pb2.ChangeTopicRequest,
+        request: _weir_pb2.ChangeTopicRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]:
+    ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]:
         """As ApplyTopic, under a condition. The topic keeps its owner, and the settings that only other
         protocols show. Fails with the reason CONFLICT if the topic must not exist and does, and with
         STALE if it is not the expected one.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def DeleteTopic(
         self,
-        request: weir.v1.weir_pb2.DeleteRequest,
+        request: _weir_pb2.DeleteRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]: ...
+    ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]: ...
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def ApplySubscription(
         self,
-        request: weir.v1.weir_pb2.ApplySubscriptionRequest,
+        request: _weir_pb2.ApplySubscriptionRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]:
+    ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]:
         """Creates or changes a subscription. A new one receives everything that is published after the
         response. Fails with UNAVAILABLE if a partition has no leader; the change is stored then.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def ChangeSubscription(
         self,
-        request: weir.v1.weir_pb2.ChangeSubscriptionRequest,
+        request: _weir_pb2.ChangeSubscriptionRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]:
+    ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]:
         """As ApplySubscription, with the conditions of ChangeTopic. A secret header without a value keeps
         its value, unless the endpoint changes.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def DeleteSubscription(
         self,
-        request: weir.v1.weir_pb2.DeleteRequest,
+        request: _weir_pb2.DeleteRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]: ...
+    ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]: ...
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def TakeSnapshot(
         self,
-        request: weir.v1.weir_pb2.SnapshotRequest,
+        request: _weir_pb2.SnapshotRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]:
+    ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]:
         """Stores the current position and acknowledgements of a subscription under a name, for
         SeekRequest. Until the snapshot is deleted, the records after its position are retained as for
         a subscription.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def DeleteSnapshot(
         self,
-        request: weir.v1.weir_pb2.SnapshotRequest,
+        request: _weir_pb2.SnapshotRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]: ...
+    ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]: ...
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def OpenRedrive(
         self,
-        request: weir.v1.weir_pb2.OpenRedriveRequest,
+        request: _weir_pb2.OpenRedriveRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.OpenRedriveResponse, collections.abc.Awaitable[weir.v1.weir_pb2.OpenRedriveResponse]]:
+    ) -> _typing.Union[_weir_pb2.OpenRedriveResponse, _abc.Awaitable[_weir_pb2.OpenRedriveResponse]]:
         """Returns the positions that record which dead letters of a subscription were redriven, and
         creates them if necessary. They are deleted with the subscription. They do not affect
         retention: dead letters that expire before a redrive are lost.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def AddBroker(
         self,
-        request: weir.v1.weir_pb2.AddBrokerRequest,
+        request: _weir_pb2.AddBrokerRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.AddBrokerResponse, collections.abc.Awaitable[weir.v1.weir_pb2.AddBrokerResponse]]:
+    ) -> _typing.Union[_weir_pb2.AddBrokerResponse, _abc.Awaitable[_weir_pb2.AddBrokerResponse]]:
         """Registers the name of a broker, which may then join the cluster."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def DrainBroker(
         self,
-        request: weir.v1.weir_pb2.DrainBrokerRequest,
+        request: _weir_pb2.DrainBrokerRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]:
+    ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]:
         """Moves all replicas off a broker, then removes it. Metadata.Get shows the progress. Fails with
         the reason TOO_FEW_BROKERS if a topic has more replicas than there are other active brokers.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def SetBrokerRack(
         self,
-        request: weir.v1.weir_pb2.SetBrokerRackRequest,
+        request: _weir_pb2.SetBrokerRackRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]:
+    ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]:
         """Sets the failure domain of a broker that was started without `--rack`."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def FinalizeUpgrade(
         self,
-        request: weir.v1.weir_pb2.FinalizeUpgradeRequest,
+        request: _weir_pb2.FinalizeUpgradeRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.FinalizeUpgradeResponse, collections.abc.Awaitable[weir.v1.weir_pb2.FinalizeUpgradeResponse]]:
+    ) -> _typing.Union[_weir_pb2.FinalizeUpgradeResponse, _abc.Awaitable[_weir_pb2.FinalizeUpgradeResponse]]:
         """Raises the feature level of the cluster to the highest one that all its brokers support. From
         then on no broker can return to an earlier version.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def SetLogLevel(
         self,
-        request: weir.v1.weir_pb2.SetLogLevelRequest,
+        request: _weir_pb2.SetLogLevelRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]:
+    ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]:
         """Changes the log level of the called broker."""
 
-def add_AdminServicer_to_server(servicer: AdminServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...
+def add_AdminServicer_to_server(servicer: AdminServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 
-_ExchangesApplyExchangeType = typing_extensions.TypeVar(
-    '_ExchangesApplyExchangeType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ApplyExchangeRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ApplyExchangeRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ApplyExchangeRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-)
-
-_ExchangesDeleteExchangeType = typing_extensions.TypeVar(
-    '_ExchangesDeleteExchangeType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-)
-
-_ExchangesBindType = typing_extensions.TypeVar(
-    '_ExchangesBindType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.Binding,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.Binding,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.Binding,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-)
-
-_ExchangesUnbindType = typing_extensions.TypeVar(
-    '_ExchangesUnbindType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.Binding,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.Binding,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.Binding,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-)
-
-_ExchangesGetExchangeType = typing_extensions.TypeVar(
-    '_ExchangesGetExchangeType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.GetExchangeRequest,
-        weir.v1.weir_pb2.Exchange,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.GetExchangeRequest,
-        weir.v1.weir_pb2.Exchange,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.GetExchangeRequest,
-        weir.v1.weir_pb2.Exchange,
-    ],
-)
-
-_ExchangesListExchangesType = typing_extensions.TypeVar(
-    '_ExchangesListExchangesType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListExchangesRequest,
-        weir.v1.weir_pb2.ListExchangesResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListExchangesRequest,
-        weir.v1.weir_pb2.ListExchangesResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListExchangesRequest,
-        weir.v1.weir_pb2.ListExchangesResponse,
-    ],
-)
-
-_ExchangesListBindingsType = typing_extensions.TypeVar(
-    '_ExchangesListBindingsType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListBindingsRequest,
-        weir.v1.weir_pb2.ListBindingsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListBindingsRequest,
-        weir.v1.weir_pb2.ListBindingsResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListBindingsRequest,
-        weir.v1.weir_pb2.ListBindingsResponse,
-    ],
-)
-
-class ExchangesStub(typing.Generic[_ExchangesApplyExchangeType, _ExchangesDeleteExchangeType, _ExchangesBindType, _ExchangesUnbindType, _ExchangesGetExchangeType, _ExchangesListExchangesType, _ExchangesListBindingsType]):
+class ExchangesStub:
     """Exchanges route the messages of queue protocols to topics, and store none. An exchange is
     authorized as the topic of its name. Every namespace has the exchanges amq.direct, amq.fanout,
     amq.topic, amq.headers and amq.match, which take bindings but cannot be applied or deleted. All
     calls are idempotent, and any broker accepts them. Changes require feature level 10.
     """
 
-    @typing.overload
-    def __init__(self: ExchangesStub[
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ApplyExchangeRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.DeleteRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.Binding,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.Binding,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.GetExchangeRequest,
-            weir.v1.weir_pb2.Exchange,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ListExchangesRequest,
-            weir.v1.weir_pb2.ListExchangesResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ListBindingsRequest,
-            weir.v1.weir_pb2.ListBindingsResponse,
-        ],
-    ], channel: grpc.Channel) -> None: ...
-
-    @typing.overload
-    def __init__(self: ExchangesStub[
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ApplyExchangeRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.DeleteRequest,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.Binding,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.Binding,
-            weir.v1.weir_pb2.ApplyResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.GetExchangeRequest,
-            weir.v1.weir_pb2.Exchange,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ListExchangesRequest,
-            weir.v1.weir_pb2.ListExchangesResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ListBindingsRequest,
-            weir.v1.weir_pb2.ListBindingsResponse,
-        ],
-    ], channel: grpc.aio.Channel) -> None: ...
-
-    ApplyExchange: _ExchangesApplyExchangeType
+    @_typing.overload
+    def __new__(cls, channel: _grpc.Channel) -> _Self: ...
+    @_typing.overload
+    def __new__(cls, channel: _aio.Channel) -> ExchangesAsyncStub: ...
+    ApplyExchange: _grpc.UnaryUnaryMultiCallable[_weir_pb2.ApplyExchangeRequest, _weir_pb2.ApplyResponse]
     """Creates or changes an exchange with its list of bindings. Clients can no longer delete it."""
-
-    DeleteExchange: _ExchangesDeleteExchangeType
+    DeleteExchange: _grpc.UnaryUnaryMultiCallable[_weir_pb2.DeleteRequest, _weir_pb2.ApplyResponse]
     """Deletes an exchange with the bindings from it and to it."""
-
-    Bind: _ExchangesBindType
+    Bind: _grpc.UnaryUnaryMultiCallable[_weir_pb2.Binding, _weir_pb2.ApplyResponse]
     """Adds one binding, as a client does. Both of its ends must exist."""
-
-    Unbind: _ExchangesUnbindType
+    Unbind: _grpc.UnaryUnaryMultiCallable[_weir_pb2.Binding, _weir_pb2.ApplyResponse]
     """Removes one binding, if it exists. A binding of the exchange's list is refused."""
-
-    GetExchange: _ExchangesGetExchangeType
+    GetExchange: _grpc.UnaryUnaryMultiCallable[_weir_pb2.GetExchangeRequest, _weir_pb2.Exchange]
     """Returns an exchange, or fails with NOT_FOUND."""
-
-    ListExchanges: _ExchangesListExchangesType
+    ListExchanges: _grpc.UnaryUnaryMultiCallable[_weir_pb2.ListExchangesRequest, _weir_pb2.ListExchangesResponse]
     """Lists the exchanges that the caller may describe, by name. A predefined one is listed while it
     has bindings.
     """
-
-    ListBindings: _ExchangesListBindingsType
+    ListBindings: _grpc.UnaryUnaryMultiCallable[_weir_pb2.ListBindingsRequest, _weir_pb2.ListBindingsResponse]
     """Lists the bindings from an exchange, by key and destination."""
 
-ExchangesAsyncStub: typing_extensions.TypeAlias = ExchangesStub[
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ApplyExchangeRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.DeleteRequest,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.Binding,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.Binding,
-        weir.v1.weir_pb2.ApplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.GetExchangeRequest,
-        weir.v1.weir_pb2.Exchange,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListExchangesRequest,
-        weir.v1.weir_pb2.ListExchangesResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ListBindingsRequest,
-        weir.v1.weir_pb2.ListBindingsResponse,
-    ],
-]
-
-class ExchangesServicer(metaclass=abc.ABCMeta):
+@_typing.type_check_only
+class ExchangesAsyncStub(ExchangesStub):
     """Exchanges route the messages of queue protocols to topics, and store none. An exchange is
     authorized as the topic of its name. Every namespace has the exchanges amq.direct, amq.fanout,
     amq.topic, amq.headers and amq.match, which take bindings but cannot be applied or deleted. All
     calls are idempotent, and any broker accepts them. Changes require feature level 10.
     """
 
-    @abc.abstractmethod
+    def __init__(self, channel: _aio.Channel) -> None: ...
+    ApplyExchange: _aio.UnaryUnaryMultiCallable[_weir_pb2.ApplyExchangeRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    """Creates or changes an exchange with its list of bindings. Clients can no longer delete it."""
+    DeleteExchange: _aio.UnaryUnaryMultiCallable[_weir_pb2.DeleteRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    """Deletes an exchange with the bindings from it and to it."""
+    Bind: _aio.UnaryUnaryMultiCallable[_weir_pb2.Binding, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    """Adds one binding, as a client does. Both of its ends must exist."""
+    Unbind: _aio.UnaryUnaryMultiCallable[_weir_pb2.Binding, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    """Removes one binding, if it exists. A binding of the exchange's list is refused."""
+    GetExchange: _aio.UnaryUnaryMultiCallable[_weir_pb2.GetExchangeRequest, _weir_pb2.Exchange]  # type: ignore[assignment]
+    """Returns an exchange, or fails with NOT_FOUND."""
+    ListExchanges: _aio.UnaryUnaryMultiCallable[_weir_pb2.ListExchangesRequest, _weir_pb2.ListExchangesResponse]  # type: ignore[assignment]
+    """Lists the exchanges that the caller may describe, by name. A predefined one is listed while it
+    has bindings.
+    """
+    ListBindings: _aio.UnaryUnaryMultiCallable[_weir_pb2.ListBindingsRequest, _weir_pb2.ListBindingsResponse]  # type: ignore[assignment]
+    """Lists the bindings from an exchange, by key and destination."""
+
+class ExchangesServicer(metaclass=_abc_1.ABCMeta):
+    """Exchanges route the messages of queue protocols to topics, and store none. An exchange is
+    authorized as the topic of its name. Every namespace has the exchanges amq.direct, amq.fanout,
+    amq.topic, amq.headers and amq.match, which take bindings but cannot be applied or deleted. All
+    calls are idempotent, and any broker accepts them. Changes require feature level 10.
+    """
+
+    @_abc_1.abstractmethod
     def ApplyExchange(
         self,
-        request: weir.v1.weir_pb2.ApplyExchangeRequest,
+        request: _weir_pb2.ApplyExchangeRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]:
+    ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]:
         """Creates or changes an exchange with its list of bindings. Clients can no longer delete it."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def DeleteExchange(
         self,
-        request: weir.v1.weir_pb2.DeleteRequest,
+        request: _weir_pb2.DeleteRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]:
+    ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]:
         """Deletes an exchange with the bindings from it and to it."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Bind(
         self,
-        request: weir.v1.weir_pb2.Binding,
+        request: _weir_pb2.Binding,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]:
+    ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]:
         """Adds one binding, as a client does. Both of its ends must exist."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Unbind(
         self,
-        request: weir.v1.weir_pb2.Binding,
+        request: _weir_pb2.Binding,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ApplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ApplyResponse]]:
+    ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]:
         """Removes one binding, if it exists. A binding of the exchange's list is refused."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def GetExchange(
         self,
-        request: weir.v1.weir_pb2.GetExchangeRequest,
+        request: _weir_pb2.GetExchangeRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.Exchange, collections.abc.Awaitable[weir.v1.weir_pb2.Exchange]]:
+    ) -> _typing.Union[_weir_pb2.Exchange, _abc.Awaitable[_weir_pb2.Exchange]]:
         """Returns an exchange, or fails with NOT_FOUND."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def ListExchanges(
         self,
-        request: weir.v1.weir_pb2.ListExchangesRequest,
+        request: _weir_pb2.ListExchangesRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ListExchangesResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ListExchangesResponse]]:
+    ) -> _typing.Union[_weir_pb2.ListExchangesResponse, _abc.Awaitable[_weir_pb2.ListExchangesResponse]]:
         """Lists the exchanges that the caller may describe, by name. A predefined one is listed while it
         has bindings.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def ListBindings(
         self,
-        request: weir.v1.weir_pb2.ListBindingsRequest,
+        request: _weir_pb2.ListBindingsRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ListBindingsResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ListBindingsResponse]]:
+    ) -> _typing.Union[_weir_pb2.ListBindingsResponse, _abc.Awaitable[_weir_pb2.ListBindingsResponse]]:
         """Lists the bindings from an exchange, by key and destination."""
 
-def add_ExchangesServicer_to_server(servicer: ExchangesServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...
+def add_ExchangesServicer_to_server(servicer: ExchangesServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
 
-_PeerHelloType = typing_extensions.TypeVar(
-    '_PeerHelloType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.HelloRequest,
-        weir.v1.weir_pb2.HelloResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.HelloRequest,
-        weir.v1.weir_pb2.HelloResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.HelloRequest,
-        weir.v1.weir_pb2.HelloResponse,
-    ],
-)
-
-_PeerPrepareType = typing_extensions.TypeVar(
-    '_PeerPrepareType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.FormRequest,
-        weir.v1.weir_pb2.FormResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.FormRequest,
-        weir.v1.weir_pb2.FormResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.FormRequest,
-        weir.v1.weir_pb2.FormResponse,
-    ],
-)
-
-_PeerActivateType = typing_extensions.TypeVar(
-    '_PeerActivateType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.FormRequest,
-        weir.v1.weir_pb2.FormResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.FormRequest,
-        weir.v1.weir_pb2.FormResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.FormRequest,
-        weir.v1.weir_pb2.FormResponse,
-    ],
-)
-
-_PeerJoinType = typing_extensions.TypeVar(
-    '_PeerJoinType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.JoinRequest,
-        weir.v1.weir_pb2.JoinResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.JoinRequest,
-        weir.v1.weir_pb2.JoinResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.JoinRequest,
-        weir.v1.weir_pb2.JoinResponse,
-    ],
-)
-
-_PeerProposeType = typing_extensions.TypeVar(
-    '_PeerProposeType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ProposeRequest,
-        weir.v1.weir_pb2.ProposeResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ProposeRequest,
-        weir.v1.weir_pb2.ProposeResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ProposeRequest,
-        weir.v1.weir_pb2.ProposeResponse,
-    ],
-)
-
-_PeerExchangeType = typing_extensions.TypeVar(
-    '_PeerExchangeType',
-    grpc.StreamUnaryMultiCallable[
-        weir.v1.weir_pb2.PeerFrame,
-        weir.v1.weir_pb2.PeerDone,
-    ],
-    grpc.aio.StreamUnaryMultiCallable[
-        weir.v1.weir_pb2.PeerFrame,
-        weir.v1.weir_pb2.PeerDone,
-    ],
-    default=grpc.StreamUnaryMultiCallable[
-        weir.v1.weir_pb2.PeerFrame,
-        weir.v1.weir_pb2.PeerDone,
-    ],
-)
-
-_PeerForwardType = typing_extensions.TypeVar(
-    '_PeerForwardType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ForwardRequest,
-        weir.v1.weir_pb2.ForwardResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ForwardRequest,
-        weir.v1.weir_pb2.ForwardResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ForwardRequest,
-        weir.v1.weir_pb2.ForwardResponse,
-    ],
-)
-
-_PeerPassReplyType = typing_extensions.TypeVar(
-    '_PeerPassReplyType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.PassReplyRequest,
-        weir.v1.weir_pb2.ReplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.PassReplyRequest,
-        weir.v1.weir_pb2.ReplyResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.PassReplyRequest,
-        weir.v1.weir_pb2.ReplyResponse,
-    ],
-)
-
-_PeerCommittedType = typing_extensions.TypeVar(
-    '_PeerCommittedType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.CommittedRequest,
-        weir.v1.weir_pb2.CommittedResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.CommittedRequest,
-        weir.v1.weir_pb2.CommittedResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.CommittedRequest,
-        weir.v1.weir_pb2.CommittedResponse,
-    ],
-)
-
-_PeerPositionedType = typing_extensions.TypeVar(
-    '_PeerPositionedType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.PositionedRequest,
-        weir.v1.weir_pb2.PositionedResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.PositionedRequest,
-        weir.v1.weir_pb2.PositionedResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.PositionedRequest,
-        weir.v1.weir_pb2.PositionedResponse,
-    ],
-)
-
-_PeerGroupPositionsType = typing_extensions.TypeVar(
-    '_PeerGroupPositionsType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.GroupPositionsRequest,
-        weir.v1.weir_pb2.GroupPositionsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.GroupPositionsRequest,
-        weir.v1.weir_pb2.GroupPositionsResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.GroupPositionsRequest,
-        weir.v1.weir_pb2.GroupPositionsResponse,
-    ],
-)
-
-_PeerReportDemandType = typing_extensions.TypeVar(
-    '_PeerReportDemandType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ReportDemandRequest,
-        weir.v1.weir_pb2.ReportDemandResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ReportDemandRequest,
-        weir.v1.weir_pb2.ReportDemandResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ReportDemandRequest,
-        weir.v1.weir_pb2.ReportDemandResponse,
-    ],
-)
-
-_PeerTransactType = typing_extensions.TypeVar(
-    '_PeerTransactType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.TransactRequest,
-        weir.v1.weir_pb2.TransactResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.TransactRequest,
-        weir.v1.weir_pb2.TransactResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.TransactRequest,
-        weir.v1.weir_pb2.TransactResponse,
-    ],
-)
-
-_PeerAwaitVersionType = typing_extensions.TypeVar(
-    '_PeerAwaitVersionType',
-    grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.AwaitVersionRequest,
-        weir.v1.weir_pb2.AwaitVersionResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.AwaitVersionRequest,
-        weir.v1.weir_pb2.AwaitVersionResponse,
-    ],
-    default=grpc.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.AwaitVersionRequest,
-        weir.v1.weir_pb2.AwaitVersionResponse,
-    ],
-)
-
-class PeerStub(typing.Generic[_PeerHelloType, _PeerPrepareType, _PeerActivateType, _PeerJoinType, _PeerProposeType, _PeerExchangeType, _PeerForwardType, _PeerPassReplyType, _PeerCommittedType, _PeerPositionedType, _PeerGroupPositionsType, _PeerReportDemandType, _PeerTransactType, _PeerAwaitVersionType]):
+class PeerStub:
     """Internal calls between brokers."""
 
-    @typing.overload
-    def __init__(self: PeerStub[
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.HelloRequest,
-            weir.v1.weir_pb2.HelloResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.FormRequest,
-            weir.v1.weir_pb2.FormResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.FormRequest,
-            weir.v1.weir_pb2.FormResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.JoinRequest,
-            weir.v1.weir_pb2.JoinResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ProposeRequest,
-            weir.v1.weir_pb2.ProposeResponse,
-        ],
-        grpc.StreamUnaryMultiCallable[
-            weir.v1.weir_pb2.PeerFrame,
-            weir.v1.weir_pb2.PeerDone,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ForwardRequest,
-            weir.v1.weir_pb2.ForwardResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.PassReplyRequest,
-            weir.v1.weir_pb2.ReplyResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.CommittedRequest,
-            weir.v1.weir_pb2.CommittedResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.PositionedRequest,
-            weir.v1.weir_pb2.PositionedResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.GroupPositionsRequest,
-            weir.v1.weir_pb2.GroupPositionsResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ReportDemandRequest,
-            weir.v1.weir_pb2.ReportDemandResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.TransactRequest,
-            weir.v1.weir_pb2.TransactResponse,
-        ],
-        grpc.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.AwaitVersionRequest,
-            weir.v1.weir_pb2.AwaitVersionResponse,
-        ],
-    ], channel: grpc.Channel) -> None: ...
-
-    @typing.overload
-    def __init__(self: PeerStub[
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.HelloRequest,
-            weir.v1.weir_pb2.HelloResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.FormRequest,
-            weir.v1.weir_pb2.FormResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.FormRequest,
-            weir.v1.weir_pb2.FormResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.JoinRequest,
-            weir.v1.weir_pb2.JoinResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ProposeRequest,
-            weir.v1.weir_pb2.ProposeResponse,
-        ],
-        grpc.aio.StreamUnaryMultiCallable[
-            weir.v1.weir_pb2.PeerFrame,
-            weir.v1.weir_pb2.PeerDone,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ForwardRequest,
-            weir.v1.weir_pb2.ForwardResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.PassReplyRequest,
-            weir.v1.weir_pb2.ReplyResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.CommittedRequest,
-            weir.v1.weir_pb2.CommittedResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.PositionedRequest,
-            weir.v1.weir_pb2.PositionedResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.GroupPositionsRequest,
-            weir.v1.weir_pb2.GroupPositionsResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.ReportDemandRequest,
-            weir.v1.weir_pb2.ReportDemandResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.TransactRequest,
-            weir.v1.weir_pb2.TransactResponse,
-        ],
-        grpc.aio.UnaryUnaryMultiCallable[
-            weir.v1.weir_pb2.AwaitVersionRequest,
-            weir.v1.weir_pb2.AwaitVersionResponse,
-        ],
-    ], channel: grpc.aio.Channel) -> None: ...
-
-    Hello: _PeerHelloType
+    @_typing.overload
+    def __new__(cls, channel: _grpc.Channel) -> _Self: ...
+    @_typing.overload
+    def __new__(cls, channel: _aio.Channel) -> PeerAsyncStub: ...
+    Hello: _grpc.UnaryUnaryMultiCallable[_weir_pb2.HelloRequest, _weir_pb2.HelloResponse]
     """Returns the identity of a broker. It is called while a cluster forms and before each stream."""
-
-    Prepare: _PeerPrepareType
+    Prepare: _grpc.UnaryUnaryMultiCallable[_weir_pb2.FormRequest, _weir_pb2.FormResponse]
     """First phase of cluster formation: the receiver stores the initial state, synced to disk, and
     does not use it yet. A broker of another cluster refuses it with PERMISSION_DENIED and the
     reason NOT_A_PEER.
     """
-
-    Activate: _PeerActivateType
+    Activate: _grpc.UnaryUnaryMultiCallable[_weir_pb2.FormRequest, _weir_pb2.FormResponse]
     """Second phase, after all brokers have stored the state. It is refused like Prepare, and with
     FAILED_PRECONDITION and the reason NOT_PREPARED if the receiver has not stored this state.
     """
-
-    Join: _PeerJoinType
+    Join: _grpc.UnaryUnaryMultiCallable[_weir_pb2.JoinRequest, _weir_pb2.JoinResponse]
     """Requests an identity for a broker with an empty disk."""
-
-    Propose: _PeerProposeType
+    Propose: _grpc.UnaryUnaryMultiCallable[_weir_pb2.ProposeRequest, _weir_pb2.ProposeResponse]
     """Forwards a metadata command to the metadata leader."""
-
-    Exchange: _PeerExchangeType
+    Exchange: _grpc.StreamUnaryMultiCallable[_weir_pb2.PeerFrame, _weir_pb2.PeerDone]
     """Carries the messages of all Raft groups from one broker to another."""
-
-    Forward: _PeerForwardType
+    Forward: _grpc.UnaryUnaryMultiCallable[_weir_pb2.ForwardRequest, _weir_pb2.ForwardResponse]
     """Publishes a batch that a broker created (a dead letter, a result or a scheduled message) to a
     partition that the receiver leads.
     """
-
-    PassReply: _PeerPassReplyType
+    PassReply: _grpc.UnaryUnaryMultiCallable[_weir_pb2.PassReplyRequest, _weir_pb2.ReplyResponse]
     """Delivers a reply from a client of the sender to an inbox at the receiver. Fails with NOT_FOUND
     if the inbox is closed.
     """
-
-    Committed: _PeerCommittedType
+    Committed: _grpc.UnaryUnaryMultiCallable[_weir_pb2.CommittedRequest, _weir_pb2.CommittedResponse]
     """Returns the commit indexes of the groups that the receiver leads and in which the caller has a
     replica. A broker that starts calls it to find out whether its replicas are up to date.
     """
-
-    Positioned: _PeerPositionedType
+    Positioned: _grpc.UnaryUnaryMultiCallable[_weir_pb2.PositionedRequest, _weir_pb2.PositionedResponse]
     """Returns the partitions that the receiver leads and in which a subscription has a position."""
-
-    GroupPositions: _PeerGroupPositionsType
+    GroupPositions: _grpc.UnaryUnaryMultiCallable[_weir_pb2.GroupPositionsRequest, _weir_pb2.GroupPositionsResponse]
     """Returns the offsets that the consumer groups of the receiver's coordinators have committed in
     the partitions that the caller leads.
     """
-
-    ReportDemand: _PeerReportDemandType
+    ReportDemand: _grpc.UnaryUnaryMultiCallable[_weir_pb2.ReportDemandRequest, _weir_pb2.ReportDemandResponse]
     """Reports the caller's demand for quotas, by which brokers divide them. It is called every 250 ms
     while quotas are used, and replaces the previous report.
     """
-
-    Transact: _PeerTransactType
+    Transact: _grpc.UnaryUnaryMultiCallable[_weir_pb2.TransactRequest, _weir_pb2.TransactResponse]
     """Passes an authorized request about a transaction to the leader of its coordinator, or of a
     partition in which it reserves messages. Requires feature level 9.
     """
-
-    AwaitVersion: _PeerAwaitVersionType
+    AwaitVersion: _grpc.UnaryUnaryMultiCallable[_weir_pb2.AwaitVersionRequest, _weir_pb2.AwaitVersionResponse]
     """Waits up to two seconds until the receiver has applied a version of the metadata. Requires
     feature level 10.
     """
 
-PeerAsyncStub: typing_extensions.TypeAlias = PeerStub[
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.HelloRequest,
-        weir.v1.weir_pb2.HelloResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.FormRequest,
-        weir.v1.weir_pb2.FormResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.FormRequest,
-        weir.v1.weir_pb2.FormResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.JoinRequest,
-        weir.v1.weir_pb2.JoinResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ProposeRequest,
-        weir.v1.weir_pb2.ProposeResponse,
-    ],
-    grpc.aio.StreamUnaryMultiCallable[
-        weir.v1.weir_pb2.PeerFrame,
-        weir.v1.weir_pb2.PeerDone,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ForwardRequest,
-        weir.v1.weir_pb2.ForwardResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.PassReplyRequest,
-        weir.v1.weir_pb2.ReplyResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.CommittedRequest,
-        weir.v1.weir_pb2.CommittedResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.PositionedRequest,
-        weir.v1.weir_pb2.PositionedResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.GroupPositionsRequest,
-        weir.v1.weir_pb2.GroupPositionsResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.ReportDemandRequest,
-        weir.v1.weir_pb2.ReportDemandResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.TransactRequest,
-        weir.v1.weir_pb2.TransactResponse,
-    ],
-    grpc.aio.UnaryUnaryMultiCallable[
-        weir.v1.weir_pb2.AwaitVersionRequest,
-        weir.v1.weir_pb2.AwaitVersionResponse,
-    ],
-]
-
-class PeerServicer(metaclass=abc.ABCMeta):
+@_typing.type_check_only
+class PeerAsyncStub(PeerStub):
     """Internal calls between brokers."""
 
-    @abc.abstractmethod
+    def __init__(self, channel: _aio.Channel) -> None: ...
+    Hello: _aio.UnaryUnaryMultiCallable[_weir_pb2.HelloRequest, _weir_pb2.HelloResponse]  # type: ignore[assignment]
+    """Returns the identity of a broker. It is called while a cluster forms and before each stream."""
+    Prepare: _aio.UnaryUnaryMultiCallable[_weir_pb2.FormRequest, _weir_pb2.FormResponse]  # type: ignore[assignment]
+    """First phase of cluster formation: the receiver stores the initial state, synced to disk, and
+    does not use it yet. A broker of another cluster refuses it with PERMISSION_DENIED and the
+    reason NOT_A_PEER.
+    """
+    Activate: _aio.UnaryUnaryMultiCallable[_weir_pb2.FormRequest, _weir_pb2.FormResponse]  # type: ignore[assignment]
+    """Second phase, after all brokers have stored the state. It is refused like Prepare, and with
+    FAILED_PRECONDITION and the reason NOT_PREPARED if the receiver has not stored this state.
+    """
+    Join: _aio.UnaryUnaryMultiCallable[_weir_pb2.JoinRequest, _weir_pb2.JoinResponse]  # type: ignore[assignment]
+    """Requests an identity for a broker with an empty disk."""
+    Propose: _aio.UnaryUnaryMultiCallable[_weir_pb2.ProposeRequest, _weir_pb2.ProposeResponse]  # type: ignore[assignment]
+    """Forwards a metadata command to the metadata leader."""
+    Exchange: _aio.StreamUnaryMultiCallable[_weir_pb2.PeerFrame, _weir_pb2.PeerDone]  # type: ignore[assignment]
+    """Carries the messages of all Raft groups from one broker to another."""
+    Forward: _aio.UnaryUnaryMultiCallable[_weir_pb2.ForwardRequest, _weir_pb2.ForwardResponse]  # type: ignore[assignment]
+    """Publishes a batch that a broker created (a dead letter, a result or a scheduled message) to a
+    partition that the receiver leads.
+    """
+    PassReply: _aio.UnaryUnaryMultiCallable[_weir_pb2.PassReplyRequest, _weir_pb2.ReplyResponse]  # type: ignore[assignment]
+    """Delivers a reply from a client of the sender to an inbox at the receiver. Fails with NOT_FOUND
+    if the inbox is closed.
+    """
+    Committed: _aio.UnaryUnaryMultiCallable[_weir_pb2.CommittedRequest, _weir_pb2.CommittedResponse]  # type: ignore[assignment]
+    """Returns the commit indexes of the groups that the receiver leads and in which the caller has a
+    replica. A broker that starts calls it to find out whether its replicas are up to date.
+    """
+    Positioned: _aio.UnaryUnaryMultiCallable[_weir_pb2.PositionedRequest, _weir_pb2.PositionedResponse]  # type: ignore[assignment]
+    """Returns the partitions that the receiver leads and in which a subscription has a position."""
+    GroupPositions: _aio.UnaryUnaryMultiCallable[_weir_pb2.GroupPositionsRequest, _weir_pb2.GroupPositionsResponse]  # type: ignore[assignment]
+    """Returns the offsets that the consumer groups of the receiver's coordinators have committed in
+    the partitions that the caller leads.
+    """
+    ReportDemand: _aio.UnaryUnaryMultiCallable[_weir_pb2.ReportDemandRequest, _weir_pb2.ReportDemandResponse]  # type: ignore[assignment]
+    """Reports the caller's demand for quotas, by which brokers divide them. It is called every 250 ms
+    while quotas are used, and replaces the previous report.
+    """
+    Transact: _aio.UnaryUnaryMultiCallable[_weir_pb2.TransactRequest, _weir_pb2.TransactResponse]  # type: ignore[assignment]
+    """Passes an authorized request about a transaction to the leader of its coordinator, or of a
+    partition in which it reserves messages. Requires feature level 9.
+    """
+    AwaitVersion: _aio.UnaryUnaryMultiCallable[_weir_pb2.AwaitVersionRequest, _weir_pb2.AwaitVersionResponse]  # type: ignore[assignment]
+    """Waits up to two seconds until the receiver has applied a version of the metadata. Requires
+    feature level 10.
+    """
+
+class PeerServicer(metaclass=_abc_1.ABCMeta):
+    """Internal calls between brokers."""
+
+    @_abc_1.abstractmethod
     def Hello(
         self,
-        request: weir.v1.weir_pb2.HelloRequest,
+        request: _weir_pb2.HelloRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.HelloResponse, collections.abc.Awaitable[weir.v1.weir_pb2.HelloResponse]]:
+    ) -> _typing.Union[_weir_pb2.HelloResponse, _abc.Awaitable[_weir_pb2.HelloResponse]]:
         """Returns the identity of a broker. It is called while a cluster forms and before each stream."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Prepare(
         self,
-        request: weir.v1.weir_pb2.FormRequest,
+        request: _weir_pb2.FormRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.FormResponse, collections.abc.Awaitable[weir.v1.weir_pb2.FormResponse]]:
+    ) -> _typing.Union[_weir_pb2.FormResponse, _abc.Awaitable[_weir_pb2.FormResponse]]:
         """First phase of cluster formation: the receiver stores the initial state, synced to disk, and
         does not use it yet. A broker of another cluster refuses it with PERMISSION_DENIED and the
         reason NOT_A_PEER.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Activate(
         self,
-        request: weir.v1.weir_pb2.FormRequest,
+        request: _weir_pb2.FormRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.FormResponse, collections.abc.Awaitable[weir.v1.weir_pb2.FormResponse]]:
+    ) -> _typing.Union[_weir_pb2.FormResponse, _abc.Awaitable[_weir_pb2.FormResponse]]:
         """Second phase, after all brokers have stored the state. It is refused like Prepare, and with
         FAILED_PRECONDITION and the reason NOT_PREPARED if the receiver has not stored this state.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Join(
         self,
-        request: weir.v1.weir_pb2.JoinRequest,
+        request: _weir_pb2.JoinRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.JoinResponse, collections.abc.Awaitable[weir.v1.weir_pb2.JoinResponse]]:
+    ) -> _typing.Union[_weir_pb2.JoinResponse, _abc.Awaitable[_weir_pb2.JoinResponse]]:
         """Requests an identity for a broker with an empty disk."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Propose(
         self,
-        request: weir.v1.weir_pb2.ProposeRequest,
+        request: _weir_pb2.ProposeRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ProposeResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ProposeResponse]]:
+    ) -> _typing.Union[_weir_pb2.ProposeResponse, _abc.Awaitable[_weir_pb2.ProposeResponse]]:
         """Forwards a metadata command to the metadata leader."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Exchange(
         self,
-        request_iterator: _MaybeAsyncIterator[weir.v1.weir_pb2.PeerFrame],
+        request_iterator: _MaybeAsyncIterator[_weir_pb2.PeerFrame],
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.PeerDone, collections.abc.Awaitable[weir.v1.weir_pb2.PeerDone]]:
+    ) -> _typing.Union[_weir_pb2.PeerDone, _abc.Awaitable[_weir_pb2.PeerDone]]:
         """Carries the messages of all Raft groups from one broker to another."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Forward(
         self,
-        request: weir.v1.weir_pb2.ForwardRequest,
+        request: _weir_pb2.ForwardRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ForwardResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ForwardResponse]]:
+    ) -> _typing.Union[_weir_pb2.ForwardResponse, _abc.Awaitable[_weir_pb2.ForwardResponse]]:
         """Publishes a batch that a broker created (a dead letter, a result or a scheduled message) to a
         partition that the receiver leads.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def PassReply(
         self,
-        request: weir.v1.weir_pb2.PassReplyRequest,
+        request: _weir_pb2.PassReplyRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ReplyResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ReplyResponse]]:
+    ) -> _typing.Union[_weir_pb2.ReplyResponse, _abc.Awaitable[_weir_pb2.ReplyResponse]]:
         """Delivers a reply from a client of the sender to an inbox at the receiver. Fails with NOT_FOUND
         if the inbox is closed.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Committed(
         self,
-        request: weir.v1.weir_pb2.CommittedRequest,
+        request: _weir_pb2.CommittedRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.CommittedResponse, collections.abc.Awaitable[weir.v1.weir_pb2.CommittedResponse]]:
+    ) -> _typing.Union[_weir_pb2.CommittedResponse, _abc.Awaitable[_weir_pb2.CommittedResponse]]:
         """Returns the commit indexes of the groups that the receiver leads and in which the caller has a
         replica. A broker that starts calls it to find out whether its replicas are up to date.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Positioned(
         self,
-        request: weir.v1.weir_pb2.PositionedRequest,
+        request: _weir_pb2.PositionedRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.PositionedResponse, collections.abc.Awaitable[weir.v1.weir_pb2.PositionedResponse]]:
+    ) -> _typing.Union[_weir_pb2.PositionedResponse, _abc.Awaitable[_weir_pb2.PositionedResponse]]:
         """Returns the partitions that the receiver leads and in which a subscription has a position."""
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def GroupPositions(
         self,
-        request: weir.v1.weir_pb2.GroupPositionsRequest,
+        request: _weir_pb2.GroupPositionsRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.GroupPositionsResponse, collections.abc.Awaitable[weir.v1.weir_pb2.GroupPositionsResponse]]:
+    ) -> _typing.Union[_weir_pb2.GroupPositionsResponse, _abc.Awaitable[_weir_pb2.GroupPositionsResponse]]:
         """Returns the offsets that the consumer groups of the receiver's coordinators have committed in
         the partitions that the caller leads.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def ReportDemand(
         self,
-        request: weir.v1.weir_pb2.ReportDemandRequest,
+        request: _weir_pb2.ReportDemandRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.ReportDemandResponse, collections.abc.Awaitable[weir.v1.weir_pb2.ReportDemandResponse]]:
+    ) -> _typing.Union[_weir_pb2.ReportDemandResponse, _abc.Awaitable[_weir_pb2.ReportDemandResponse]]:
         """Reports the caller's demand for quotas, by which brokers divide them. It is called every 250 ms
         while quotas are used, and replaces the previous report.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def Transact(
         self,
-        request: weir.v1.weir_pb2.TransactRequest,
+        request: _weir_pb2.TransactRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.TransactResponse, collections.abc.Awaitable[weir.v1.weir_pb2.TransactResponse]]:
+    ) -> _typing.Union[_weir_pb2.TransactResponse, _abc.Awaitable[_weir_pb2.TransactResponse]]:
         """Passes an authorized request about a transaction to the leader of its coordinator, or of a
         partition in which it reserves messages. Requires feature level 9.
         """
 
-    @abc.abstractmethod
+    @_abc_1.abstractmethod
     def AwaitVersion(
         self,
-        request: weir.v1.weir_pb2.AwaitVersionRequest,
+        request: _weir_pb2.AwaitVersionRequest,
         context: _ServicerContext,
-    ) -> typing.Union[weir.v1.weir_pb2.AwaitVersionResponse, collections.abc.Awaitable[weir.v1.weir_pb2.AwaitVersionResponse]]:
+    ) -> _typing.Union[_weir_pb2.AwaitVersionResponse, _abc.Awaitable[_weir_pb2.AwaitVersionResponse]]:
         """Waits up to two seconds until the receiver has applied a version of the metadata. Requires
         feature level 10.
         """
 
-def add_PeerServicer_to_server(servicer: PeerServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...
+def add_PeerServicer_to_server(servicer: PeerServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

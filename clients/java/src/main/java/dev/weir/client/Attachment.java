@@ -22,7 +22,7 @@ final class Attachment {
     }
   }
 
-  /** The failure or loss of the lease with this number. Each doubt has another serial number. */
+  /** The newest lease of a lane that has failed or was lost. Each doubt has another serial number. */
   record Doubt(long leaseNumber, long serial) {}
 
   private static final class Pause {
@@ -46,7 +46,8 @@ final class Attachment {
 
   void doubt(Lease lease) {
     if (hasLane(lease) && !doubtsAll) {
-      doubts.put(Lane.of(lease), new Doubt(lease.number, nextSerial++));
+      doubts.merge(Lane.of(lease), new Doubt(lease.number, nextSerial++),
+          (earlier, later) -> new Doubt(Math.max(earlier.leaseNumber(), later.leaseNumber()), later.serial()));
     }
     if (doubts.size() > DOUBTS_MAX) {
       doubtsAll = true;

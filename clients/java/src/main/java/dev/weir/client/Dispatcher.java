@@ -32,6 +32,7 @@ final class Dispatcher {
   private final KeyedQueue waiting = new KeyedQueue();
   /** The messages that have their key: those that a worker has taken, and the kept ones. */
   private final Set<Lease> active = new LinkedHashSet<>();
+  private List<Lease> starts = new ArrayList<>();
   private List<Lease> acks = new ArrayList<>();
   private Map<NackIdsRequest, List<Lease>> failures = new LinkedHashMap<>();
   private boolean hasNews;
@@ -117,7 +118,7 @@ final class Dispatcher {
         return pause;
       }
 
-      lease.needsStartReport = true;
+      starts.add(lease);
       announceNews();
       if (lease.needsConfirmation(now)) {
         lease.doubt = lease.attachment.doubtOf(lease);
@@ -217,10 +218,10 @@ final class Dispatcher {
       return null;
     }
 
-    List<Lease> starts = active.stream().filter(lease -> lease.needsStartReport && !lease.isSettled).toList();
-    starts.forEach(lease -> lease.needsStartReport = false);
-
+    starts.removeIf(lease -> lease.isSettled);
     var report = new Report(starts, acks, failures);
+
+    starts = new ArrayList<>();
     acks = new ArrayList<>();
     failures = new LinkedHashMap<>();
     hasNews = false;
@@ -241,8 +242,10 @@ final class Dispatcher {
   }
 
   synchronized void detach(Attachment attachment) {
-    attachment.hasEnded = true;
-    dropStale();
+    if (!attachment.hasEnded) {
+      attachment.hasEnded = true;
+      dropStale();
+    }
   }
 
   /** Returns the messages that have just exceeded their time. A kept one loses its key, as it may be forgotten. */

@@ -36,7 +36,6 @@ final class Lease {
   boolean isSettled;
   boolean isLost;
   boolean isOverdue;
-  boolean needsStartReport;
   boolean isExtending;
   /** The message arrived before the one that has ended the doubt of its lane. */
   boolean staysInDoubt;

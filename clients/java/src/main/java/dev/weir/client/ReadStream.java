@@ -20,6 +20,7 @@ final class ReadStream {
   private Call<ReadRequest, ReadResponse> call;
   private CompletableFuture<Optional<ReadResponse>> next;
   private long askedNanos;
+  private boolean isResuming;
   private boolean hasEnded;
 
   ReadStream(Brokers brokers, ReadRequest request) {
@@ -49,6 +50,7 @@ final class ReadStream {
 
   private void open() {
     if (call == null && !next.isDone()) {
+      isResuming = request.hasPosition();
       call = new Call<>(brokers, LogGrpc.getReadMethod(), this::onResponse, this::onEnd);
       call.limitSilence(SILENCE_MAX);
       call.sendLast(request.build());
@@ -56,6 +58,14 @@ final class ReadStream {
   }
 
   private void onResponse(ReadResponse response) {
+    // Even a stream that fails at once has an empty first response, which must not restart the timeout.
+    boolean isProgress = !isResuming || response.getMessagesCount() > 0;
+    isResuming = false;
+    if (!isProgress) {
+      call.requestResponse();
+      return;
+    }
+
     backoff.reset();
     call.limitSilence(null);
     if (next.complete(Optional.of(response))) {

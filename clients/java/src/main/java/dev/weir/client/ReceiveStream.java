@@ -123,8 +123,9 @@ final class ReceiveStream {
     isTicking = false;
     scheduleTick();
 
-    for (Lease lease : dispatcher.takeOverdue(leaseMax)) {
-      onEnd(lease.attachment, WeirException.timeout("a handler exceeds leaseMax, so all messages are returned", null));
+    // The stuck handler may have its message from an earlier stream, and holds back those of the current one.
+    if (!dispatcher.takeOverdue(leaseMax).isEmpty() && attachment != null) {
+      onEnd(attachment, WeirException.timeout("a handler exceeds leaseMax, so all messages are returned", null));
     }
     dispatcher.dropStale();
     reporter.extendDue();

@@ -5,6 +5,7 @@ import static java.lang.System.Logger.Level.WARNING;
 
 import dev.weir.client.Attachment.Partition;
 import io.grpc.MethodDescriptor;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -93,13 +94,14 @@ final class Reporter {
   }
 
   private CompletableFuture<Void> reportFailures(Map<NackIdsRequest, List<Lease>> failures) {
-    var calls = failures.entrySet().stream().map(group -> send(SubscriberGrpc.getNackIdsMethod(),
-        ids -> group.getKey().toBuilder().addAllAckIds(ids).build(), group.getValue(), this::checkPartitionsOf));
     List<Lease> inLanes = failures.values().stream().flatMap(List::stream).filter(Attachment::hasLane).toList();
+    var ended = new ArrayList<>(inLanes);
+    var calls = failures.entrySet().stream().map(group -> send(SubscriberGrpc.getNackIdsMethod(),
+        ids -> group.getKey().toBuilder().addAllAckIds(ids).build(), group.getValue(), ended::addAll));
 
     return all(calls).thenRun(() -> {
       synchronized (dispatcher) {
-        checkPartitionsOf(inLanes);
+        checkPartitionsOf(ended);
         inLanes.forEach(lease -> lease.attachment.resume(Partition.of(lease)));
       }
     });

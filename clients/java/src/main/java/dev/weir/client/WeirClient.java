@@ -139,8 +139,8 @@ public final class WeirClient implements AutoCloseable {
     var complete = spec.toBuilder();
     if (spec.getReplicas() == 0) {
       var cluster = brokers.call(MetadataGrpc.getGetMethod(), GetMetadataRequest.newBuilder().addTopics(name).build());
-      long active = cluster.getBrokersList().stream().filter(broker -> broker.getPhase().equals("active")).count();
-      complete.setReplicas(active >= REPLICAS && !spec.getMemory() ? REPLICAS : 1);
+      // Brokers of every phase count, so that a topic gets no fewer replicas while one is replaced.
+      complete.setReplicas(cluster.getBrokersCount() >= REPLICAS && !spec.getMemory() ? REPLICAS : 1);
     }
 
     var request = ChangeTopicRequest.newBuilder().setName(name).setSpec(complete).setExpectedId(0);

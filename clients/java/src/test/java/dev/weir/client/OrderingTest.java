@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.util.ArrayList;
 import java.util.List;
 import org.junit.jupiter.api.Test;
 import weir.v1.Weir.ReceiveResponse;
@@ -53,5 +54,39 @@ class OrderingTest {
     later.doubt = attachment.doubtOf(later);
     assertTrue(attachment.endDoubt(later));
     assertFalse(attachment.isInDoubt(later));
+  }
+
+  @Test
+  void theFailureOfAnOlderMessageDoesNotWeakenADoubt() {
+    Lease oldest = arrive("a");
+    Lease between = arrive("a");
+    attachment.doubt(arrive("b"));
+    attachment.doubt(oldest);
+
+    between.doubt = attachment.doubtOf(between);
+    assertFalse(attachment.endDoubt(between));
+  }
+
+  @Test
+  void onlyUnsettledStartsAreReportedAndOnlyOnce() {
+    var dispatcher = new Dispatcher("mailer", () -> {});
+    var response = ReceiveResponse.newBuilder().setAckDeadlineMs(86_400_000);
+    response.getTermsBuilder().setConfirmStarts(false);
+    List.of(0, 1, 2, 3).forEach(offset -> response.addMessagesBuilder().setOffset(offset));
+    dispatcher.add(response.build(), attachment, System.nanoTime());
+
+    var reported = new ArrayList<List<Long>>();
+    dispatcher.work(delivery -> {
+      if (delivery.offset() >= 1) {
+        delivery.keep();
+      }
+      if (delivery.offset() >= 2) {
+        reported.add(dispatcher.takeReport().starts().stream().map(lease -> lease.number).toList());
+      }
+      if (delivery.offset() == 3) {
+        dispatcher.tryEnd();
+      }
+    });
+    assertEquals(List.of(List.of(1L, 2L), List.of(3L)), reported);
   }
 }

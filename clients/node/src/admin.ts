@@ -14,7 +14,7 @@ const MODES = {
   keyShared: v1.SubscriptionMode.KEY_SHARED,
 };
 
-/** The fields of the API's TopicSpec. By default there are one partition and three replicas, or one on each broker. */
+/** The fields of the API's TopicSpec. By default there are one partition and three replicas, or one in a smaller cluster. */
 export type TopicOptions = Fields<v1.TopicSpec> & TimeoutOptions;
 
 /** The fields of the API's SubscriptionSpec. */
@@ -62,7 +62,7 @@ function checkFields(typeName: string, options: object): void {
 
 async function defaultReplicas(brokers: Brokers, topic: string, timeoutMs: number): Promise<number> {
   const metadata = await brokers.call("Metadata.Get", { topics: [topic] }, timeoutMs);
-  return Math.min(metadata.brokers.length, REPLICAS_DEFAULT);
+  return metadata.brokers.length >= REPLICAS_DEFAULT ? REPLICAS_DEFAULT : 1;
 }
 
 function ignoreConflict(error: unknown): void {

@@ -255,7 +255,6 @@ func (c *consumer) endCommit(d *delivery, isCommitted bool) {
 	defer c.mutex.Unlock()
 
 	d.isCommitting = false
-	d.hasFailedCommit = !isCommitted
 	if isCommitted {
 		d.isSettled = true
 		c.releaseIfKept(d)

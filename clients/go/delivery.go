@@ -56,8 +56,6 @@ type delivery struct {
 	isExtending  bool
 	isLost       bool
 	isOverdue    bool
-	// A transaction that acknowledges the message has failed.
-	hasFailedCommit bool
 
 	lease     time.Duration
 	renewedAt time.Duration
@@ -69,12 +67,6 @@ type delivery struct {
 // isWithUser reports whether a handler has seen the message, and it is not released yet.
 func (d *delivery) isWithUser() bool {
 	return d.phase == running || d.phase == kept
-}
-
-// mayBeAbandoned reports whether the handler can have learned that its lease has ended. It may then
-// return nil without having done its work, so a late acknowledgement would lose the message.
-func (d *delivery) mayBeAbandoned() bool {
-	return d.hasFailedCommit || (d.isLost && d.context.isUsed())
 }
 
 // deliveryKey finds the delivery in the context of its handler.
@@ -115,12 +107,6 @@ func (l *lazyContext) get(parent context.Context) context.Context {
 		}
 	}
 	return l.made
-}
-
-func (l *lazyContext) isUsed() bool {
-	l.mutex.Lock()
-	defer l.mutex.Unlock()
-	return l.made != nil
 }
 
 func (l *lazyContext) end(cause error) {

@@ -195,9 +195,8 @@ func (c *consumer) sendAcks() {
 		r.nextAck += uint64(len(deliveries))
 		r.ackCalls = append(r.ackCalls, first)
 
-		mayBeLate := !slices.ContainsFunc(deliveries, (*delivery).mayBeAbandoned)
 		expired := c.callWithIDs(deliveries, func(ctx context.Context, stub weirv1.SubscriberClient, ids []string) (*weirv1.SettleIdsResponse, error) {
-			return stub.AcknowledgeIds(ctx, &weirv1.AcknowledgeIdsRequest{Subscription: c.subscription, AckIds: ids, Late: mayBeLate})
+			return stub.AcknowledgeIds(ctx, &weirv1.AcknowledgeIdsRequest{Subscription: c.subscription, AckIds: ids})
 		})
 		r.ackCalls = slices.DeleteFunc(r.ackCalls, func(number uint64) bool { return number == first })
 		c.noteTooLate(expired)

@@ -130,20 +130,3 @@ func TestEqualFailuresShareCalls(t *testing.T) {
 	Equal(t, sizes, []int{idsMax, 1, 1})
 	Equal(t, len(r.failed), 0)
 }
-
-func TestAHandlerThatKnowsOfItsLostLeaseMayHaveAbandonedItsMessage(t *testing.T) {
-	s, all := scheduleOf(Shared, "----")
-	startAll(s)
-	c := &consumer{schedule: *s, active: t.Context()}
-	all[0].consumer = c
-
-	Equal(t, all[0].Err(), nil)
-	c.lose(all[1])
-	c.lose(all[2])
-	<-all[2].Done()
-	c.endCommit(all[3], false)
-
-	for at, expected := range []bool{false, false, true, true} {
-		Equal(t, all[at].mayBeAbandoned(), expected)
-	}
-}

@@ -174,12 +174,10 @@ class Consumer:
             self._scheduler.settle(delivery, nack)
             self._wake()
 
-    def note_commit(self, ack_ids: Iterable[str], is_committed: bool) -> None:
+    def note_acked(self, ack_ids: Iterable[str]) -> None:
         with self._lock:
             for delivery in filter(None, map(self._scheduler.started.get, ack_ids)):
-                delivery.has_failed_commit = not is_committed
-                if is_committed:
-                    self._scheduler.note_settled(delivery)
+                self._scheduler.note_settled(delivery)
             self._wake()
 
     def _wake(self) -> None:
@@ -356,10 +354,10 @@ class Consumers(ForkAware):
                 return kept
         raise ValueError("no handler of this client has the message; call `keep` before the handler returns")
 
-    def note_commit(self, ack_ids: Iterable[str], is_committed: bool) -> None:
-        """A transaction has acknowledged these messages, or has failed to."""
+    def note_acked(self, ack_ids: Iterable[str]) -> None:
+        """A transaction has acknowledged these messages."""
         for consumer in list(self.open):
-            consumer.note_commit(ack_ids, is_committed)
+            consumer.note_acked(ack_ids)
 
     # These two take no lock, because a signal handler may close the client.
 

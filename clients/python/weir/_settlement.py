@@ -36,9 +36,7 @@ def make(brokers: Brokers, subscription: str, call: Call) -> list[Delivery]:
 
 def _send(stub: v1.SubscriberStub, subscription: str, call: Call, ids: list[str], timeout: float) -> v1.SettleIdsResponse:
     if call.kind is Kind.ACK:
-        # A commit fails if its lease has ended. A handler that catches that error must get its message again.
-        late = not any(delivery.has_failed_commit for delivery in call.deliveries)
-        ack = v1.AcknowledgeIdsRequest(subscription=subscription, ack_ids=ids, late=late)
+        ack = v1.AcknowledgeIdsRequest(subscription=subscription, ack_ids=ids)
         return stub.AcknowledgeIds(ack, timeout=timeout)
 
     if call.kind is Kind.NACK:

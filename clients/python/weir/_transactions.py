@@ -110,9 +110,9 @@ class Transaction(Draft):
 class TransactionalProducer:
     """Commits one transaction after the other. `Client.transactional` returns one."""
 
-    def __init__(self, brokers: Brokers, on_commit: Callable[[list[str], bool], None], name: str, timeout: float) -> None:
+    def __init__(self, brokers: Brokers, on_acked: Callable[[Iterable[str]], None], name: str, timeout: float) -> None:
         self._brokers = brokers
-        self._on_commit = on_commit
+        self._on_acked = on_acked
         self._name = name
         self._timeout = timeout
         request = v1.InitTransactionsRequest(transactional_id=name)
@@ -129,7 +129,6 @@ class TransactionalProducer:
         return Transaction(self._commit)
 
     def _commit(self, request: v1.CommitRequest) -> None:
-        ack_ids = [ack_id for ack in request.acks for ack_id in ack.ack_ids]
         attempts = 0
 
         def attempt(channel: grpc.Channel, left: float) -> None:
@@ -143,9 +142,9 @@ class TransactionalProducer:
             try:
                 self._brokers.repeat(self._timeout, attempt)
             except Error as error:
-                self._on_commit(ack_ids, False)
                 raise _outcome(error, attempts > 1)(error.code, error.reason, error.message) from None
-        self._on_commit(ack_ids, True)
+        for ack in request.acks:
+            self._on_acked(ack.ack_ids)
 
 
 class HalfMessage(_Publishes):

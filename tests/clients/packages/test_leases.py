@@ -105,7 +105,7 @@ def test_an_id_that_fails_with_a_transient_error_is_repeated(cluster: Cluster, s
     cluster.publish("a")
     drive(spy.variables, "--work=mailer", "--auto")
     until(lambda: len(spy.requests["AcknowledgeIds"]) >= 3)
-    assert all(ack.late and ack.ack_ids == [spy.ack_id("a")] for ack in spy.requests["AcknowledgeIds"])
+    assert all(ack.ack_ids == [spy.ack_id("a")] for ack in spy.requests["AcknowledgeIds"])
 
 
 @pytest.mark.long

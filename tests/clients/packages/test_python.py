@@ -101,3 +101,23 @@ def test_the_future_that_a_handler_returns_decides_about_its_message(serve: Serv
         consumer.result(PATIENCE)
     assert attempts == [0, 0]
     assert cluster.position() == 1
+
+
+def test_a_message_that_its_handler_returns_through_the_stubs_is_redelivered(serve: Serve) -> None:
+    cluster = serve()
+    cluster.subscription("mailer")
+    cluster.publish("a", "b")
+    stop = threading.Event()
+    offsets = []
+
+    def work(got: v1.ReceivedMessage) -> None:
+        offsets.append(got.offset)
+        if len(offsets) == 1:
+            v1.SubscriberStub(channel).NackIds(v1.NackIdsRequest(subscription="mailer", ack_ids=[got.ack_id], delay_ms=1_000))
+        if got.offset == 1:
+            stop.set()
+
+    server, ca, token = cluster.variables.values()
+    with weir.channel(server, ca, token) as channel, weir.Client(server, ca_file=ca, token_file=token) as client:
+        client.subscribe("mailer", work, stop=stop, prefetch=1)
+    assert offsets == [0, 0, 1]

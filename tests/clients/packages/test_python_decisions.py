@@ -8,7 +8,7 @@ import grpc
 import pytest
 import weir
 from google.rpc import error_details_pb2, status_pb2
-from weir import _scram, _settlement, v1
+from weir import _scram, v1
 from weir._consumer import Consumer
 from weir._errors import timed_out
 from weir._handling.delivery import Delivery
@@ -169,26 +169,6 @@ def test_a_reply_is_discarded_only_if_a_broker_misses_its_inbox(monkeypatch: pyt
         stub.Reply.side_effect = timeouts
         with pytest.raises(weir.Error, match="DEADLINE_EXCEEDED"):
             client.reply(request, "tea", timeout=0.5)
-
-
-def test_the_acknowledgement_after_a_failed_commit_needs_its_lease(monkeypatch: pytest.MonkeyPatch) -> None:
-    stub = Mock()
-    stub.InitTransactions.return_value.epoch = 1
-    stub.Commit.side_effect = call_failure(grpc.StatusCode.FAILED_PRECONDITION, "NOT_LEASED")
-    monkeypatch.setattr(v1, "TransactionsStub", lambda _: stub)
-
-    with weir.Client() as client:
-        consumer = Consumer(client._brokers, client._consumers, "mailer", None, 1, None, 60)
-        client._consumers.open.add(consumer)
-        deliver(consumer._scheduler, "a")
-        delivery = start(consumer._scheduler)
-        with pytest.raises(weir.Aborted), client.transactional("till").begin() as transaction:
-            transaction.ack("mailer", delivery.got)
-
-    consumer.finish(delivery, None)
-    [ack] = calls(consumer._scheduler)
-    _settlement._send(stub, "mailer", ack, ["a"], 1)
-    assert not stub.AcknowledgeIds.call_args.args[0].late
 
 
 def test_a_signal_handler_can_close_the_client_during_a_publish(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -78,7 +78,7 @@ export class Reporter {
   }
 
   async #sendAcks(leases: Lease[]): Promise<void> {
-    const expired = await this.#send("Subscriber.AcknowledgeIds", { late: true }, leases);
+    const expired = await this.#send("Subscriber.AcknowledgeIds", {}, leases);
     if (expired.length === 0) return;
 
     this.brokers.logger.warn(

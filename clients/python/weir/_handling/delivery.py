@@ -27,8 +27,8 @@ class Terms:
 
 class Delivery:
     __slots__ = (
-        "ack_id", "confirmed", "got", "has_failed_commit", "is_extending", "is_kept", "is_lost", "is_overdue", "is_reported",
-        "is_running", "is_settled", "key", "must_confirm", "number", "stale_at", "started", "terms", "verified",
+        "ack_id", "confirmed", "got", "is_extending", "is_kept", "is_lost", "is_overdue", "is_reported", "is_running",
+        "is_settled", "key", "must_confirm", "number", "stale_at", "started", "terms", "verified",
     )  # fmt: skip
 
     def __init__(self, got: v1.ReceivedMessage, number: int, terms: Terms, stale_at: float, epoch: int) -> None:
@@ -52,7 +52,6 @@ class Delivery:
         self.is_kept = False
         self.is_settled = False
         self.is_overdue = False
-        self.has_failed_commit = False
 
     def partition(self) -> Hashable:
         return self.got.topic_id, self.got.partition

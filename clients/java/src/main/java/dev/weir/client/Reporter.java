@@ -83,7 +83,7 @@ final class Reporter {
 
   private CompletableFuture<Void> acknowledge(List<Lease> leases) {
     Function<List<String>, AcknowledgeIdsRequest> request = ids -> AcknowledgeIdsRequest.newBuilder()
-        .setSubscription(dispatcher.subscription).addAllAckIds(ids).setLate(true).build();
+        .setSubscription(dispatcher.subscription).addAllAckIds(ids).build();
 
     return send(SubscriberGrpc.getAcknowledgeIdsMethod(), request, leases, expired -> {
       LOG.log(WARNING, expired.size() + " of the leases of " + dispatcher.subscription

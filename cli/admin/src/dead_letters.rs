@@ -2,7 +2,7 @@
 //! their offsets, so the other dead letters are not touched.
 
 use crate::delivery::{self, Place};
-use crate::messages::{Event, Message};
+use crate::messages::{Cursor, Event, Gap, Message};
 use crate::pending::Pending;
 use crate::redrive::{self, FAILED, Redriven};
 use crate::words::counted;
@@ -27,15 +27,29 @@ pub enum Selection {
     ReasonContaining(String),
     /// The one at a place of the dead-letter topic.
     One(Place),
+    /// Those of a selection before a cursor, which excludes later arrivals and re-created topics.
+    Before(Box<Selection>, Cursor),
 }
 
 impl Selection {
+    fn place(&self) -> Option<&Place> {
+        match self {
+            Self::One(place) => Some(place),
+            Self::Before(selection, _) => selection.place(),
+            _ => None,
+        }
+    }
+
     fn matches(&self, letter: &Message) -> bool {
         match self {
             Self::All => true,
             Self::Reason(text) => reason(letter) == *text,
             Self::ReasonContaining(text) => reason(letter).contains(text),
             Self::One(place) => letter.offset == place.offset,
+            Self::Before(selection, until) => {
+                let end = until.get(letter.topic_id, letter.partition);
+                end.is_some_and(|end| letter.offset < end) && selection.matches(letter)
+            }
         }
     }
 }
@@ -74,6 +88,8 @@ pub struct DeadLetters {
     positions: Vec<v1::Subscription>,
     /// The last is read first.
     readers: Vec<Pending>,
+    /// The offsets that could not be read so far. They may hold selected dead letters.
+    pub gaps: Vec<Gap>,
 }
 
 impl DeadLetters {
@@ -95,7 +111,7 @@ impl DeadLetters {
         anyhow::ensure!(!topics.is_empty(), "subscription {name} has no dead-letter topic");
 
         let mut partition = None;
-        if let Selection::One(place) = selection {
+        if let Some(place) = selection.place() {
             let (topic, number) = place.among(client, &topics)?;
             topics = vec![topic.name];
             partition = Some(number);
@@ -107,13 +123,20 @@ impl DeadLetters {
                 Some(position) => Pending::open(client, position, partition).await?,
                 None => Pending::of_topic(client, &topic, partition).await?,
             };
-            if let Selection::One(place) = selection {
+            if let Some(place) = selection.place() {
                 reader.narrow_to(place.offset);
             }
             readers.push(reader);
         }
         let cluster_id = cluster.metadata.cluster_id.clone();
-        Ok(Self { subscription, cluster_id, selection: selection.clone(), positions, readers })
+        Ok(Self {
+            subscription,
+            cluster_id,
+            selection: selection.clone(),
+            positions,
+            readers,
+            gaps: Vec::new(),
+        })
     }
 
     /// As [`Self::open`], and creates the positions that record a change.
@@ -133,7 +156,8 @@ impl DeadLetters {
         while let Some(reader) = self.readers.last_mut() {
             match reader.next().await? {
                 Some(Event::Message(letter)) if self.selects(&letter) => return Ok(Some(letter)),
-                Some(_) => {}
+                Some(Event::Message(_)) => {}
+                Some(Event::Gap(gap)) => self.gaps.push(gap),
                 None => drop(self.readers.pop()),
             }
         }
@@ -205,6 +229,8 @@ pub async fn redrive(
             }
         }
     }
+
+    done.left.extend(letters.gaps.iter().map(Gap::to_string));
     anyhow::ensure!(done.count > 0 || !done.left.is_empty(), none_selected(name));
     Ok(done)
 }

@@ -45,13 +45,14 @@ impl Document {
         &self.numbers[index.as_u64().expect("all numbers are indexes") as usize]
     }
 
-    /// Converts each number to an integer, or to the nearest double.
+    /// Converts each number to an integer, or to the nearest double. An integer beyond 64 bits
+    /// becomes a string, which an integer field refuses instead of saturating.
     pub(crate) fn into_value(mut self) -> Result<Value> {
         let mut root = self.root.take();
         let mut pending = vec![&mut root];
         while let Some(value) = pending.pop() {
             match value {
-                Value::Number(number) => *number = nearest(self.number(number))?,
+                Value::Number(index) => *value = nearest(self.number(index))?,
                 Value::Array(items) => pending.extend(items),
                 Value::Object(fields) => pending.extend(fields.values_mut()),
                 _ => {}
@@ -61,8 +62,13 @@ impl Document {
     }
 }
 
-fn nearest(text: &str) -> Result<Number> {
-    let integer = text.parse().ok().and_then(Number::from_i128);
-    let number = integer.or_else(|| Number::from_f64(text.parse().ok()?));
-    number.with_context(|| format!("the number {text} is out of range"))
+fn nearest(text: &str) -> Result<Value> {
+    let whole = text.strip_suffix(".0").filter(|whole| *whole != "-0").unwrap_or(text);
+    if let Some(integer) = whole.parse().ok().and_then(Number::from_i128) {
+        return Ok(Value::Number(integer));
+    }
+
+    let number = text.parse().ok().and_then(Number::from_f64);
+    let number = number.with_context(|| format!("the number {text} is out of range"))?;
+    Ok(if whole.contains(['.', 'e', 'E']) { Value::Number(number) } else { whole.into() })
 }

@@ -133,7 +133,11 @@ async fn describe(client: &Client, name: &str, output: Output) -> anyhow::Result
         rows: Vec::new(),
         omissions: vec![format!("the consumers cannot be listed: {error}")],
     };
-    report.consumers = ConsumerList::new(consumers.unwrap_or_else(unknown));
+    let consumers = consumers.unwrap_or_else(unknown);
+    if output != Output::Json {
+        consumers.omissions.iter().for_each(|omission| output.note(omission));
+    }
+    report.consumers = ConsumerList::new(consumers);
     report.oldest_message = message::oldest(client, &subscription.name, &logs).await;
     Ok(output.print(&report)?)
 }

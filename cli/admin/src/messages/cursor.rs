@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
+use weir_client::consumer::Message;
 
 /// An offset for each partition. A partition that it lacks is at its earliest offset. Its text is
 /// `TOPIC_ID.PARTITION-OFFSET` for each partition, joined by `_`.
@@ -13,6 +14,12 @@ impl Cursor {
     /// Sets the offset of a partition.
     pub fn set(&mut self, topic_id: u64, partition: u32, offset: u64) {
         self.0.insert((topic_id, partition), offset);
+    }
+
+    /// Moves past a message, but never backward.
+    pub fn advance_past(&mut self, message: &Message) {
+        let offset = self.0.entry((message.topic_id, message.partition)).or_default();
+        *offset = (*offset).max(message.offset + 1);
     }
 
     /// Returns the offset of a partition.

@@ -1,6 +1,6 @@
 //! Conditions for the messages that are read.
 
-use super::schemas::Schemas;
+use super::schemas::{Schemas, registered_key};
 use serde_json::Value;
 use std::sync::Arc;
 use weir_client::consumer::Message;
@@ -63,7 +63,7 @@ impl Filter {
             .and(move |message| {
                 gets_all || is_routed_to(&message.record, &message.topic, name.as_bytes(), &keys)
             })
-            .compiled(compiled)
+            .compiled(compiled, &spec.filter)
             .selector(&spec.selector)
     }
 
@@ -73,15 +73,21 @@ impl Filter {
         if let Some(mistake) = compiled.as_ref().and_then(expression::Filter::mistake) {
             return Err(mistake.to_owned());
         }
-        Ok(self.compiled(compiled))
+        Ok(self.compiled(compiled, text))
     }
 
-    fn compiled(self, filter: Option<expression::Filter>) -> Self {
+    fn compiled(self, filter: Option<expression::Filter>, text: &str) -> Self {
         let Some(filter) = filter else { return self };
+        let names_key =
+            text.split(|c: char| !c.is_alphanumeric() && c != '_').any(|word| word == "key");
         self.and_decoding(move |message, schemas| {
             let decoded = schemas.decode(message);
             // Hiding such a message would make an unreachable registry look like an empty result.
             let may_match = filter.reads_value() && decoded.error().is_some();
+            let lacks_key = decoded.key.is_none() && registered_key(&message.record).is_some();
+            if names_key && lacks_key && decoded.error().is_some() {
+                return true;
+            }
 
             let size = message.record.value.as_ref().map_or(0, |value| value.len());
             match filter.evaluator().verdict_with_size(&decoded.apply(&message.record), size) {
@@ -107,7 +113,12 @@ impl Filter {
         }
         let text = text.to_owned();
         self.and_decoding(move |message, schemas| {
-            let record = schemas.decode(message).apply(&message.record);
+            let decoded = schemas.decode(message);
+            if decoded.error().is_some() {
+                return true; // it might match, and is shown with the error
+            }
+
+            let record = decoded.apply(&message.record);
             let values = record.headers.iter().map(|(_, value)| value);
             let mut parts = values.chain([&record.key, &record.value]).flatten();
             parts.any(|part| contains(&String::from_utf8_lossy(part), &text))

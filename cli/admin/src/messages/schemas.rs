@@ -98,7 +98,7 @@ pub fn default_subject(topic: &str) -> String {
 
 /// Returns the key if it may name a schema. A binary integer also begins with a zero byte, so the
 /// value, if there is one, must name a schema as well.
-fn registered_key(record: &Record) -> Option<&[u8]> {
+pub(super) fn registered_key(record: &Record) -> Option<&[u8]> {
     let has_id = |bytes: &[u8]| schema_id(bytes).is_some();
     record.key.as_deref().filter(|key| has_id(key) && record.value.as_deref().is_none_or(has_id))
 }

@@ -127,8 +127,7 @@ impl Report for ConsumerList {
             ]);
         }
 
-        let rows = if table.is_empty() { Vec::new() } else { table.lines(layout) };
-        [rows, self.consumer_omissions.clone()].concat()
+        if table.is_empty() { Vec::new() } else { table.lines(layout) }
     }
 }
 

@@ -212,14 +212,21 @@ fn show(visit: &Visit, waiting: &Waiting) -> Result<Markup, Failure> {
         }
         div.pair.wide {
             (card("By reason", html! {}, reasons(address, letters)))
-            (card("Redrive", html! {}, forms(visit, at_most.unwrap_or(shown.len() as u64))))
+            (card("Redrive", html! {}, forms(visit, &shown, at_most.unwrap_or(shown.len() as u64))))
         }
         (card(&counted(shown.len() as u64, "dead letter"), tools, html! { (record::list(rows)) (pager) }))
     })
 }
 
+/// Returns the cursor that keeps a form from acting on dead letters newer than its page.
+fn end_of(letters: &[&Message]) -> Cursor {
+    let mut end = Cursor::default();
+    letters.iter().for_each(|letter| end.advance_past(letter));
+    end
+}
+
 /// Shows the forms for all dead letters, or for those with the chosen reason.
-fn forms(visit: &Visit, count: u64) -> Markup {
+fn forms(visit: &Visit, shown: &[&Message], count: u64) -> Markup {
     let reason = visit.address.get("reason");
     let selected =
         Address::of("subscription", visit.address.get("subscription")).with("reason", reason);
@@ -241,11 +248,11 @@ fn forms(visit: &Visit, count: u64) -> Markup {
                 (parts::submit("Redrive", visit.allows_changes()))
             }
         }
-        @if !reason.is_empty() {
+        @if !reason.is_empty() && !shown.is_empty() {
             details.more {
                 summary { "Skip them instead…" }
                 form.actions method="post" action="/skip-dead-letters" {
-                    (parts::hidden(&selected.with("max", count)))
+                    (parts::hidden(&selected.with("max", count).with("until", end_of(shown))))
                     p.hint { "They stay in the dead-letter topic, but no redrive will return them." }
                     button disabled[!visit.allows_changes()] { "Skip all with this reason" }
                 }
@@ -258,6 +265,7 @@ fn forms(visit: &Visit, count: u64) -> Markup {
 fn buttons(visit: &Visit, letter: &Message) -> Markup {
     let place = record::address(&letter.topic, letter.partition, letter.offset);
     let selected = place.with("subscription", visit.address.get("subscription")).with("max", 1);
+    let selected = selected.with("until", end_of(&[letter]));
     let is_read_only = !visit.allows_changes();
     html! {
         form.actions.more method="post" action="/redrive" {
@@ -298,10 +306,16 @@ fn selection(form: &Address) -> Result<(Selection, u64), Failure> {
     let max = max.ok_or_else(|| Failure::invalid("max: use a whole number from 1"))?;
     let selection = match (form.place()?, form.get("reason")) {
         (Some(place), _) => Selection::One(place),
-        (None, "") => Selection::All,
+        (None, "") => return Ok((Selection::All, max)),
         (None, reason) => Selection::Reason(reason.to_owned()),
     };
-    Ok((selection, max))
+    if form.get("until").is_empty() {
+        return Ok((selection, max));
+    }
+
+    let until = form.get("until").parse::<Cursor>();
+    let until = until.map_err(|_| Failure::invalid("the form is damaged; reload the page"))?;
+    Ok((Selection::Before(Box::new(selection), until), max))
 }
 
 pub(crate) async fn skip(visit: &Visit) -> Result<Address, Failure> {

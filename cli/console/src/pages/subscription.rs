@@ -102,8 +102,17 @@ async fn oldest(visit: &Visit, summary: &SubscriptionSummary<'_>) -> Option<Mark
     let partition = message.partition();
     let seek = Address::of("subscription", &message.subscription).at("/seek");
     let seek = seek.with("topic", topic).with("partition", partition).with("to", "offset");
+
+    // Brokers before version 0.3.0 do not describe a message, but count its failures.
+    let position =
+        summary.positions.iter().find(|(log, _)| log.topic == *topic && log.partition == partition);
+    let failures = position.map_or(0, |(_, status)| status.oldest_failures);
+    let is_described = matches!(status, Ok(Ok(_)));
     let tools = html! {
         span.links {
+            @if !is_described && failures > 0 {
+                (badge("warning", &format!("Failed {}", counted(failures.into(), "time"))))
+            }
             a href=(record::address(topic, partition, offset)) {
                 "Partition " (partition) ", offset " (offset)
             }

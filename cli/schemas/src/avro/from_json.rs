@@ -96,9 +96,11 @@ impl Converter<'_> {
         let mut branches: Vec<(u32, &Schema)> = (0..).zip(definitions).collect();
         branches.retain(|(_, schema)| json.is_null() || !matches!(schema, Schema::Null));
         if self.document.is_some() {
-            // a double keeps more digits than a float, and many a word is valid base64
-            branches.sort_by_key(|(_, schema)| {
-                matches!(schema, Schema::Float | Schema::Bytes | Schema::Fixed(_))
+            // a double rounds, a float rounds more, and many a word is valid base64
+            branches.sort_by_key(|(_, schema)| match schema {
+                Schema::Float | Schema::Bytes | Schema::Fixed(_) => 2,
+                Schema::Double => 1,
+                _ => 0,
             });
         }
 

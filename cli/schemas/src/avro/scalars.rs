@@ -3,7 +3,7 @@
 use super::DIGITS_MAX;
 use apache_avro::schema::{DecimalSchema, UuidSchema};
 use apache_avro::types::Value;
-use apache_avro::{BigDecimal, Decimal, Schema};
+use apache_avro::{BigDecimal, Decimal, Schema, Uuid};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use chrono::{DateTime, NaiveDate, NaiveDateTime, Utc};
@@ -30,6 +30,10 @@ impl<'a> Scalar<'a> {
             (Schema::Double, _) => Value::Double(self.float()?),
             (Schema::String, _) | (Schema::Uuid(UuidSchema::String), Self::DefaultText(_)) => {
                 Value::String(self.text()?.to_owned())
+            }
+            (Schema::Uuid(UuidSchema::String), Self::Text(text)) => {
+                Uuid::parse_str(text).ok()?;
+                Value::String(text.to_owned())
             }
             (Schema::Uuid(_), _) => Value::Uuid(self.text()?.parse().ok()?),
             (Schema::Enum(declared), _) => {

@@ -14,24 +14,13 @@ fn recorded() -> serde_json::Value {
 fn recorded_values() -> Vec<(String, String, Vec<u8>)> {
     let parts = |value: &serde_json::Value| {
         let text = |name: &str| value[name].as_str().unwrap().to_owned();
-        (
-            text("subject"),
-            text("json"),
-            hex::decode(text("hex")).unwrap(),
-        )
+        (text("subject"), text("json"), hex::decode(text("hex")).unwrap())
     };
-    recorded()["values"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(parts)
-        .collect()
+    recorded()["values"].as_array().unwrap().iter().map(parts).collect()
 }
 
 #[track_caller]
 fn assert_refused<T>(result: anyhow::Result<T>, reason: &str) {
-    let Err(error) = result else {
-        panic!("accepted instead of: {reason}")
-    };
+    let Err(error) = result else { panic!("accepted instead of: {reason}") };
     assert!(format!("{error:#}").contains(reason), "{error:#}");
 }

@@ -15,14 +15,12 @@ async fn serve(subjects: Value) -> (String, Arc<AtomicUsize>) {
     let counter = calls.clone();
     let answer = move |uri: Uri, headers: HeaderMap| {
         counter.fetch_add(1, Ordering::Relaxed);
-        std::future::ready(
-            match headers.get("authorization").map(|value| value.as_bytes()) {
-                Some(b"Basic YW5uOnBAc3M=" | b"Bearer secret") => find(&subjects, uri.path())
-                    .map(Value::to_string)
-                    .ok_or(StatusCode::NOT_FOUND),
-                _ => Err(StatusCode::UNAUTHORIZED),
-            },
-        )
+        std::future::ready(match headers.get("authorization").map(|value| value.as_bytes()) {
+            Some(b"Basic YW5uOnBAc3M=" | b"Bearer secret") => {
+                find(&subjects, uri.path()).map(Value::to_string).ok_or(StatusCode::NOT_FOUND)
+            }
+            _ => Err(StatusCode::UNAUTHORIZED),
+        })
     };
 
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -33,10 +31,9 @@ async fn serve(subjects: Value) -> (String, Arc<AtomicUsize>) {
 
 fn find<'a>(subjects: &'a Value, path: &str) -> Option<&'a Value> {
     match Vec::from_iter(path.strip_prefix("/api/")?.split('/'))[..] {
-        ["schemas", "ids", id] => subjects
-            .as_object()?
-            .values()
-            .find(|stored| stored["id"].as_u64() == id.parse().ok()),
+        ["schemas", "ids", id] => {
+            subjects.as_object()?.values().find(|stored| stored["id"].as_u64() == id.parse().ok())
+        }
         ["subjects", name, "versions", "1" | "latest"] => subjects.get(name.replace("%2F", "/")),
         _ => None,
     }
@@ -44,11 +41,7 @@ fn find<'a>(subjects: &'a Value, path: &str) -> Option<&'a Value> {
 
 fn client(address: &str) -> Registry {
     let url = format!("http://ann:p%40ss@{address}");
-    Registry::new(RegistryOptions {
-        url,
-        ..Default::default()
-    })
-    .unwrap()
+    Registry::new(RegistryOptions { url, ..Default::default() }).unwrap()
 }
 
 async fn decode(registry: &Registry, bytes: &[u8]) -> anyhow::Result<String> {
@@ -66,14 +59,8 @@ async fn values_have_the_same_bytes_as_with_confluents_serializers() {
         let codec = registry.codec(&subject).await.unwrap();
         assert_eq!(codec.encode(json.as_bytes()).unwrap(), bytes, "{subject}");
     }
-    assert_refused(
-        registry.codec("protobuf-value").await,
-        "#shop.Order, #shop.Refund",
-    );
-    assert_refused(
-        registry.codec("protobuf-value#Customer").await,
-        "only imports shop.Customer",
-    );
+    assert_refused(registry.codec("protobuf-value").await, "#shop.Order, #shop.Refund");
+    assert_refused(registry.codec("protobuf-value#Customer").await, "only imports shop.Customer");
 }
 
 #[tokio::test]
@@ -86,10 +73,7 @@ async fn a_damaged_value_is_refused_or_becomes_valid_json() {
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.clone();
             flipped[bit / 8] ^= 1 << (bit % 8);
-            for json in [&flipped[..], &bytes[..bit / 8]]
-                .iter()
-                .flat_map(|b| registry.decode(b))
-            {
+            for json in [&flipped[..], &bytes[..bit / 8]].iter().flat_map(|b| registry.decode(b)) {
                 assert!(serde_json::from_str::<Value>(&json).is_ok(), "{json}");
             }
         }
@@ -105,14 +89,8 @@ async fn a_schema_is_fetched_once_and_a_missing_one_is_named() {
         assert_eq!(decode(&registry, &[0, 0, 0, 0, 1, 14]).await.unwrap(), "7");
     }
     assert_eq!(calls.load(Ordering::Relaxed), 1);
-    assert_refused(
-        decode(&registry, &[0, 0, 0, 0, 9]).await,
-        "schema 9: the registry does not",
-    );
-    assert_refused(
-        registry.codec("b").await,
-        "subject b: the registry does not have it",
-    );
+    assert_refused(decode(&registry, &[0, 0, 0, 0, 9]).await, "schema 9: the registry does not");
+    assert_refused(registry.codec("b").await, "subject b: the registry does not have it");
 }
 
 #[tokio::test]
@@ -151,12 +129,6 @@ async fn an_unreachable_registry_is_reported_without_its_credentials() {
     refusing.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let registry = client(&refusing.local_addr().unwrap().to_string());
 
-    let error = format!(
-        "{:#}",
-        decode(&registry, &[0, 0, 0, 0, 1]).await.unwrap_err()
-    );
-    assert!(
-        error.contains("the registry is unreachable") && !error.contains("ann:"),
-        "{error}"
-    );
+    let error = format!("{:#}", decode(&registry, &[0, 0, 0, 0, 1]).await.unwrap_err());
+    assert!(error.contains("the registry is unreachable") && !error.contains("ann:"), "{error}");
 }

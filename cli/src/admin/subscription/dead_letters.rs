@@ -7,7 +7,7 @@ use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
 use weir_admin::dead_letters::{self, DeadLetters, Selection, none_selected};
 use weir_admin::delivery::Place;
-use weir_admin::messages::detached;
+use weir_admin::messages::{Cursor, detached};
 use weir_admin::reports::dead_letters::DeadLetterList;
 use weir_client::Client;
 
@@ -105,6 +105,7 @@ pub(super) async fn list(
         }
         listed.push(detached(letter));
     }
+    letters.gaps.iter().for_each(|gap| output.note(gap));
     Ok(output.print(&DeadLetterList(listed))?)
 }
 
@@ -139,9 +140,12 @@ pub(super) async fn skip(
     let (name, selection) = flags.selection.into_parts();
     let mut letters = DeadLetters::open(client, &name, &selection).await?;
     let mut count = 0;
-    while letters.next().await?.is_some() {
+    let mut until = Cursor::default();
+    while let Some(letter) = letters.next().await? {
+        until.advance_past(&letter);
         count += 1;
     }
+    letters.gaps.iter().for_each(|gap| output.note(gap));
     anyhow::ensure!(count > 0 || flags.all, none_selected(&name));
 
     let mut skipped = 0;
@@ -151,7 +155,8 @@ pub(super) async fn skip(
             format_args!("This skips {letters} of {name}, which no redrive will return."),
             output,
         )?;
-        skipped = dead_letters::skip(client, &name, &selection, count).await?;
+        let confirmed = Selection::Before(Box::new(selection), until);
+        skipped = dead_letters::skip(client, &name, &confirmed, count).await?;
     }
 
     let text = format!("{} of {name} skipped", counted(skipped, "dead letter"));

@@ -160,8 +160,9 @@ spec:
               filter:
                 description: |-
                   Deliver only messages for which this CEL expression is true. Its variables are `key` (a
-                  string), `headers` (a map of strings), `timestamp` and `size` (bytes of the value). It is
-                  false if a header is missing. Example: `headers.kind == "signup" && size < 10000`.
+                  string), `headers` (a map of strings), `timestamp`, `value` (read as JSON) and `size` (bytes
+                  of the value). It is false if a header or a field is missing. Example:
+                  `headers.kind == "order" && value.total > 100`.
                 maxLength: 2048
                 minLength: 1
                 nullable: true

@@ -31,6 +31,15 @@ def is_public(name: str) -> bool:
     return not name.startswith("_") or name.endswith("__")
 
 
+def members(node: ast.ClassDef, module: list[ast.stmt]) -> list[ast.stmt]:
+    """Its body, and the methods that it inherits from classes of the same module."""
+    names = [ast.unparse(base) for base in node.bases]
+    bases = [other for other in module if isinstance(other, ast.ClassDef) and other.name in names]
+    own = {getattr(member, "name", None) for member in node.body}
+    inherited = [member for base in bases for member in members(base, module) if isinstance(member, ast.FunctionDef)]
+    return node.body + [method for method in inherited if method.name not in own]
+
+
 def describe(scope: str, body: list[ast.stmt]) -> None:
     for node in body:
         if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)) and is_public(node.name):
@@ -39,7 +48,7 @@ def describe(scope: str, body: list[ast.stmt]) -> None:
             parameters(f"{scope}.{node.name}", node.args)
         elif isinstance(node, ast.ClassDef) and is_public(node.name):
             print(f"{scope}.{node.name}", "is a class")
-            describe(f"{scope}.{node.name}", node.body)
+            describe(f"{scope}.{node.name}", members(node, body))
         elif isinstance(node, (ast.Assign, ast.AnnAssign)):
             for target in node.targets if isinstance(node, ast.Assign) else [node.target]:
                 if isinstance(target, ast.Name) and is_public(target.id):

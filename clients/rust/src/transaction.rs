@@ -5,10 +5,12 @@
 
 mod admin;
 mod call;
+mod error;
 mod half;
 mod producer;
 mod publishes;
 
 pub use self::call::Options;
+pub use self::error::CommitError;
 pub use self::half::{Checks, Decision, HalfMessage, ProducerGroup, Question};
-pub use self::producer::{CommitError, Transaction, TransactionalProducer};
+pub use self::producer::{Transaction, TransactionalProducer};

@@ -69,7 +69,7 @@ impl Seen {
         }
         self.received.borrow_mut().extend(messages.iter().map(|m| (m.partition, m.offset)));
         let ack_ids = messages.into_iter().map(|message| message.ack_id).collect();
-        let request = v1::AcknowledgeIdsRequest { subscription: "s".into(), ack_ids, late: false };
+        let request = v1::AcknowledgeIdsRequest { subscription: "s".into(), ack_ids };
         let mut stub = SubscriberClient::new(channel.clone());
         let answer = available(async || stub.acknowledge_ids(request.clone()).await).await;
         for error in answer.into_inner().failures.into_iter().flat_map(|failure| failure.error) {

@@ -53,7 +53,7 @@ async fn acknowledge(
     let subscription = "s".into();
     if way != Way::Direct {
         let ack_ids = messages.into_iter().map(|message| message.ack_id).collect();
-        let request = v1::AcknowledgeIdsRequest { subscription, ack_ids, late: false };
+        let request = v1::AcknowledgeIdsRequest { subscription, ack_ids };
         return stub.acknowledge_ids(request).await.map(drop);
     }
     let end = messages[messages.len() - 1].offset + 1;

@@ -3945,9 +3945,7 @@ type AcknowledgeIdsRequest struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Subscription string                 `protobuf:"bytes,1,opt,name=subscription,proto3" json:"subscription,omitempty"`
 	// 1 to 1000 ack ids. The same applies to the requests below.
-	AckIds []string `protobuf:"bytes,2,rep,name=ack_ids,json=ackIds,proto3" json:"ack_ids,omitempty"`
-	// Also accepts an id whose lease has ended, until a failover or a seek.
-	Late          bool `protobuf:"varint,3,opt,name=late,proto3" json:"late,omitempty"`
+	AckIds        []string `protobuf:"bytes,2,rep,name=ack_ids,json=ackIds,proto3" json:"ack_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3994,13 +3992,6 @@ func (x *AcknowledgeIdsRequest) GetAckIds() []string {
 		return x.AckIds
 	}
 	return nil
-}
-
-func (x *AcknowledgeIdsRequest) GetLate() bool {
-	if x != nil {
-		return x.Late
-	}
-	return false
 }
 
 // At most one of `delay_ms`, `uncounted` and `reject` may be set.
@@ -14300,11 +14291,10 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x0econfirm_starts\x18\x01 \x01(\bR\rconfirmStarts\x12-\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x19.weir.v1.SubscriptionModeR\x04mode\x12\x1f\n" +
 	"\vhas_backoff\x18\x03 \x01(\bR\n" +
-	"hasBackoff\"h\n" +
+	"hasBackoff\"T\n" +
 	"\x15AcknowledgeIdsRequest\x12\"\n" +
 	"\fsubscription\x18\x01 \x01(\tR\fsubscription\x12\x17\n" +
-	"\aack_ids\x18\x02 \x03(\tR\x06ackIds\x12\x12\n" +
-	"\x04late\x18\x03 \x01(\bR\x04late\"\xd6\x01\n" +
+	"\aack_ids\x18\x02 \x03(\tR\x06ackIds\"\xd6\x01\n" +
 	"\x0eNackIdsRequest\x12\"\n" +
 	"\fsubscription\x18\x01 \x01(\tR\fsubscription\x12\x17\n" +
 	"\aack_ids\x18\x02 \x03(\tR\x06ackIds\x12\x1e\n" +

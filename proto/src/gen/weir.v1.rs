@@ -759,9 +759,6 @@ pub struct AcknowledgeIdsRequest {
     /// 1 to 1000 ack ids. The same applies to the requests below.
     #[prost(string, repeated, tag = "2")]
     pub ack_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Also accepts an id whose lease has ended, until a failover or a seek.
-    #[prost(bool, tag = "3")]
-    pub late: bool,
 }
 /// At most one of `delay_ms`, `uncounted` and `reject` may be set.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -79,7 +79,6 @@ impl ConsumerLink for ReceiveLink {
                 .acknowledge_ids(proto::AcknowledgeIdsRequest {
                     subscription,
                     ack_ids,
-                    late: false,
                 })
                 .await?;
         } else {

@@ -275,9 +275,8 @@ impl Subscriber for GrpcContext {
         &self,
         request: Request<v1::AcknowledgeIdsRequest>,
     ) -> RpcResult<v1::SettleIdsResponse> {
-        let v1::AcknowledgeIdsRequest { subscription, ack_ids, late } = request.get_ref();
-        let how = if *late { Settlement::LateAck } else { Settlement::Ack };
-        self.settle_ids(&request, subscription, ack_ids, how).await.or_status()
+        let v1::AcknowledgeIdsRequest { subscription, ack_ids } = request.get_ref();
+        self.settle_ids(&request, subscription, ack_ids, Settlement::Ack).await.or_status()
     }
 
     async fn nack_ids(

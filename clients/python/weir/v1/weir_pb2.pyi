@@ -647,14 +647,12 @@ class DeliveryTerms(_message.Message):
     def __init__(self, confirm_starts: bool = ..., mode: _Optional[_Union[SubscriptionMode, str]] = ..., has_backoff: bool = ...) -> None: ...
 
 class AcknowledgeIdsRequest(_message.Message):
-    __slots__ = ("subscription", "ack_ids", "late")
+    __slots__ = ("subscription", "ack_ids")
     SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
     ACK_IDS_FIELD_NUMBER: _ClassVar[int]
-    LATE_FIELD_NUMBER: _ClassVar[int]
     subscription: str
     ack_ids: _containers.RepeatedScalarFieldContainer[str]
-    late: bool
-    def __init__(self, subscription: _Optional[str] = ..., ack_ids: _Optional[_Iterable[str]] = ..., late: bool = ...) -> None: ...
+    def __init__(self, subscription: _Optional[str] = ..., ack_ids: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class NackIdsRequest(_message.Message):
     __slots__ = ("subscription", "ack_ids", "delay_ms", "uncounted", "reject", "error")

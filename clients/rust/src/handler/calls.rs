@@ -170,7 +170,7 @@ impl Reporter {
                 response_of(stub.extend_ids(request), within).await
             }
             Call::Ack => {
-                let request = v1::AcknowledgeIdsRequest { subscription, ack_ids, late: false };
+                let request = v1::AcknowledgeIdsRequest { subscription, ack_ids };
                 response_of(stub.acknowledge_ids(request), within).await
             }
             Call::Nack(nack) => {

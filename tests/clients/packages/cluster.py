@@ -13,7 +13,7 @@ from typing import Any
 
 import weir
 from weir import v1
-from weir_harness import Program, Weir, free_ports, port_of
+from weir_harness import Program, Weir, free_ports, port_of, until
 
 
 class Proxy:
@@ -168,7 +168,10 @@ class Cluster:
         v1.AdminStub(self._channel).ApplySubscription(v1.ApplySubscriptionRequest(name=name, spec=spec))
 
     def allow(self, policy: str, rule: v1.AccessRule) -> None:
-        v1.SecurityStub(self._channel).ApplyPolicy(v1.ApplyPolicyRequest(name=policy, rules=[rule]))
+        """Applies a policy, and waits until it is in force."""
+        security = v1.SecurityStub(self._channel)
+        version = security.ApplyPolicy(v1.ApplyPolicyRequest(name=policy, rules=[rule])).version
+        until(lambda: security.GetSecurity(v1.GetSecurityRequest()).policy_version >= version)
 
     def user(self, name: str, verifiers: list[v1.ScramVerifier]) -> None:
         v1.SecurityStub(self._channel).ApplyUser(v1.ApplyUserRequest(name=name, verifiers=verifiers))

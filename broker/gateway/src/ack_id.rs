@@ -38,7 +38,10 @@ impl Display for AckId {
         out.put_u32(self.partition);
         out.put_u64(self.offset);
         out.put_u64(self.lease);
-        base64::display::Base64Display::new(&bytes, &URL_SAFE_NO_PAD).fmt(f)
+
+        let mut text = [0; CHARS];
+        URL_SAFE_NO_PAD.encode_slice(bytes, &mut text).map_err(|_| fmt::Error)?;
+        f.write_str(str::from_utf8(&text).map_err(|_| fmt::Error)?)
     }
 }
 

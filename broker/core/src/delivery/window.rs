@@ -145,6 +145,7 @@ impl Window {
         let latest = usize::try_from(offset.saturating_sub(first.offset)).unwrap_or(usize::MAX);
         match self.slots.get(latest) {
             Some(slot) if slot.offset == offset => latest,
+            None if self.slots.back().is_some_and(|last| last.offset < offset) => self.slots.len(),
             _ => self.slots.partition_point(|slot| slot.offset < offset),
         }
     }

@@ -652,7 +652,7 @@ impl Dispatcher {
     /// later leases of its lane.
     fn settle(&mut self, items: Vec<Settle>, reply: oneshot::Sender<Result<Outcomes, Error>>) {
         let mut sorted = Sorted::default();
-        let mut ended = HashSet::new();
+        let mut ended = HashSet::with_capacity(items.len());
         let accept = |item: Settle| {
             item.check(&self.scope, &self.delivery, &ended)?;
             if self.results.is_pending(item.offset) {

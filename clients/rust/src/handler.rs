@@ -9,10 +9,10 @@ pub use self::delivery::{Delivery, HandlerError, Kept, Reject};
 pub(crate) use self::delivery::{Outcome, Settler};
 
 use self::delivery::Event;
-use self::leases::{Leases, Reported};
+use self::leases::{Leases, Partition, Reported};
 use crate::{Client, Error};
 use futures::future::{BoxFuture, OptionFuture};
-use futures::stream::BoxStream;
+use futures::stream::{BoxStream, FuturesUnordered};
 use futures::{FutureExt as _, StreamExt as _};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -46,8 +46,9 @@ impl Default for Options {
     }
 }
 
-type Handler<'a> =
-    Box<dyn FnMut(Delivery) -> BoxFuture<'static, Result<(), HandlerError>> + Send + 'a>;
+type Handler<'a> = Box<dyn FnMut(Delivery) -> Handling + Send + 'a>;
+type Handling = BoxFuture<'static, Result<(), HandlerError>>;
+type ReportCall = BoxFuture<'static, (Partition, Result<Reported, Error>)>;
 
 impl Client {
     /// Runs `handler` in a task for each message. `Ok` acknowledges the message, [`Reject`] makes
@@ -84,7 +85,7 @@ impl Client {
             events,
             tasks: JoinSet::new(),
             stream: None,
-            report: None,
+            reports: FuturesUnordered::new(),
             error: None,
         };
         dispatcher.run(receiver, stop.map(drop).boxed()).boxed()
@@ -116,7 +117,7 @@ struct Dispatcher<'a> {
     events: mpsc::UnboundedSender<(u64, Event)>,
     tasks: JoinSet<()>,
     stream: Option<BoxStream<'static, Result<v1::ReceiveResponse, Error>>>,
-    report: Option<BoxFuture<'static, Result<Reported, Error>>>,
+    reports: FuturesUnordered<ReportCall>,
     /// The first permanent error.
     error: Option<Error>,
 }
@@ -130,20 +131,15 @@ impl Dispatcher<'_> {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
 
-        while self.report.is_some() || !self.leases.has_stopped(Instant::now()) {
-            let needs_ticks = self.stream.is_none() || !self.leases.is_empty();
+        while !self.reports.is_empty() || !self.leases.has_stopped(Instant::now()) {
+            let needs_ticks =
+                self.stream.is_none() || !self.leases.is_empty() || !self.reports.is_empty();
             let response = OptionFuture::from(self.stream.as_mut().map(|stream| stream.next()));
             tokio::select! {
                 biased;
                 () = &mut stop, if !self.leases.is_stopping() => self.leases.stop(Instant::now()),
                 _ = ticks.tick(), if needs_ticks => self.tick(),
-                Some(reported) = OptionFuture::from(self.report.as_mut()) => {
-                    self.report = None;
-                    match reported {
-                        Ok(reported) => self.leases.reported(reported),
-                        Err(error) => self.end_stream(error),
-                    }
-                }
+                Some((partition, result)) = self.reports.next() => self.reported(partition, result),
                 Some((id, event)) = events.recv() => self.note(id, event),
                 Some(Some(response)) = response => match response {
                     Ok(response) => self.leases.receive(response, Instant::now()),
@@ -151,7 +147,7 @@ impl Dispatcher<'_> {
                 },
             }
             self.start_handlers();
-            self.start_report();
+            self.start_reports();
         }
         self.error.map_or(Ok(()), Err)
     }
@@ -159,6 +155,7 @@ impl Dispatcher<'_> {
     fn tick(&mut self) {
         let now = Instant::now();
         self.leases.renew_due(now);
+        self.leases.detect_stalls(now);
 
         if self.leases.has_overdue(now) {
             // While it is attached, a stuck consumer would get the message again.
@@ -170,6 +167,13 @@ impl Dispatcher<'_> {
         } else if self.stream.is_none() && !self.leases.is_stopping() {
             self.stream = Some(calls::receive(self.client.clone(), self.request.clone()));
         }
+    }
+
+    fn reported(&mut self, partition: Partition, result: Result<Reported, Error>) {
+        if let Err(error) = &result {
+            self.end_stream(error.clone());
+        }
+        self.leases.reported(partition, result.ok());
     }
 
     fn note(&mut self, id: u64, event: Event) {
@@ -203,21 +207,49 @@ impl Dispatcher<'_> {
             let settler = Settler { id, events: self.events.clone() };
             let delivery =
                 Delivery::new(&self.client, &self.subscription, received, settler.clone());
-            let called = std::panic::catch_unwind(AssertUnwindSafe(|| (self.handler)(delivery)));
-            self.tasks.spawn(async move {
-                let handled = async { AssertUnwindSafe(called?).catch_unwind().await }.await;
-                let result = handled.unwrap_or_else(|_| Err("the handler panicked".into()));
-                settler.send(Event::Returned(result.into()));
-            });
+            let handled = catch_panics(|| (self.handler)(delivery));
+            self.tasks.spawn(handled.map(move |outcome| settler.send(Event::Returned(outcome))));
         }
     }
 
-    fn start_report(&mut self) {
-        if self.report.is_none()
-            && let Some(report) = self.leases.next_report(Instant::now())
-        {
+    fn start_reports(&mut self) {
+        for (partition, report) in self.leases.next_reports(Instant::now()) {
             let call = calls::report(self.client.clone(), self.subscription.clone(), report);
-            self.report = Some(call.boxed());
+            self.reports.push(call.map(move |result| (partition, result)).boxed());
+        }
+    }
+}
+
+/// Calls a handler. A panic is a failure, whether it happens in the call or in its future.
+fn catch_panics(call: impl FnOnce() -> Handling) -> BoxFuture<'static, Outcome> {
+    let panicked = || Outcome::Fail("the handler panicked".to_owned());
+    let Ok(handling) = std::panic::catch_unwind(AssertUnwindSafe(call)) else {
+        return std::future::ready(panicked()).boxed();
+    };
+
+    let caught = AssertUnwindSafe(handling.map(Outcome::from)).catch_unwind();
+    caught.map(move |outcome| outcome.unwrap_or_else(|_| panicked())).boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn panic_after(awaits: u32) -> Result<(), HandlerError> {
+        for _ in 0..awaits {
+            tokio::task::yield_now().await;
+        }
+        panic!("in the future")
+    }
+
+    #[tokio::test]
+    async fn a_panic_at_any_point_of_a_handler_fails_its_message() {
+        for handled in [
+            catch_panics(|| panic!("before there is a future")),
+            catch_panics(|| panic_after(0).boxed()),
+            catch_panics(|| panic_after(1).boxed()),
+        ] {
+            assert!(matches!(handled.await, Outcome::Fail(text) if text == "the handler panicked"));
         }
     }
 }

@@ -21,11 +21,13 @@ const BACKOFF_MS_MIN: u64 = 100;
 const BACKOFF_MS_MAX: u64 = 10_000;
 /// A broker responds each second. After a longer gap, responses may have waited in buffers.
 const PAUSE_MIN: Duration = Duration::from_millis(1_500);
+/// Time after which the other partitions stop waiting for the answer to a partition's report.
+const STALLED_AFTER: Duration = Duration::from_secs(1);
 /// With more lanes in doubt, all starts are confirmed.
 const DOUBTS_MAX: usize = 10_000;
 
 /// A partition and a key, each with the id of its topic.
-type Partition = (u64, u32);
+pub(super) type Partition = (u64, u32);
 type Key = (u64, Bytes);
 /// Messages whose leases end when an earlier one is returned.
 type Lane = (Partition, Option<Bytes>);
@@ -40,7 +42,8 @@ pub(super) enum Nack {
     Release,
 }
 
-/// What the broker is told in one turn.
+/// What the broker is told about one partition in one turn. Partitions do not share calls, because
+/// a call waits for the leaders of all its ids.
 #[derive(Debug, Default)]
 pub(super) struct Report {
     pub(super) deadline_ms: u64,
@@ -68,6 +71,8 @@ struct Lease {
     /// Until a handler takes it.
     message: Option<v1::ReceivedMessage>,
     must_confirm: bool,
+    /// Its start may be reported, but it gave up its worker because its partition stalled.
+    has_yielded: bool,
     /// `None` once the lease has ended.
     extended: Option<Instant>,
     started: Option<Instant>,
@@ -103,9 +108,20 @@ pub(super) struct Leases {
     /// Nothing starts meanwhile.
     suspects: HashSet<Partition>,
     checking: HashSet<Partition>,
+    /// The lanes to check in `suspects`. One without a key stands for its whole partition.
+    suspect_lanes: HashSet<Lane>,
 
     to_extend: BTreeSet<u64>,
-    settlements: Report,
+    settlements: HashMap<Partition, Report>,
+    /// The unanswered reports of this turn, and the answers, which take effect together.
+    awaited: HashMap<Partition, Instant>,
+    answers: Vec<Reported>,
+    /// Partitions with an unanswered report of an earlier turn.
+    stalled: HashSet<Partition>,
+    /// Stalled partitions whose next start needs the broker, and their ready messages.
+    blocked: HashSet<Partition>,
+    parked: BTreeSet<u64>,
+
     stopped: Option<Instant>,
 }
 
@@ -169,6 +185,7 @@ impl Leases {
             attempt: message.delivery_attempt,
             message: Some(message),
             must_confirm: self.terms.is_none_or(|terms| terms.confirm_starts),
+            has_yielded: false,
             extended: Some(arrived),
             started: None,
             is_kept: false,
@@ -180,7 +197,9 @@ impl Leases {
     /// Forgets a message, and passes its key on.
     fn remove(&mut self, id: u64) {
         self.ready.remove(&id);
+        self.parked.remove(&id);
         self.confirming.remove(&id);
+        self.confirmed.remove(&id);
         self.to_extend.remove(&id);
         let Some(key) = self.held.remove(&id).and_then(|lease| lease.key) else { return };
         let Some(queue) = self.keys.get_mut(&key) else { return };
@@ -204,17 +223,29 @@ impl Leases {
     }
 
     fn next_unconfirmed(&mut self, now: Instant) -> Option<u64> {
-        if self.is_stopping() || !self.suspects.is_empty() || !self.checking.is_empty() {
+        let awaits_check = !self.suspects.is_subset(&self.stalled) || !self.checking.is_empty();
+        if self.is_stopping() || awaits_check {
             return None;
         }
         while self.running.len() + self.confirming.len() < self.options.concurrency as usize {
             let id = self.ready.pop_first()?;
+            let partition = self.held[&id].partition;
             // A message must not overtake one that waits for its confirmation.
-            if self.confirming.is_empty() && !self.needs_confirmation(id, now) {
+            let may_start = self.confirming.is_empty()
+                && !self.blocked.contains(&partition)
+                && !self.suspects.contains(&partition)
+                && !self.needs_confirmation(id, now);
+            if may_start {
                 self.to_extend.insert(id);
                 return Some(id);
             }
-            self.confirming.insert(id);
+
+            if self.stalled.contains(&partition) {
+                self.blocked.insert(partition);
+                self.parked.insert(id);
+            } else {
+                self.confirming.insert(id);
+            }
         }
         None
     }
@@ -249,9 +280,10 @@ impl Leases {
         lease.extended = None;
         let entry = (id, take(&mut lease.ack_id));
 
+        let report = self.settlements.entry(lease.partition);
         let nack = match outcome {
             Outcome::Committed => return,
-            Outcome::Ack => return self.settlements.acks.push(entry),
+            Outcome::Ack => return report.or_default().acks.push(entry),
             Outcome::Reject(reason) => Nack::Reject(reason),
             Outcome::Fenced(_) => Nack::Release,
             Outcome::Fail(error) => {
@@ -259,7 +291,7 @@ impl Leases {
                 Nack::Fail { error, delay_ms: needs_delay.then(|| backoff_ms(lease.attempt)) }
             }
         };
-        self.settlements.nacks.entry(nack).or_default().push(entry);
+        report.or_default().nacks.entry(nack).or_default().push(entry);
         if lease.lane.is_some() {
             self.doubt(id);
         }
@@ -269,6 +301,7 @@ impl Leases {
     fn doubt(&mut self, id: u64) {
         let lease = &self.held[&id];
         self.suspects.insert(lease.partition);
+        self.suspect_lanes.extend(lease.lane.clone());
         if self.doubts.len() >= DOUBTS_MAX {
             self.confirm_below = u64::MAX;
         } else if let Some(lane) = &lease.lane {
@@ -284,36 +317,111 @@ impl Leases {
         self.to_extend.extend(due.map(|(id, _)| id));
     }
 
-    /// Returns what has happened since the last report, which must have been answered.
-    pub(super) fn next_report(&mut self, now: Instant) -> Option<Report> {
-        self.checking = take(&mut self.suspects);
+    /// Begins a turn with what has happened since the last one, unless that is still awaited.
+    pub(super) fn next_reports(&mut self, now: Instant) -> HashMap<Partition, Report> {
+        if !self.awaited.is_empty() {
+            return HashMap::new();
+        }
+
+        self.checking = self.suspects.extract_if(|at| !self.stalled.contains(at)).collect();
         if !self.checking.is_empty() {
-            let is_suspect = |lease: &Lease| self.checking.contains(&lease.partition);
+            let lanes: HashSet<Lane> =
+                self.suspect_lanes.extract_if(|lane| self.checking.contains(&lane.0)).collect();
+            let is_suspect = |lease: &Lease| {
+                lanes.contains(&(lease.partition, None))
+                    || lease.lane.as_ref().is_some_and(|lane| lanes.contains(lane))
+            };
             let suspects = self.held.iter().filter(|(_, lease)| is_suspect(lease));
             self.to_extend.extend(suspects.map(|(id, _)| id));
         }
 
-        let mut report = take(&mut self.settlements);
-        report.deadline_ms = self.deadline.max(EXTENSION_MIN).as_millis() as u64;
+        let mut reports: HashMap<Partition, Report> =
+            self.settlements.extract_if(|at, _| !self.stalled.contains(at)).collect();
+        self.add_extensions(&mut reports, now);
+        // Only the end of a turn ends a check, so even an empty report is answered.
+        for partition in &self.checking {
+            reports.entry(*partition).or_default();
+        }
+
+        for (partition, report) in &mut reports {
+            report.deadline_ms = self.deadline.max(EXTENSION_MIN).as_millis() as u64;
+            self.awaited.insert(*partition, now);
+        }
+        reports
+    }
+
+    fn add_extensions(&mut self, reports: &mut HashMap<Partition, Report>, now: Instant) {
         for &id in take(&mut self.to_extend).union(&self.confirming) {
             let lease = &self.held[&id];
+            if self.stalled.contains(&lease.partition) {
+                // A start is due only once, while `renew_due` finds the others again.
+                if lease.started.is_some() {
+                    self.to_extend.insert(id);
+                }
+                continue;
+            }
+
+            let report = reports.entry(lease.partition);
             let list = match lease.started {
                 _ if lease.extended.is_none() || self.is_overdue(lease, now) => continue,
-                Some(_) => &mut report.running,
-                None if self.confirming.contains(&id) => &mut report.starting,
-                None if self.terms.is_some() => &mut report.waiting,
+                Some(_) => &mut report.or_default().running,
+                None if self.confirming.contains(&id) => &mut report.or_default().starting,
+                None if self.terms.is_some() => &mut report.or_default().waiting,
                 None => continue,
             };
             list.push((id, lease.ack_id.clone()));
         }
-
-        let Report { running, acks, nacks, waiting, starting, .. } = &report;
-        let has_ids = [running, acks, waiting, starting].iter().any(|ids| !ids.is_empty());
-        (has_ids || !nacks.is_empty() || !self.checking.is_empty()).then_some(report)
     }
 
-    pub(super) fn reported(&mut self, Reported { report, sent, expired }: Reported) {
+    /// Notes the end of a partition's report. It has no answer if it has failed.
+    pub(super) fn reported(&mut self, partition: Partition, answer: Option<Reported>) {
+        if self.stalled.remove(&partition) {
+            self.blocked.remove(&partition);
+            self.ready.append(&mut self.parked);
+            if let Some(answer) = answer {
+                self.apply(answer);
+            }
+            return;
+        }
+
+        self.answers.extend(answer);
+        self.awaited.remove(&partition);
+        if self.awaited.is_empty() {
+            self.end_turn();
+        }
+    }
+
+    /// Ends a turn that takes too long, so that a leaderless partition delays only itself.
+    pub(super) fn detect_stalls(&mut self, now: Instant) {
+        if self.awaited.values().all(|sent| now - *sent < STALLED_AFTER) {
+            return;
+        }
+        self.stalled.extend(take(&mut self.awaited).into_keys());
+        self.blocked.extend(self.checking.intersection(&self.stalled).copied());
+        self.end_turn();
+
+        for id in self.confirming.clone() {
+            // It yields only once, or no start would ever be confirmed by a slow broker.
+            if let Some(lease) = self.held.get_mut(&id)
+                && self.stalled.contains(&lease.partition)
+                && !lease.has_yielded
+            {
+                lease.has_yielded = true;
+                self.blocked.insert(lease.partition);
+                self.confirming.remove(&id);
+                self.parked.insert(id);
+            }
+        }
+    }
+
+    fn end_turn(&mut self) {
         self.checking.clear();
+        for answer in take(&mut self.answers) {
+            self.apply(answer);
+        }
+    }
+
+    fn apply(&mut self, Reported { report, sent, expired }: Reported) {
         for (id, _) in report.running.iter().chain(&report.waiting).chain(&report.starting) {
             if let Some(Lease { extended: Some(extended), .. }) = self.held.get_mut(id) {
                 *extended = sent;
@@ -332,6 +440,10 @@ impl Leases {
         lease.extended = None;
         let is_waiting = lease.started.is_none();
 
+        // Unless a failure in its lane explains it, the whole partition may have lost its leases.
+        if lease.lane.as_ref().is_none_or(|lane| !self.doubts.contains_key(lane)) {
+            self.suspect_lanes.insert((lease.partition, None));
+        }
         self.doubt(id);
         if is_waiting {
             self.remove(id);
@@ -339,7 +451,9 @@ impl Leases {
     }
 
     fn confirm(&mut self, id: u64) {
-        let Some(lease) = self.held.get(&id) else { return };
+        let Some(lease) = self.held.get(&id).filter(|_| self.confirming.contains(&id)) else {
+            return;
+        };
         // After a failure during the report, the next report confirms the start again.
         if self.suspects.contains(&lease.partition) {
             return;
@@ -379,9 +493,15 @@ impl Leases {
         self.stopped.get_or_insert(now);
 
         // Their starts may be reported, so the end of the stream would count as their failure.
-        for id in take(&mut self.confirming) {
-            let entry = (id, self.held[&id].ack_id.clone());
-            self.settlements.nacks.entry(Nack::Release).or_default().push(entry);
+        let mut unstarted = take(&mut self.confirming);
+        let yielded =
+            self.held.iter().filter(|(_, lease)| lease.has_yielded && lease.started.is_none());
+        unstarted.extend(yielded.map(|(id, _)| *id));
+
+        for id in unstarted {
+            let lease = &self.held[&id];
+            let report = self.settlements.entry(lease.partition).or_default();
+            report.nacks.entry(Nack::Release).or_default().push((id, lease.ack_id.clone()));
             self.remove(id);
         }
     }
@@ -423,10 +543,15 @@ mod tests {
         let mut started = Vec::new();
         loop {
             started.extend(std::iter::from_fn(|| leases.next_start(now)).map(|(id, _)| id));
-            let Some(report) = leases.next_report(now) else { return started };
-            let asked = report.waiting.iter().chain(&report.starting).map(|(id, _)| *id);
-            let expired = asked.filter(|id| stale.contains(id)).collect();
-            leases.reported(Reported { report, sent: now, expired });
+            let reports = leases.next_reports(now);
+            if reports.is_empty() {
+                return started;
+            }
+            for (partition, report) in reports {
+                let asked = report.waiting.iter().chain(&report.starting).map(|(id, _)| *id);
+                let expired = asked.filter(|id| stale.contains(id)).collect();
+                leases.reported(partition, Some(Reported { report, sent: now, expired }));
+            }
         }
     }
 
@@ -447,5 +572,73 @@ mod tests {
     #[test]
     fn the_backoff_doubles_up_to_its_limit() {
         assert_eq!([1, 2, 7, 8, 1_000].map(backoff_ms), [100, 200, 6_400, 10_000, 10_000]);
+    }
+
+    /// Receives messages 1 and 2 of partition 0, and 3 of partition 1.
+    fn two_partitions(confirm_starts: bool) -> Leases {
+        let message = |partition| v1::ReceivedMessage { partition, ..Default::default() };
+        let messages = [0, 0, 1].map(message).into();
+        let terms = Some(v1::DeliveryTerms { confirm_starts, ..Default::default() });
+
+        let mut leases = Leases::new(Options::default());
+        leases
+            .receive(v1::ReceiveResponse { messages, terms, ..Default::default() }, Instant::now());
+        leases
+    }
+
+    /// Lets the next report of partition 0 stall, and returns its late answer.
+    fn stall(leases: &mut Leases) -> Reported {
+        let sent = Instant::now();
+        assert!(leases.next_start(sent).is_none());
+        let report = leases.next_reports(sent).remove(&(0, 0)).unwrap();
+        leases.detect_stalls(sent + STALLED_AFTER);
+        Reported { report, sent, expired: Vec::new() }
+    }
+
+    #[test]
+    fn a_stalled_partition_delays_neither_starts_nor_acks_of_the_others() {
+        let mut leases = two_partitions(false);
+        assert_eq!(starts(&mut leases, &[]), [1]);
+        leases.note(1, Event::Returned(Outcome::Fail(String::new())));
+        stall(&mut leases);
+
+        assert_eq!(starts(&mut leases, &[]), [3]);
+        leases.note(3, Event::Returned(Outcome::Ack));
+        assert_eq!(leases.next_reports(Instant::now())[&(0, 1)].acks.len(), 1);
+    }
+
+    #[test]
+    fn a_start_that_is_confirmed_slowly_yields_its_worker_once() {
+        let mut leases = two_partitions(true);
+        let late = stall(&mut leases);
+        assert_eq!(starts(&mut leases, &[]), [3]);
+        leases.reported((0, 0), Some(late));
+        assert!(starts(&mut leases, &[]).is_empty(), "the only worker is busy");
+
+        leases.note(3, Event::Returned(Outcome::Committed));
+        let late = stall(&mut leases);
+        leases.reported((0, 0), Some(late));
+        assert_eq!(leases.next_start(Instant::now()).unwrap().0, 1);
+    }
+
+    #[test]
+    fn a_stop_releases_a_message_that_has_yielded() {
+        let mut leases = two_partitions(true);
+        let late = stall(&mut leases);
+        leases.stop(Instant::now());
+        assert!(leases.next_reports(Instant::now()).is_empty(), "its reports stay in order");
+
+        leases.reported((0, 0), Some(late));
+        assert_eq!(leases.next_reports(Instant::now())[&(0, 0)].nacks[&Nack::Release].len(), 1);
+    }
+
+    #[test]
+    fn a_stalled_partition_starts_the_messages_that_need_no_confirmation() {
+        let mut leases = two_partitions(false);
+        assert_eq!(leases.next_start(Instant::now()).unwrap().0, 1);
+        stall(&mut leases);
+
+        leases.note(1, Event::Returned(Outcome::Ack));
+        assert_eq!(starts(&mut leases, &[]), [2]);
     }
 }

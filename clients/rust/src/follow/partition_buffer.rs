@@ -117,7 +117,11 @@ pub(super) struct BatchWaiters {
 
 impl BatchWaiters {
     pub(super) fn is_late(&self, deadline: Duration) -> bool {
-        Duration::from(self.last.elapsed()) >= deadline
+        self.time_left(deadline).is_zero()
+    }
+
+    pub(super) fn time_left(&self, deadline: Duration) -> Duration {
+        deadline.saturating_sub(Duration::from(self.last.elapsed()))
     }
 
     /// Completes the receipts. If all of them were dropped, the result is discarded.

@@ -20,8 +20,11 @@ use weir_records::{self as records, Stamp};
 const IN_FLIGHT_MAX: usize = 16;
 /// Number of batches that are sent one at a time after a notice about a quota.
 const PACED_BATCHES: u32 = 32;
-/// Time after which a broker that does not answer counts as failed.
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(2_000);
+/// Bounds of the time after which a broker that does not answer counts as failed.
+const ANSWER_TIMEOUT_MIN: Duration = Duration::from_secs(2);
+const ANSWER_TIMEOUT_MAX: Duration = Duration::from_secs(300);
+/// Bytes of a batch for which its answer may take another second.
+const SLOW_BYTES_PER_SECOND: usize = 1 << 20;
 /// Interval at which the other brokers are asked for a new leader while the leader does not answer.
 /// A broker whose machine has failed sends no error, and is replaced in less than a second.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(400);
@@ -115,6 +118,8 @@ pub struct PartitionSender<L: Links> {
     /// Number of batches that are still sent one at a time, because one has waited for a quota.
     /// Unread batches would fill the HTTP/2 window that other requests need.
     paced: u32,
+    /// Number of streams in a row that were given up without any outcome.
+    silent_streams: u32,
 }
 
 impl<L: Links> Drop for PartitionSender<L> {
@@ -155,6 +160,7 @@ impl<L: Links> PartitionSender<L> {
             uncertain_before: 0,
             route: Route::default(),
             paced: 0,
+            silent_streams: 0,
         }
     }
 
@@ -208,6 +214,7 @@ impl<L: Links> PartitionSender<L> {
             }
             if self.next_id - self.in_flight.len() as u64 > answered_before {
                 backoff = super::backoff();
+                self.silent_streams = 0;
                 self.route.confirm();
             }
             tokio::time::sleep(backoff.next().unwrap_or(BACKOFF_MAX)).await;
@@ -221,8 +228,20 @@ impl<L: Links> PartitionSender<L> {
         }
     }
 
+    /// Returns the time for the next answer. It grows with the oldest batch and doubles with each
+    /// silent stream, because a new stream sends that batch from its start.
+    fn answer_timeout(&self) -> Duration {
+        let Some(oldest) = self.in_flight.front() else { return ANSWER_TIMEOUT_MIN };
+        let transfer = Duration::from_secs((oldest.bytes.len() / SLOW_BYTES_PER_SECOND) as u64);
+        let timeout = (ANSWER_TIMEOUT_MIN + transfer) * 2u32.saturating_pow(self.silent_streams);
+
+        // Records expire only between streams.
+        let left = oldest.waiting.time_left(self.options.deadline);
+        timeout.min(left).clamp(ANSWER_TIMEOUT_MIN, ANSWER_TIMEOUT_MAX)
+    }
+
     /// Waits until a broker that last answered at `answered` counts as failed: either another
-    /// broker leads the partition, or [`ANSWER_TIMEOUT`] has passed. Returns the reason.
+    /// broker leads the partition, or [`Self::answer_timeout`] has passed. Returns the reason.
     fn unresponsive(
         &self,
         leader: &Leader<L::Broker>,
@@ -232,9 +251,9 @@ impl<L: Links> PartitionSender<L> {
         let topic = self.topic.clone();
         let partition = self.partition;
         let leader = leader.clone();
+        let end = answered + self.answer_timeout();
         async move {
             let address = &leader.broker;
-            let end = answered + ANSWER_TIMEOUT;
             let mut check = answered + LEADER_CHECK_INTERVAL;
             while check < end {
                 tokio::time::sleep_until(check).await;
@@ -398,6 +417,7 @@ impl<L: Links> PartitionSender<L> {
                 why = async { unresponsive.as_mut().expect("guarded").await },
                     if unresponsive.is_some() =>
                 {
+                    self.silent_streams += 1;
                     return Ok(StreamEnd::Reopen(why));
                 }
             }
@@ -650,5 +670,20 @@ mod tests {
         assert!(matches!(receipt.now_or_never(), Some(Err(Error::Closed))));
         assert!(matches!(records.push(), Err(Error::Closed)));
         assert_eq!(records.memory.available_permits(), 10, "no memory is used");
+    }
+
+    #[test]
+    fn the_time_for_an_answer_grows_with_the_batch_but_ends_at_its_deadline() {
+        let (mut sender, _) = start_with_three();
+        sender.options.deadline = Duration::MAX;
+        assert_eq!(sender.answer_timeout(), ANSWER_TIMEOUT_MIN);
+
+        sender.in_flight[0].bytes = vec![0u8; 3 << 20].into();
+        assert_eq!(sender.answer_timeout(), Duration::from_secs(5));
+        sender.silent_streams = 100;
+        assert_eq!(sender.answer_timeout(), ANSWER_TIMEOUT_MAX);
+
+        sender.options.deadline = Duration::from_secs(30);
+        assert!(sender.answer_timeout() <= sender.options.deadline);
     }
 }

@@ -171,3 +171,52 @@ async fn an_older_term_is_believed_if_it_persists_or_belongs_to_another_topic() 
     assert_eq!(route.update(leader(5, 1)), leader(5, 1));
     assert_eq!(route.update(leader(1, 2)), leader(1, 2));
 }
+
+/// A leader that needs 20 s for each batch.
+#[derive(Clone)]
+struct SlowLeader;
+
+impl Links for SlowLeader {
+    type Broker = u64;
+    type Acks = BoxStream<'static, Result<v1::PublishAck, Error>>;
+
+    fn leader(&self, _: &str, _: u32) -> Option<Leader<u64>> {
+        Some(Leader { broker: 1, term: 1, topic_id: 1 })
+    }
+
+    async fn look_up(&self, _: &str, _: u32) -> Result<(), Error> {
+        Ok(())
+    }
+
+    async fn allocate_producer_ids(&self, _: &u64, _: u32) -> Result<u64, Error> {
+        Ok(1)
+    }
+
+    async fn publish_stream(
+        &self,
+        _: &u64,
+        batches: mpsc::Receiver<v1::PublishBatch>,
+        _: bool,
+    ) -> Result<Self::Acks, Error> {
+        let answer = |batch: v1::PublishBatch| async move {
+            tokio::time::sleep(Duration::from_secs(20)).await;
+            Ok::<_, Error>(v1::PublishAck { id: batch.id, outcome: Some(Outcome::BaseOffset(7)) })
+        };
+        Ok(ReceiverStream::new(batches).then(answer).boxed())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_leader_eventually_gets_the_time_to_store_a_batch() {
+    let buffer = Arc::<PartitionBuffer>::default();
+    let memory = Arc::new(Semaphore::new(1));
+    let options = Options { deadline: Duration::MAX, ..Default::default() };
+    let share = memory.try_acquire().unwrap();
+    let receipt = buffer.push(&Record::default(), 100, &options, &memory, share).unwrap();
+    buffer.end();
+
+    let ids = Arc::new(ProducerIds::for_partitions(1));
+    let sender = PartitionSender::new(buffer, SlowLeader, options, "t".into(), 0, ids);
+    tokio::time::timeout(Duration::from_secs(600), sender.run()).await.unwrap();
+    assert_eq!(receipt.await.unwrap().offset, 7);
+}

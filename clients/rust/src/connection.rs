@@ -3,7 +3,7 @@
 use crate::cluster::{Cluster, is_older, with_known_broker};
 use crate::error::Error;
 use crate::keyring::Keyring;
-use crate::transport::{self, Scheme, Transport, diagnosis, response_of};
+use crate::transport::{self, Scheme, Transport, diagnosis, response_of, wrong_port};
 use futures::StreamExt as _;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -21,8 +21,6 @@ const PROBE_WITHIN: Duration = Duration::from_secs(3);
 /// Explains a server that does not implement the Metadata service.
 const NO_METADATA: &str = "a gRPC server without the service weir.v1.Metadata answers there, \
     such as the peer port of a broker (7421)";
-/// Explains a server that does not support HTTP/2.
-const HTTP1: &str = "an HTTP/1 server answers there, such as the metrics port of a broker (9464)";
 
 struct Inner {
     seeds: Vec<String>,
@@ -53,7 +51,7 @@ impl Client {
     pub(crate) fn open(servers: &str, keyring: Arc<Keyring>) -> Result<Self, Error> {
         let has_tls = keyring.sources.ca.is_some() || keyring.sources.certificate.is_some();
         let default = if has_tls { Scheme::Https } else { Scheme::Http };
-        let seeds: Vec<String> = servers.split(',').map(|s| s.trim().to_owned()).collect();
+        let seeds = Scheme::parse_list(servers)?;
         let mut first = None;
         for seed in &seeds {
             let (scheme, _) = default.resolve(seed)?;
@@ -257,17 +255,18 @@ impl Client {
         Some(Error::from(status)).filter(Error::is_denied)
     }
 
-    /// Replaces a timeout of the first connection by [`Error::WrongPort`] if an HTTP/1 server
+    /// Replaces a timeout of the first connection by [`Error::WrongPort`] if another protocol
     /// answers at one of the seeds.
     async fn explain(&self, error: Error) -> Error {
         let is_late = matches!(error, Error::Deadline { .. }) && !self.cluster().is_known();
         let is_plain = |seed: &&String| is_late && Scheme::split(seed).0 == Scheme::Http;
         let asked = self.0.seeds.iter().filter(is_plain).map(async |seed| {
             let address = Scheme::split(seed).1;
-            transport::speaks_http1(address, ANSWER_WITHIN).await.then(|| address.to_owned())
+            let what = wrong_port::identify(address, ANSWER_WITHIN).await?;
+            Some(Error::WrongPort { address: address.to_owned(), what })
         });
         let found = futures::future::join_all(asked).await.into_iter().flatten().next();
-        found.map_or(error, |address| Error::WrongPort { address, what: HTTP1 })
+        found.unwrap_or(error)
     }
 
     /// Refreshes the metadata, unless a refresh has started at most `age` before this call, and

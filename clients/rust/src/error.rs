@@ -38,7 +38,7 @@ pub enum Error {
         /// Description of how the server responded.
         what: &'static str,
     },
-    /// An invalid address.
+    /// An invalid address, with `***` in place of a user and password.
     #[error(
         "'{0}' is not a valid address: use host:port with a port from 1 to 65535, \
          https://host:port, unix:PATH, or inproc:NAME for a broker in this process"

@@ -9,8 +9,10 @@ mod login;
 pub(crate) mod name;
 mod reach;
 mod scheme;
+pub(crate) mod wrong_port;
 
 pub(crate) use self::deadline::response_of;
+pub(crate) use self::link::WithoutPings;
 pub(crate) use self::scheme::Scheme;
 
 use self::detour::Detour;
@@ -21,9 +23,6 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tonic::body::Body;
 use tonic::codegen::{Service, StdError, http};
 use tonic::service::Routes;
@@ -86,24 +85,6 @@ impl Service<http::Request<Body>> for Transport {
     }
 }
 
-/// Returns true if the server at an address answers an HTTP/1 request. Brokers do so only on their
-/// metrics port.
-pub(crate) async fn speaks_http1(address: &str, within: Duration) -> bool {
-    let ask = async {
-        let mut stream = TcpStream::connect(address).await?;
-        stream
-            .write_all(
-                format!("GET / HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n")
-                    .as_bytes(),
-            )
-            .await?;
-        let mut answer = [0; 7];
-        stream.read_exact(&mut answer).await?;
-        std::io::Result::Ok(answer == *b"HTTP/1.")
-    };
-    matches!(tokio::time::timeout(within, ask).await, Ok(Ok(true)))
-}
-
 /// Creates a transport that connects when it is first used.
 pub(crate) fn open(
     scheme: Scheme,
@@ -120,6 +101,7 @@ pub(crate) fn open(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use weir_proto::v1::{self, transactions_client::TransactionsClient};
 
     #[test]
     fn the_prefix_of_an_address_selects_the_transport() {
@@ -163,5 +145,42 @@ mod tests {
             let list = format!("127.0.0.1:7420, {address}");
             assert!(crate::Client::new(&list).is_err(), "{list}");
         }
+    }
+
+    #[test]
+    fn the_error_for_an_address_omits_its_password() {
+        for (address, shown) in [
+            ("amqp://me:secret@weir:5672", "amqp://***@weir:5672"),
+            ("me:secret@weir", "***@weir"),
+            ("https://me:se,c@r/et@weir:7420", "https://***@weir:7420"),
+            ("me:se://cret@weir", "***@weir"),
+        ] {
+            let refused = crate::Client::new(address).unwrap_err();
+            assert!(matches!(&refused, Error::Address(named) if named == shown), "{refused}");
+        }
+    }
+
+    #[test]
+    fn a_seed_loses_its_password_but_a_path_is_unchanged() {
+        let seeds = Scheme::parse_list("me:secret@a:1, https://me:secret@b:2,unix:/run/a@b");
+        assert_eq!(seeds.unwrap(), ["a:1", "https://b:2", "unix:/run/a@b"]);
+    }
+
+    #[tokio::test]
+    async fn a_call_without_pings_outlasts_ordinary_calls_to_a_frozen_broker() {
+        let frozen = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = frozen.local_addr().unwrap().to_string();
+        let client = crate::Client::builder().build(&address).unwrap();
+        let mut patient = TransactionsClient::new(client.channel(&address).unwrap());
+        let mut ordinary = patient.clone();
+
+        let mut request = tonic::Request::new(v1::InitTransactionsRequest::default());
+        request.extensions_mut().insert(WithoutPings);
+        let waiting = tokio::spawn(async move { patient.init_transactions(request).await });
+        for _ in 0..2 {
+            let call = ordinary.commit(v1::CommitRequest::default());
+            assert!(tokio::time::timeout(weir_harness::PATIENCE, call).await.unwrap().is_err());
+        }
+        assert!(!waiting.is_finished());
     }
 }

@@ -1,11 +1,11 @@
 //! Calls of the service Transactions, which are repeated unchanged until a broker answers.
 
-use crate::transport::{Transport, response_of};
+use crate::transport::{Transport, WithoutPings, response_of};
 use crate::{BACKOFF_MAX, Client, Error, backoff, is_transient};
 use std::time::Duration;
 use tokio::time::Instant;
-use tonic::{Code, Response, Status};
-use weir_proto::v1::transactions_client::TransactionsClient;
+use tonic::{Code, Request, Response, Status};
+use weir_proto::v1::{self, transactions_client::TransactionsClient};
 
 /// Time after which a broker that has not answered is left for another one.
 const ATTEMPT_WITHIN: Duration = Duration::from_secs(15);
@@ -39,11 +39,41 @@ impl From<Failure> for Error {
     }
 }
 
+/// Starts a producer, and returns its epoch. A silent broker is not left for another one: once it
+/// continued, its attempt would fence this very producer.
+pub(super) async fn init(client: &Client, within: Duration, id: &str) -> Result<u64, Error> {
+    let started = Instant::now();
+    client.connect(within).await?; // avoids a broker that is silent already
+    let left = within.saturating_sub(started.elapsed());
+
+    let request = v1::InitTransactionsRequest { transactional_id: id.to_owned() };
+    let call =
+        repeat_attempts(client, left, Duration::MAX, &request, |mut at, request| async move {
+            let mut request = Request::new(request);
+            request.extensions_mut().insert(WithoutPings);
+            at.init_transactions(request).await
+        });
+    Ok(call.await?.epoch)
+}
+
 /// Sends a request to the broker that has answered last. After a transient error it sends it to any
 /// broker, for at most `within`.
 pub(super) async fn repeat<Q: Clone, T, R>(
     client: &Client,
     within: Duration,
+    request: &Q,
+    call: impl Fn(TransactionsClient<Transport>, Q) -> R,
+) -> Result<T, Failure>
+where
+    R: Future<Output = Result<Response<T>, Status>>,
+{
+    repeat_attempts(client, within, ATTEMPT_WITHIN, request, call).await
+}
+
+async fn repeat_attempts<Q: Clone, T, R>(
+    client: &Client,
+    within: Duration,
+    attempt_within: Duration,
     request: &Q,
     call: impl Fn(TransactionsClient<Transport>, Q) -> R,
 ) -> Result<T, Failure>
@@ -68,7 +98,7 @@ where
         if let Some(address) = address {
             let stub = TransactionsClient::new(client.channel(&address).map_err(failure)?)
                 .max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
-            let answer = response_of(call(stub, request.clone()), left().min(ATTEMPT_WITHIN));
+            let answer = response_of(call(stub, request.clone()), left().min(attempt_within));
             let status = match answer.await {
                 Ok(answer) => return Ok(answer),
                 Err(status) => status,

@@ -1,6 +1,6 @@
 //! A producer with a transactional id, and its transactions.
 
-use super::call::{Failure, Options, repeat};
+use super::call::{Failure, Options, init, repeat};
 use super::error::CommitError;
 use super::publishes::Publishes;
 use crate::handler::{Delivery, Outcome, Settler};
@@ -45,11 +45,7 @@ impl TransactionalProducer {
     /// Starts a producer, and fences the earlier ones with this transactional id. When it returns,
     /// readers see all that they have committed.
     pub async fn open(client: &Client, id: &str, options: Options) -> Result<Self, Error> {
-        let request = v1::InitTransactionsRequest { transactional_id: id.to_owned() };
-        let started = repeat(client, options.timeout, &request, |mut at, request| async move {
-            at.init_transactions(request).await
-        });
-        let epoch = started.await?.epoch;
+        let epoch = init(client, options.timeout, id).await?;
         Ok(Self { client: client.clone(), options, id: id.to_owned(), epoch, sequence: 0 })
     }
 

@@ -30,6 +30,9 @@ const CLIENT_NAME: HeaderName = HeaderName::from_static(weir_proto::CLIENT_NAME)
 const CALLS_MAX: usize = 1_000;
 /// Limit of the connections to one broker. Further calls wait.
 const CONNECTIONS_MAX: usize = 64;
+/// Silence after which a broker is pinged, and the time for its answer.
+const PING_AFTER: Duration = Duration::from_secs(1);
+const PONG_WITHIN: Duration = Duration::from_secs(2);
 /// Number of sessions from which all are renewed, to learn which of them have ended.
 const SESSIONS_MAX: usize = 512;
 /// Time within which a broker must answer a renewal.
@@ -39,6 +42,11 @@ const RELOAD_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
 /// The exchange of a password for the header of later calls. Concurrent calls share it.
 type Login = Shared<BoxFuture<'static, Result<HeaderValue, Status>>>;
+
+/// Extension of a request that must outlast a silent broker. It gets a connection of its own,
+/// because an unanswered ping ends all calls of a shared one.
+#[derive(Clone, Copy)]
+pub(crate) struct WithoutPings;
 
 pub(super) struct Link {
     scheme: Scheme,
@@ -79,9 +87,7 @@ impl Link {
             .initial_stream_window_size(weir_proto::STREAM_WINDOW_BYTES)
             .initial_connection_window_size(weir_proto::CONNECTION_WINDOW_BYTES)
             // with the default of 16 KiB, each frame needs a system call and two TLS records
-            .max_frame_size(weir_proto::FRAME_BYTES)
-            .http2_keep_alive_interval(Duration::from_secs(1))
-            .keep_alive_timeout(Duration::from_secs(2));
+            .max_frame_size(weir_proto::FRAME_BYTES);
         let keys = keyring.changes();
         let config = move || match scheme {
             Scheme::Https => Ok(Some(Arc::new(keys.borrow().tls()?))),
@@ -111,17 +117,18 @@ impl Link {
         self.state.lock()
     }
 
-    fn connect(&self) -> Channel {
+    fn connect(&self, endpoint: &Endpoint) -> Channel {
         if self.scheme == Scheme::Unix {
-            return self.endpoint.connect_lazy();
+            return endpoint.connect_lazy();
         }
-        self.endpoint.connect_with_connector_lazy(self.reach.connector())
+        endpoint.connect_with_connector_lazy(self.reach.connector())
     }
 
     fn least_used(&self, channels: &mut Vec<Arc<Channel>>) -> Arc<Channel> {
         let are_full = channels.iter().all(|channel| Arc::strong_count(channel) > CALLS_MAX);
         if are_full && channels.len() < CONNECTIONS_MAX {
-            channels.push(Arc::new(self.connect()));
+            let endpoint = self.endpoint.clone().http2_keep_alive_interval(PING_AFTER);
+            channels.push(Arc::new(self.connect(&endpoint.keep_alive_timeout(PONG_WITHIN))));
         }
         channels
             .iter()
@@ -177,7 +184,11 @@ impl Link {
         if let Some(exposure) = &self.exposure {
             return Err(diagnosis::wrong_setup(Code::Unauthenticated, exposure).into());
         }
-        let (keys, channel, login) = self.current();
+        let (keys, mut channel, login) = self.current();
+        if request.extensions().get::<WithoutPings>().is_some() {
+            channel = Arc::new(self.connect(&self.endpoint));
+        }
+
         // A broker forgets the result of a login when it restarts.
         let was_logged_in = login.as_ref().and_then(Shared::peek).is_some_and(Result::is_ok);
         let status = match self.send(&keys, channel, login.clone(), request).await {

@@ -42,7 +42,20 @@ impl Scheme {
             Self::Unix | Self::Inproc => !rest.is_empty(),
             Self::Http | Self::Https => rest.parse::<Authority>().is_ok_and(has_host_and_port),
         };
-        if is_valid { Ok((scheme, rest)) } else { Err(Error::Address(address.to_owned())) }
+        if is_valid { Ok((scheme, rest)) } else { Err(invalid(address)) }
+    }
+
+    /// Checks a comma-separated list of addresses. It drops `user:password@`, which has no effect,
+    /// so that no later error shows it.
+    pub(crate) fn parse_list(list: &str) -> Result<Vec<String>, Error> {
+        let parse = |address: &str| match Self::parse(address) {
+            Ok((scheme, _)) if scheme.is_local() => Ok(address.to_owned()),
+            Ok(_) => Ok(replace_userinfo(address, "")),
+            // The comma may be part of a password.
+            Err(_) if list.contains('@') => Err(invalid(list)),
+            Err(error) => Err(error),
+        };
+        list.split(',').map(str::trim).map(parse).collect()
     }
 
     /// Parses an address, which has this scheme unless it names another.
@@ -57,5 +70,18 @@ impl Scheme {
     /// its advertised address.
     pub(crate) fn is_local(self) -> bool {
         matches!(self, Self::Unix | Self::Inproc)
+    }
+}
+
+fn invalid(address: &str) -> Error {
+    Error::Address(replace_userinfo(address, "***@"))
+}
+
+/// Replaces `user:password@`, also in an address that is not a valid URL.
+fn replace_userinfo(address: &str, replacement: &str) -> String {
+    let Some((start, host)) = address.rsplit_once('@') else { return address.to_owned() };
+    match start.split_once("://") {
+        Some((scheme, _)) if !scheme.contains(':') => format!("{scheme}://{replacement}{host}"),
+        _ => format!("{replacement}{host}"),
     }
 }

@@ -6,6 +6,7 @@ mod arithmetic;
 mod cost;
 mod fields;
 mod json;
+mod source;
 mod types;
 
 use crate::error::Error;
@@ -154,6 +155,11 @@ impl Filter {
     /// such as `headers.amount > 100`. Such a filter is evaluated like any other.
     pub fn mistake(&self) -> Option<&str> {
         self.mistake.as_deref()
+    }
+
+    /// Returns true if the expression uses `key`.
+    pub fn reads_key(&self) -> bool {
+        self.key
     }
 
     /// Returns true if the expression uses `value`, which brokers before version 0.3.0 lack.

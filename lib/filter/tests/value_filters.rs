@@ -68,6 +68,26 @@ fn numbers_behave_alike_however_they_are_written() {
 }
 
 #[test]
+fn a_fraction_equals_the_literal_with_the_same_digits() {
+    let sevenths = (701..750).map(|numerator| format!("{:?}", f64::from(numerator) / 7.0));
+    let others = ["-2.638344616030823e-256", "1.5E+300", "120.510000000000000000"];
+    for number in sevenths.chain(others.map(String::from)) {
+        assert_eq!(verdict(&format!("value == {number}"), &number), Wanted, "{number}");
+
+        let value = format!(r#"{{"other":0.5,"\u0061":{number} ,"b":[true,{number},7]}}"#);
+        let filter = format!("value.a == {number} && value.b[1] == {number}");
+        assert_eq!(verdict(&filter, &value), Wanted, "{number}");
+    }
+}
+
+#[test]
+fn numbers_that_are_slow_to_round_count_against_the_budget() {
+    let many = |number: &str| format!("[{}]", vec![number; 7_000].join(","));
+    assert_eq!(verdict("size(value) == 0", &many("0.00012345678901234567e-100")), Unwanted);
+    assert_eq!(verdict("size(value) == 0", &many("1.2345678901234567890123")), TooCostly);
+}
+
+#[test]
 fn a_missing_field_and_a_value_that_is_not_json_fail() {
     let filter = compile("value.total > 100");
     let mut evaluator = filter.evaluator();

@@ -210,6 +210,13 @@ pub(crate) async fn consume(client: &Client, args: Consume, output: Output) -> a
             Event::Gap(gap) => printer.report(&gap),
         }
     }
+
+    if let Some(place) = query.filter.first_failure() {
+        output.note(format!(
+            "left out the messages for which the filter failed, such as {place}; check the names \
+             and types of its fields, and use --schema or --schema-registry for Protobuf and Avro"
+        ));
+    }
     Ok(())
 }
 

@@ -78,6 +78,15 @@ def test_the_command_line_encodes_and_decodes_keys_and_values(served, registry_f
     assert (shown["decodedKey"], shown["decodedValue"]) == ("alice", json.loads(JSON["avro-value"]))
 
 
+def test_a_key_without_its_schema_passes_filters_but_an_integer_does_not(served, registry_flag):
+    served.topic("keys")
+    served.publish("keys", BYTES["avro-value"], key="\0\0\0\0\0\0\0\x07")
+    served.publish("keys", BYTES["avro-value"], key="\0\0\0\0\x63\x06ann")
+    for condition in ("--filter=key == 'nobody'", "--contains=nobody"):
+        shown = served.weir("consume", "keys", "--until-end", condition, registry_flag)
+        assert (shown["offset"], shown["keyDecodeError"]) == (1, "schema 99: the registry does not have it")
+
+
 def test_an_expression_under_contains_is_offered_as_a_filter(served, page, user, name):
     served.topic(name)
     served.publish(name, '{"total":120}', '{"total":7}', region="eu")

@@ -37,6 +37,9 @@ fn a_subscription_and_the_command_line_select_the_same_values() {
     for line in ["--subscription large --max 2", "orders --until-end --filter value.total>100"] {
         assert_eq!(output(&cluster, &format!("consume {line} --format %o"), ""), "2\n4\n");
     }
+
+    let (_, _, err) = run(&cluster, "consume orders --until-end --filter value.totl>100", "");
+    assert!(err.contains("the filter failed, such as default/orders/0/0"), "{err}");
 }
 
 #[tokio::test]
@@ -96,6 +99,22 @@ fn a_value_that_does_not_fit_its_schema_is_refused_or_shown_as_bytes() {
     let (_, out, err) = run(&cluster, &line, "");
     assert_eq!(out, "{\"id\":2,\"total\":120.25,\"note\":null,\"state\":\"NEW\"}\n0x74657874\n");
     assert!(err.contains("cannot decode default/orders/0/2: it does not fit"), "{err}");
+}
+
+#[test]
+fn a_key_that_does_not_decode_passes_only_filters_on_the_key_and_is_reported_once() {
+    let cluster = with_orders();
+    let folder = tempfile::tempdir().unwrap();
+    let schema = folder.path().join("text.avsc");
+    std::fs::write(&schema, r#""string""#).unwrap();
+    let input = "\0\0\0\0\x02\x06ann:\0\0\0\0\x01\x04hi\n".repeat(2);
+    output(&cluster, "publish orders --key-separator :", &input);
+
+    let consume = format!("consume orders --until-end --format %v --schema {}", schema.display());
+    let (_, out, err) = run(&cluster, &format!("{consume} --filter key=='ann'"), "");
+    assert_eq!(out, "\"hi\"\n\"hi\"\n");
+    assert_eq!(err.matches("cannot decode the key of default/orders/0/").count(), 1, "{err}");
+    assert_eq!(output(&cluster, &format!("{consume} --filter has(headers.key)"), ""), "");
 }
 
 #[test]

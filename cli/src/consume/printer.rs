@@ -3,6 +3,7 @@
 use super::template::{self, Template};
 use crate::Output;
 use bytes::Bytes;
+use std::sync::Once;
 use weir_admin::messages::{Cause, Decoded, Gap, Schemas, to_json};
 use weir_client::consumer::Message;
 use weir_stderr::output::{self, Unwritten};
@@ -56,12 +57,14 @@ fn decoded_json(message: &Message, decoded: &Decoded) -> String {
     if let Some(error) = decoded.error() {
         object["decodeError"] = error.into();
     }
+    if let Some(error) = decoded.key_error() {
+        object["keyDecodeError"] = error.into();
+    }
 
     // appended as text, which keeps the order of fields and all digits
     let mut line = object.to_string();
-    let value = decoded.value.as_ref().and_then(|value| value.as_ref().ok());
-    for (name, json) in [("decodedKey", decoded.key.as_ref()), ("decodedValue", value)] {
-        if let Some(json) = json {
+    for (name, json) in [("decodedKey", &decoded.key), ("decodedValue", &decoded.value)] {
+        if let Some(Ok(json)) = json {
             line.insert_str(line.len() - 1, &format!(",\"{name}\":{json}"));
         }
     }
@@ -79,9 +82,20 @@ impl Printer {
             return self.print_text(message);
         }
 
+        let Message { topic, partition, offset, .. } = message;
+        if let Some(error) = decoded.key_error() {
+            // Large binary integers look like keys with a schema, so a whole topic may fail.
+            static KEY_NOTE: Once = Once::new();
+            KEY_NOTE.call_once(|| {
+                self.output.note(format!(
+                    "cannot decode the key of {topic}/{partition}/{offset}: {error}; \
+                     -o json reports all such keys"
+                ));
+            });
+        }
+
         let mut record = decoded.apply(&message.record).into_owned();
         if let Some(error) = decoded.error() {
-            let Message { topic, partition, offset, .. } = message;
             self.output.note(format!("cannot decode {topic}/{partition}/{offset}: {error}"));
             if self.output != Output::Raw {
                 record.value = record.value.map(|bytes| format!("0x{}", hex::encode(bytes)).into());

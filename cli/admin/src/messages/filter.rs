@@ -1,8 +1,8 @@
 //! Conditions for the messages that are read.
 
-use super::schemas::{Schemas, registered_key};
+use super::schemas::Schemas;
 use serde_json::Value;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use weir_client::consumer::Message;
 use weir_filter::expression::{self, Verdict};
 use weir_filter::routing::is_routed_to;
@@ -36,6 +36,7 @@ type Condition = Arc<dyn Fn(&Message, &Schemas) -> bool + Send + Sync>;
 pub struct Filter {
     conditions: Vec<Condition>,
     pub(super) schemas: Schemas,
+    first_failure: Arc<OnceLock<String>>,
 }
 
 impl Filter {
@@ -63,7 +64,7 @@ impl Filter {
             .and(move |message| {
                 gets_all || is_routed_to(&message.record, &message.topic, name.as_bytes(), &keys)
             })
-            .compiled(compiled, &spec.filter)
+            .compiled(compiled)
             .selector(&spec.selector)
     }
 
@@ -73,19 +74,16 @@ impl Filter {
         if let Some(mistake) = compiled.as_ref().and_then(expression::Filter::mistake) {
             return Err(mistake.to_owned());
         }
-        Ok(self.compiled(compiled, text))
+        Ok(self.compiled(compiled))
     }
 
-    fn compiled(self, filter: Option<expression::Filter>, text: &str) -> Self {
+    fn compiled(self, filter: Option<expression::Filter>) -> Self {
         let Some(filter) = filter else { return self };
-        let names_key =
-            text.split(|c: char| !c.is_alphanumeric() && c != '_').any(|word| word == "key");
+        let first_failure = self.first_failure.clone();
         self.and_decoding(move |message, schemas| {
             let decoded = schemas.decode(message);
             // Hiding such a message would make an unreachable registry look like an empty result.
-            let may_match = filter.reads_value() && decoded.error().is_some();
-            let lacks_key = decoded.key.is_none() && registered_key(&message.record).is_some();
-            if names_key && lacks_key && decoded.error().is_some() {
+            if filter.reads_key() && decoded.key_error().is_some() {
                 return true;
             }
 
@@ -93,9 +91,20 @@ impl Filter {
             match filter.evaluator().verdict_with_size(&decoded.apply(&message.record), size) {
                 Verdict::Wanted | Verdict::TooCostly => true,
                 Verdict::Unwanted => false,
-                Verdict::Failed => may_match,
+                Verdict::Failed if !filter.reads_value() => false,
+                Verdict::Failed if decoded.error().is_some() => true,
+                Verdict::Failed => {
+                    let Message { topic, partition, offset, .. } = message;
+                    first_failure.get_or_init(|| format!("{topic}/{partition}/{offset}"));
+                    false
+                }
             }
         })
+    }
+
+    /// Names the first message that was left out because an expression on `value` failed for it.
+    pub fn first_failure(&self) -> Option<&str> {
+        self.first_failure.get().map(String::as_str)
     }
 
     /// Adds a condition in SQL-92, as in `selector` of a subscription.
@@ -114,7 +123,10 @@ impl Filter {
         let text = text.to_owned();
         self.and_decoding(move |message, schemas| {
             let decoded = schemas.decode(message);
-            if decoded.error().is_some() {
+            // Integer keys never decode, nor do any without a registry; they would match every search.
+            let may_be_integer = message.record.key.as_ref().is_some_and(|key| key.len() == 8);
+            let should_key_decode = schemas.registry().is_some() && !may_be_integer;
+            if decoded.error().is_some() || should_key_decode && decoded.key_error().is_some() {
                 return true; // it might match, and is shown with the error
             }
 

@@ -1,6 +1,6 @@
 //! Chooses the schema of a message: a file for its topic, or the one that it names in a registry.
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, anyhow};
 use std::borrow::Cow;
 use std::sync::Arc;
 use weir_client::Record;
@@ -24,8 +24,8 @@ pub struct Schemas {
 /// The parts of a message that have a schema.
 #[derive(Debug, Default)]
 pub struct Decoded {
-    /// The key as JSON.
-    pub key: Option<String>,
+    /// The key as JSON, or the reason why it does not decode.
+    pub key: Option<Result<String, String>>,
     /// The value as JSON, or the reason why it does not decode.
     pub value: Option<Result<String, String>>,
 }
@@ -74,9 +74,18 @@ impl Schemas {
 
     pub fn decode(&self, message: &Message) -> Decoded {
         let Message { topic, record, .. } = message;
-        let key = registered_key(record).and_then(|key| self.registry()?.decode(key).ok());
+        let key = registered_key(record).and_then(|key| self.decode_key(topic, key));
         let value = record.value.as_deref().and_then(|value| self.decode_value(topic, value));
-        Decoded { key, value: value.map(|value| value.map_err(|error| format!("{error:#}"))) }
+
+        let with_reason = |part: Result<String>| part.map_err(|error| format!("{error:#}"));
+        Decoded { key: key.map(with_reason), value: value.map(with_reason) }
+    }
+
+    fn decode_key(&self, topic: &str, key: &[u8]) -> Option<Result<String>> {
+        match self.registry() {
+            Some(registry) => Some(registry.decode(key)),
+            None => self.file(topic).map(|_| Err(anyhow!("it needs --schema-registry"))),
+        }
     }
 
     fn decode_value(&self, topic: &str, value: &[u8]) -> Option<Result<String>> {
@@ -97,13 +106,17 @@ pub fn default_subject(topic: &str) -> String {
 }
 
 /// Returns the key if it may name a schema. A binary integer also begins with a zero byte, so the
-/// value, if there is one, must name a schema as well.
-pub(super) fn registered_key(record: &Record) -> Option<&[u8]> {
-    let has_id = |bytes: &[u8]| schema_id(bytes).is_some();
+/// value, if there is one, must name a schema as well. Small integers look like the unused id 0.
+fn registered_key(record: &Record) -> Option<&[u8]> {
+    let has_id = |bytes: &[u8]| schema_id(bytes).is_some_and(|id| id != 0);
     record.key.as_deref().filter(|key| has_id(key) && record.value.as_deref().is_none_or(has_id))
 }
 
 impl Decoded {
+    pub fn key_error(&self) -> Option<&str> {
+        self.key.as_ref()?.as_ref().err().map(String::as_str)
+    }
+
     pub fn error(&self) -> Option<&str> {
         self.value.as_ref()?.as_ref().err().map(String::as_str)
     }
@@ -111,7 +124,7 @@ impl Decoded {
     /// Returns a record with the decoded parts as text. A key that is a string has no quotes.
     pub fn apply<'a>(&self, record: &'a Record) -> Cow<'a, Record> {
         let mut record = Cow::Borrowed(record);
-        if let Some(json) = &self.key {
+        if let Some(Ok(json)) = &self.key {
             let text: String = serde_json::from_str(json).unwrap_or_else(|_| json.clone());
             record.to_mut().key = Some(text.into());
         }

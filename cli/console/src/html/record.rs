@@ -78,6 +78,9 @@ fn all_parts(message: &Message, decoded: &Decoded, notation: Notation, limit: us
     html! {
         div.record {
             div {
+                @if let Some(error) = decoded.key_error() {
+                    p.hint { "The key does not decode: " (format::visible(error)) "." }
+                }
                 @if let Some(error) = decoded.error() {
                     p.hint { "The value does not decode: " (format::visible(error)) "." }
                 }

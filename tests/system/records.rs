@@ -13,6 +13,8 @@ use futures::StreamExt as _;
 use futures::future::ready;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
+use weir_admin::dead_letters::{self, DeadLetters, Selection};
+use weir_admin::messages::Cursor;
 use weir_client::consumer::Message;
 use weir_client::producer::{Options, Producer};
 use weir_client::schedule::{cancel, schedule};
@@ -368,6 +370,34 @@ async fn batches_that_cannot_be_decoded_are_moved_unchanged_to_the_dead_letter_t
     let unread = crate::output::with_closed_output(&cluster, &["subscription", "redrive", "s"]);
     assert!(unread.0 == 1 && unread.1.contains("could not be redriven"), "{unread:?}");
     subscriber.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn skipping_dead_letters_keeps_to_its_bounds_and_reports_unreadable_batches() {
+    let headers = vec![("weir-dead-subscription".to_owned(), Some(Bytes::from("default/s")))];
+    // dead letters at the offsets 0 and 4 to 7
+    let mut batches = vec![one(Record { headers, ..text("dead") }); 5];
+    batches.insert(1, unreadable().remove(0).1);
+    let (_cluster, client) = start_with_stored(batches).await;
+    make_topic(&client, "orders", 1, 1).await;
+    let wanted = v1::SubscriptionSpec {
+        deliveries_max: Some(5),
+        dead_letter_topic: "t".into(),
+        ..spec("orders", v1::SubscriptionMode::Shared)
+    };
+    subscribe(&client, "s", wanted).await.unwrap();
+
+    let skipped = dead_letters::skip(&client, "s", &Selection::All, 2).await.unwrap();
+    assert_eq!(skipped.count, 2);
+    assert!(matches!(&skipped.gaps[..], [gap] if gap.offsets == (1..4)), "{skipped:?}");
+
+    let mut until = Cursor::default();
+    until.set(client.cluster().topic("default/t").unwrap().id, 0, 7);
+    let confirmed = Selection::Before(Box::new(Selection::All), until);
+    assert_eq!(dead_letters::skip(&client, "s", &confirmed, u64::MAX).await.unwrap().count, 2);
+
+    let mut waiting = DeadLetters::open(&client, "s", &Selection::All).await.unwrap();
+    assert_eq!(waiting.next().await.unwrap().map(|letter| letter.offset), Some(7));
 }
 
 #[tokio::test(flavor = "multi_thread")]

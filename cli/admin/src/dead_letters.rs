@@ -235,14 +235,22 @@ pub async fn redrive(
     Ok(done)
 }
 
+/// Result of skipping dead letters.
+#[derive(Debug)]
+pub struct Skipped {
+    pub count: u64,
+    /// The offsets that could not be read. They may hold selected dead letters, which still wait.
+    pub gaps: Vec<Gap>,
+}
+
 /// Marks at most `max` of the selected dead letters, so that no redrive returns them. They stay in
-/// their topic. Returns their number.
+/// their topic.
 pub async fn skip(
     client: &Client,
     name: &str,
     selection: &Selection,
     max: u64,
-) -> anyhow::Result<u64> {
+) -> anyhow::Result<Skipped> {
     let mut letters = DeadLetters::open_for_change(client, name, selection).await?;
     let mut selected = 0;
     let mut skipped = 0;
@@ -256,8 +264,8 @@ pub async fn skip(
             selected += 1;
         }
         if batch.is_empty() {
-            anyhow::ensure!(selected > 0, none_selected(name));
-            return Ok(skipped);
+            anyhow::ensure!(selected > 0 || !letters.gaps.is_empty(), none_selected(name));
+            return Ok(Skipped { count: skipped, gaps: letters.gaps });
         }
 
         let partition = |letter: &v1::MessageRequest| (letter.topic_id, letter.partition);

@@ -17,7 +17,9 @@ use maud::{Markup, html};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use weir_admin::dead_letters::{self, Selection, belongs_to, reason};
-use weir_admin::messages::{Cursor, Direction, Filter, Limits, Message, Position, Query};
+use weir_admin::messages::{
+    Cause, Cursor, Direction, Filter, Gap, Limits, Message, Position, Query,
+};
 use weir_admin::pending::unacknowledged;
 use weir_admin::survey::Survey;
 use weir_admin::words::listed;
@@ -131,6 +133,15 @@ struct Waiting {
     letters: Vec<Message>,
     /// If not all were read, an upper bound of their number.
     at_most: Option<u64>,
+    gaps: Vec<Gap>,
+}
+
+/// Warns of batches that cannot be decoded. Deleted offsets hold no dead letters any more.
+fn unreadable_warning(gaps: &[Gap]) -> Option<String> {
+    let unreadable = gaps.iter().filter(|gap| matches!(gap.cause, Cause::Undecodable(_)));
+    let places = Vec::from_iter(unreadable.map(Gap::to_string));
+    (!places.is_empty())
+        .then(|| format!("Unreadable dead letters may still wait: {}", listed(&places)))
 }
 
 async fn read(
@@ -139,6 +150,7 @@ async fn read(
     sources: &[Source<'_>],
 ) -> Result<Waiting, Failure> {
     let mut letters = Vec::new();
+    let mut gaps = Vec::new();
     let mut is_complete = true;
     for source in sources {
         let pending = match source.with_gaps {
@@ -157,10 +169,11 @@ async fn read(
         let page = visit.read(&query, Direction::Backward, READ).await?;
         is_complete &= page.rest.is_none();
         letters.extend(page.messages);
+        gaps.extend(page.gaps);
     }
     letters.sort_by_key(|letter| Reverse(letter.append_time_ms));
     let at_most = (!is_complete).then(|| sources.iter().map(|source| source.messages).sum());
-    Ok(Waiting { letters, at_most })
+    Ok(Waiting { letters, at_most, gaps })
 }
 
 pub(crate) async fn of_subscription(visit: &Visit) -> Result<Page, Failure> {
@@ -182,9 +195,11 @@ pub(crate) async fn of_subscription(visit: &Visit) -> Result<Page, Failure> {
 }
 
 fn show(visit: &Visit, waiting: &Waiting) -> Result<Markup, Failure> {
-    let Waiting { letters, at_most } = waiting;
+    let Waiting { letters, at_most, gaps } = waiting;
+    let warning = unreadable_warning(gaps).map(|text| parts::alert("warning", &text));
     if letters.is_empty() && at_most.is_none() {
-        return Ok(html! { section.card { p.empty { "No dead letter waits for a redrive." } } });
+        let empty = html! { section.card { p.empty { "No dead letter waits for a redrive." } } };
+        return Ok(warning.unwrap_or(empty));
     }
     let address = &visit.address;
     let chosen = address.get("reason");
@@ -206,6 +221,7 @@ fn show(visit: &Visit, waiting: &Waiting) -> Result<Markup, Failure> {
         }
     };
     Ok(html! {
+        @if let Some(warning) = warning { (warning) }
         @if let Some(at_most) = at_most {
             (parts::alert("note", &format!("These are the newest {} of up to {}.",
                 format::count(letters.len() as f64), counted(*at_most, "dead letter"))))
@@ -330,7 +346,11 @@ pub(crate) async fn skip(visit: &Visit) -> Result<Address, Failure> {
     let work = async move {
         let skipped = dead_letters::skip(&client, &name, &selection, max).await;
         let skipped = skipped.map_err(|error| format!("Skipping has failed: {error:#}"))?;
-        Ok(format!("Skipped {}.", counted(skipped, "dead letter")))
+        let summary = format!("Skipped {}.", counted(skipped.count, "dead letter"));
+        match unreadable_warning(&skipped.gaps) {
+            None => Ok(summary),
+            Some(warning) => Err(format!("{summary} {warning}")),
+        }
     };
     Ok(visit.change("The dead letters are being skipped.", work, &then).await)
 }
@@ -350,4 +370,18 @@ pub(crate) async fn redrive(visit: &Visit) -> Result<Address, Failure> {
         }
     };
     Ok(visit.change("The redrive is running.", work, &then).await)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn undecodable_offsets_are_warned_of_and_deleted_ones_are_not() {
+        let gap = |cause| Gap { topic: "default/dead".into(), partition: 0, offsets: 1..4, cause };
+        assert_eq!(unreadable_warning(&[gap(Cause::Deleted)]), None);
+
+        let warning = unreadable_warning(&[gap(Cause::Undecodable("cut off".into()))]).unwrap();
+        assert!(warning.contains("offsets 1 to 3") && warning.contains("cut off"), "{warning}");
+    }
 }

@@ -156,7 +156,7 @@ pub(super) async fn skip(
             output,
         )?;
         let confirmed = Selection::Before(Box::new(selection), until);
-        skipped = dead_letters::skip(client, &name, &confirmed, count).await?;
+        skipped = dead_letters::skip(client, &name, &confirmed, count).await?.count;
     }
 
     let text = format!("{} of {name} skipped", counted(skipped, "dead letter"));

@@ -376,11 +376,10 @@ impl Broker {
     /// Compiles a filter, unless a broker of the cluster might be unable to evaluate it.
     async fn compile_filter(&self, text: &str) -> Result<Option<Arc<Filter>>, Error> {
         let filter = self.subscriptions.filters.get(text).await?;
-        let level = self.engine.view.metadata().feature_level();
-        if level < LEVEL_SAFEGUARDS && filter.as_deref().is_some_and(Filter::reads_value) {
-            let refusal = Refusal::FeatureNotEnabled { level: level.number() };
-            let message = format!("the filter reads `value`, so {refusal}");
-            return Err(self.engine.not_found(ErrorKind::FeatureNotEnabled, message));
+        if filter.as_deref().is_some_and(Filter::reads_value) {
+            self.require_level(LEVEL_SAFEGUARDS).map_err(|error| {
+                Error::new(error.kind, format!("the filter reads `value`: {}", error.message))
+            })?;
         }
         Ok(filter)
     }

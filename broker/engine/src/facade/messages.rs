@@ -69,7 +69,7 @@ impl Broker {
         self.require_level(LEVEL_SERVICES)
     }
 
-    fn require_level(&self, needed: FeatureLevel) -> Result<(), Error> {
+    pub(super) fn require_level(&self, needed: FeatureLevel) -> Result<(), Error> {
         let level = self.engine.view.metadata().feature_level();
         if level >= needed {
             return Ok(());

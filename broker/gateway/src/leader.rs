@@ -65,8 +65,20 @@ impl Caller {
         call: impl Fn(Leader) -> R,
     ) -> Result<T, Error> {
         let call = &call;
+        let call_at = |leader: BrokerId| async move { call(self.way_to(leader)?).await };
+        self.follow_leader(at, wait, call_at).await
+    }
+
+    /// As [`Self::at_leader`], for a call that may need no channel of its own.
+    async fn follow_leader<T, R: Future<Output = Result<T, Error>>>(
+        &self,
+        at: (&str, u32),
+        wait: Duration,
+        call: impl Fn(BrokerId) -> R,
+    ) -> Result<T, Error> {
+        let call = &call;
         let attempt = |leader: follow::Leader<BrokerId>| async move {
-            match self.attempt(at, leader.broker, wait, call).await {
+            match self.supervise(at, leader.broker, wait, call).await {
                 Err(error) if error.is_transient() => {
                     self.metrics().retried(error.kind.reason());
                     Err(error.message)
@@ -81,7 +93,7 @@ impl Caller {
                 response => return response.map_err(from_link)?,
             }
         }
-        call(Leader::Local).await.map_err(|error| self.without_redirection(error))
+        call(self.broker().id()).await.map_err(|error| self.without_redirection(error))
     }
 
     /// Makes one call. It is abandoned if a remote leader is replaced or does not answer.
@@ -92,12 +104,31 @@ impl Caller {
         wait: Duration,
         call: impl Fn(Leader) -> R,
     ) -> Result<T, Error> {
-        let Some(peer) = self.peer(leader)? else { return call(Leader::Local).await };
+        let way = self.way_to(leader)?;
+        self.supervise(at, leader, wait, move |_| call(way)).await
+    }
+
+    fn way_to(&self, leader: BrokerId) -> Result<Leader, Error> {
+        Ok(self.peer(leader)?.map_or(Leader::Local, Leader::Remote))
+    }
+
+    /// Counts a call to another broker, and abandons it if that is replaced or does not answer.
+    async fn supervise<T, R: Future<Output = Result<T, Error>>>(
+        &self,
+        at: (&str, u32),
+        leader: BrokerId,
+        wait: Duration,
+        call: impl FnOnce(BrokerId) -> R,
+    ) -> Result<T, Error> {
+        if leader == self.broker().id() {
+            return call(leader).await;
+        }
+
         self.metrics().forwarded(self.session.origin.protocol);
         let begun = Instant::now();
         let response = tokio::select! {
             biased;
-            response = call(Leader::Remote(peer)) => response,
+            response = call(leader) => response,
             error = self.replaced(at, leader) => Err(error),
             () = sleep(wait + PATIENCE) => Err(unreachable("it does not answer")),
         };
@@ -122,23 +153,57 @@ impl Caller {
             }
         }
     }
+
+    /// Publishes one batch whose repetitions its leader detects. Returns the first offset.
+    pub(crate) async fn publish_identified(&self, messages: &Messages) -> Result<u64, Error> {
+        let publish = |leader: BrokerId| async move {
+            if let Some(outcome) = self.publish_shared(leader, messages).await {
+                return outcome;
+            }
+            let way = self.way_to(leader)?;
+            way.publish(self, messages.clone()).await
+        };
+        self.follow_leader((&*messages.topic, messages.partition), Duration::ZERO, publish).await
+    }
+
+    /// Publishes on the stream that all clients share. Returns `None` if the batch needs a call of
+    /// its own, which may then be a repetition.
+    async fn publish_shared(
+        &self,
+        leader: BrokerId,
+        messages: &Messages,
+    ) -> Option<Result<u64, Error>> {
+        let Node { broker, connector, shared_streams, .. } = &*self.node;
+        if leader == broker.id() || !broker.has_shared_streams() {
+            return None;
+        }
+        let bytes = weir_records::batch_bytes_max(&messages.records);
+        if !self.may_share(&messages.topic, bytes) {
+            return None;
+        }
+
+        let session = forwarded::encode(&self.session, v1::PeerHello::default());
+        let call = SharedCall { id: 0, session, request: publish_request(messages.clone()) };
+        let memory = self.reserve_shared(call.memory_bytes())?;
+        self.count_bytes(bytes);
+
+        Some(match shared_streams.send(connector, leader, call, memory).await.ok()? {
+            Outcome::BaseOffset(offset) => Ok(offset),
+            Outcome::Error(error) => {
+                Err(from_wire(error.code.into(), &error.reason, error.message))
+            }
+        })
+    }
 }
 
 impl Leader {
-    /// Publishes one batch whose repetitions the leader detects. Returns the first offset.
+    /// Publishes one batch in a call of its own. Returns the first offset.
     pub(crate) async fn publish(self, by: &Caller, messages: Messages) -> Result<u64, Error> {
         let Self::Remote(peer) = self else {
             return Ok(by.broker().publish_messages(&by.session, messages).await?.base_offset);
         };
-        let bytes = weir_records::batch_bytes_max(&messages.records);
-        by.count_bytes(bytes);
-
+        by.count_bytes(weir_records::batch_bytes_max(&messages.records));
         let request = publish_request(messages);
-        if by.may_share(&request.topic, bytes)
-            && let Some(outcome) = publish_shared(by, &request).await
-        {
-            return outcome;
-        }
         Ok(body(PublisherClient::new(peer).publish(request).await)?.base_offset)
     }
 
@@ -294,27 +359,6 @@ fn publish_request(messages: Messages) -> v1::PublishRequest {
         Identity::None => {}
     }
     request
-}
-
-/// Publishes on the stream that all clients share. Returns `None` if the request needs a call of
-/// its own, which may then be a repetition.
-async fn publish_shared(
-    caller: &Caller,
-    request: &v1::PublishRequest,
-) -> Option<Result<u64, Error>> {
-    let Node { broker, connector, shared_streams, .. } = &*caller.node;
-    let (leader, _) = broker.partition_route(&request.topic, request.partition?)?.leader?;
-    if leader == broker.id() || !broker.has_shared_streams() {
-        return None;
-    }
-
-    let session = forwarded::encode(&caller.session, v1::PeerHello::default());
-    let call = SharedCall { id: 0, session, request: request.clone() };
-    let memory = caller.reserve_shared(call.memory_bytes())?;
-    Some(match shared_streams.send(connector, leader, call, memory).await.ok()? {
-        Outcome::BaseOffset(offset) => Ok(offset),
-        Outcome::Error(error) => Err(from_wire(error.code.into(), &error.reason, error.message)),
-    })
 }
 
 fn to_wire(Settle { offset, lease, how }: Settle) -> v1::SettledLease {

@@ -2,14 +2,12 @@
 //! parallel, and the batches of one partition in order.
 
 use crate::gateway::{CALLS_MAX, Gateway};
-use crate::leader::Leader;
 use crate::links::Caller;
 use crate::message;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use std::cell::LazyCell;
-use std::time::Duration;
 use weir_engine::TopicRoute;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::{Identity, MESSAGE_ID_BYTES_MAX, Messages};
@@ -279,7 +277,7 @@ impl Gateway {
         let count = request.messages.len();
         let any = |topic: &str, first: &Record| {
             let turn = caller.node.rotation.turn(to.id, count * records::encoded_bytes_max(first));
-            broker.nearest_partition_from(topic, turn)
+            broker.nearest_partition(topic, turn)
         };
         let mut partitions = request.divide(identity, to, any);
         if partitions.len() == 1 {
@@ -335,9 +333,7 @@ impl Gateway {
         }
         if messages.identity != Identity::None {
             // by the caller's own stamp or id, the leader detects repetitions
-            let at = (&*messages.topic, messages.partition);
-            let publish = |leader: Leader| leader.publish(caller, messages.clone());
-            return Box::pin(caller.at_leader(at, Duration::ZERO, publish)).await;
+            return Box::pin(caller.publish_identified(&messages)).await;
         }
         let Messages { ref topic, partition, ref records, .. } = messages;
         // checked here too, because the leader would refuse a batch with the records of other calls

@@ -96,13 +96,8 @@ impl Broker {
     }
 
     /// Chooses a partition for messages without a key: one that is led here, or else one that has
-    /// a leader.
-    pub fn nearest_partition(&self, topic: &str) -> u32 {
-        self.nearest_partition_from(topic, 0)
-    }
-
-    /// As [`Self::nearest_partition`]. The search begins at partition `first`, and wraps around.
-    pub fn nearest_partition_from(&self, topic: &str, first: usize) -> u32 {
+    /// a leader. The search begins at partition `first`, and wraps around.
+    pub fn nearest_partition(&self, topic: &str, first: usize) -> u32 {
         let view = &self.engine.view;
         let meta = self.engine.view.metadata();
         let groups = meta.topics.get(topic).map_or(&[][..], |topic| &topic.groups);

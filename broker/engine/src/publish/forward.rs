@@ -51,6 +51,11 @@ pub(crate) fn stamp(engine: &Engine, origin: Origin, pending: Pending) -> Produc
     }
 }
 
+/// Converts a stamp to the fields of a batch's header.
+pub(crate) fn to_stamp(ProducerStamp { id, epoch, sequence }: ProducerStamp) -> Stamp {
+    Stamp { id: id as i64, epoch: epoch as i16, sequence }
+}
+
 /// Publishes records to a topic, in the partition of the first record's key. A repetition does not
 /// store them again unless the topic has grown. Returns `None` if the origin is acknowledged, or if
 /// records were published for it that are different or whose offset is forgotten; those remain.
@@ -77,7 +82,7 @@ pub async fn publish(
         let target = engine.find_partition(topic, partition)?.group;
         engine.driver.update(move |node| node.report_settled(origin.source, target)).await?;
     }
-    let stamp = Stamp { id: stamp.id as i64, epoch: stamp.epoch as i16, sequence: stamp.sequence };
+    let stamp = to_stamp(stamp);
     let bytes = records::batch_bytes_max(&records);
     let encode = move || records::encode(&records, compression, Some(stamp));
     let batch = engine.unpacker.run_encoding(bytes, encode).await;

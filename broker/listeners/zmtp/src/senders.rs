@@ -75,7 +75,7 @@ impl Sender {
         let is_requester = matches!(socket, Socket::Req | Socket::Dealer);
         let inbox =
             is_requester.then(|| broker.inboxes.open(&client.session, receive)).transpose()?;
-        Ok(Self { partition: broker.nearest_partition(&topic), topic, inbox, awaited })
+        Ok(Self { partition: broker.nearest_partition(&topic, 0), topic, inbox, awaited })
     }
 
     pub(crate) async fn serve(

@@ -3,6 +3,7 @@
 //! and small calls share one across addresses. Concurrent calls therefore share batches, and single
 //! calls do not fill the partition's table of producers.
 
+use crate::leader::Leader;
 use crate::links::{Caller, ClientKey, Node, PATIENCE, client_key, from_link, principal_key};
 use crate::publish_memory::{MemoryShare, PublishMemory};
 use parking_lot::Mutex;
@@ -161,18 +162,19 @@ impl Producers {
         messages: Messages,
         batch_bytes_max: usize,
     ) -> Result<u64, Error> {
-        let Messages { topic, topic_id, partition, records, .. } = messages;
+        let Messages { ref topic, topic_id, partition, ref records, .. } = messages;
         let key = ProducerKey { topic_id, partition, options: ProducerOptions::default() };
-        let bytes = weir_records::batch_bytes_max(&records);
-        let may_share = caller.may_share(&topic, bytes)
-            && caller.broker().publishes_by_grant(&caller.session, &topic);
-        let shared = may_share.then(|| caller.reserve_shared(bytes)).flatten();
+        let bytes = weir_records::batch_bytes_max(records);
+        let may_share = caller.may_share(topic, bytes);
+        let needs_no_address =
+            may_share && caller.broker().publishes_by_grant(&caller.session, topic);
+        let shared = needs_no_address.then(|| caller.reserve_shared(bytes)).flatten();
         let producer = if shared.is_some() {
-            self.find_or_start(principal_key(&caller.session), &topic, key, || {
+            self.find_or_start(principal_key(&caller.session), topic, key, || {
                 without_address(caller)
             })
         } else {
-            self.find_or_start(client_key(&caller.session), &topic, key, || caller.clone())
+            self.find_or_start(client_key(&caller.session), topic, key, || caller.clone())
         };
 
         let begun = Instant::now();
@@ -182,13 +184,19 @@ impl Producers {
                 (producer.share(bytes).await, caller.broker().budget().relayed.take(bytes).await)
             }
         };
-        let receipt = producer.push(&records, (bytes, batch_bytes_max), share, Some(budget));
-        drop(records);
+        let receipt = producer.push(records, (bytes, batch_bytes_max), share, Some(budget));
+        let kept = may_share.then_some(messages); // a large call frees its records here
         caller.metrics().forwarded(caller.session.origin.protocol);
         caller.count_bytes(bytes);
         let position = receipt?.await;
         caller.metrics().answered(begun.elapsed());
-        Ok(position.map_err(from_receipt)?.offset)
+
+        match (position.map_err(from_receipt), kept) {
+            (Err(refusal), Some(messages)) if refusal.kind == ErrorKind::BacklogFull => {
+                Box::pin(repeat_alone(caller, &messages, refusal)).await
+            }
+            (position, _) => Ok(position?.offset),
+        }
     }
 
     /// Returns a client's producer. A new producer publishes as `caller`.
@@ -239,6 +247,21 @@ impl Producers {
             let task = producer.ends_with_topic.as_ref().filter(|_| !broker.has_topic(topic));
             task.inspect(|task| task.abort()).is_none()
         });
+    }
+}
+
+/// Repeats a call whose batch a backlog has refused, perhaps for the records of other calls. It
+/// bypasses the producer, for which each refusal costs a stream and an id. Without a stamp, it has
+/// only one attempt.
+async fn repeat_alone(caller: &Caller, messages: &Messages, refusal: Error) -> Result<u64, Error> {
+    let at = (&*messages.topic, messages.partition);
+    let route = caller.broker().partition_route(at.0, at.1);
+    let Some((leader, _)) = route.and_then(|route| route.leader) else { return Err(refusal) };
+
+    let publish = |way: Leader| way.publish(caller, messages.clone());
+    match caller.attempt(at, leader, Duration::ZERO, publish).await {
+        Err(error) if error.kind == ErrorKind::NotLeader => Err(refusal), // nothing is stored
+        outcome => outcome.map_err(|error| caller.without_redirection(error)),
     }
 }
 

@@ -276,7 +276,7 @@ async fn concurrent_calls_at_a_leader_share_batches_also_if_some_are_cancelled()
 }
 
 /// Publishes the keys 0 to 59 at once, each from its own address. Returns offsets and keys.
-async fn publish_from_many(gateway: &Gateway, has_ids: bool) -> Vec<(u64, u64)> {
+async fn try_from_many(gateway: &Gateway, has_ids: bool) -> Vec<Result<(u64, u64), Error>> {
     let publish = async |key: u8| {
         let peer = Some([192, 0, 2, key].into());
         let origin = Origin { peer, channel: Channel::Plain, ..Origin::default() };
@@ -287,9 +287,39 @@ async fn publish_from_many(gateway: &Gateway, has_ids: bool) -> Vec<(u64, u64)> 
             ..Default::default()
         };
         let results = gateway.publish(&Session::anonymous(origin.into()), request).await;
-        (results.unwrap().remove(0).unwrap().offset, u64::from(key))
+        results.unwrap().remove(0).map(|stored| (stored.offset, u64::from(key)))
     };
     unconstrained(join_all((0..60).map(publish))).await
+}
+
+async fn publish_from_many(gateway: &Gateway, has_ids: bool) -> Vec<(u64, u64)> {
+    try_from_many(gateway, has_ids).await.into_iter().map(Result::unwrap).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forwarded_call_is_not_refused_for_the_records_of_other_addresses() {
+    let (trio, clients) = start(1, 1, SubscriptionMode::Shared).await;
+    let backlog_quota =
+        Some(v1::BacklogQuota { messages: Some(10), bytes: None, refuse_publish: true });
+    let spec = v1::SubscriptionSpec { topic: TOPIC.into(), backlog_quota, ..Default::default() };
+    trio.subscribe("default/bounded", spec).await;
+    // an empty backlog would take a batch of any size
+    let leader = &clients[trio.leader(TOPIC, 0).await];
+    leader.publish(TOPIC, [keyed(60)]).await.remove(0).unwrap();
+
+    let entry = &clients[trio.follower(TOPIC, 0).await];
+    let mut stored = vec![(0, 60)];
+    for result in try_from_many(&entry.gateway, false).await {
+        match result {
+            Ok(message) => stored.push(message),
+            Err(error) => assert_eq!(error.kind, ErrorKind::BacklogFull),
+        }
+    }
+
+    stored.sort_unstable();
+    assert_eq!(stored.len(), 10);
+    assert_eq!(entry.log(0).await, stored);
+    trio.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,11 +8,13 @@
 //! | `delete.rs` | deleting queues, also on conditions |
 //! | `exchanges.rs` | exchanges and bindings |
 //! | `route.rs` | the topics for a message, and the grant to publish it |
+//! | `copies.rs` | the outcome of a message that some of its topics refuse |
 //! | `commit.rs` | the authorization of a transaction |
 //! | `owners.rs`, `supervisor.rs` | the connections that own temporary queues, and their end |
 //! | `visibility.rs` | the rule that every broker routes by the declarations that were answered |
 
 mod commit;
+mod copies;
 mod declare;
 mod delete;
 mod exchanges;
@@ -23,6 +25,7 @@ mod supervisor;
 pub(crate) mod visibility;
 
 pub use commit::{GeneratedId, PermittedCommit};
+pub use copies::CopyOutcomes;
 pub use declare::{FoundQueue, MESSAGE_BYTES_MAX, QueueSpec};
 pub use owners::Ownership;
 pub use route::{Route, Target};

@@ -13,6 +13,8 @@ const DELIVER_AT: &str = "weir-deliver-at";
 const FIRST_OFFSET: &str = "weir-scheduled-offset";
 /// Header that identifies the principal that may cancel a message; see [`owner_of`].
 const OWNER: &str = "weir-scheduled-by";
+/// Header with the delay that a delaying exchange applies, in decimal ms.
+const DELAY: &str = "x-delay";
 /// Headers that a message can have in its log beside its own and [`OWNER`].
 const HEADERS_ADDED: u64 = 2;
 
@@ -45,6 +47,12 @@ impl Message {
         self.record.set_header(FIRST_OFFSET, self.first_offset.to_string());
         self.owner.iter().for_each(|owner| self.record.set_header(OWNER, owner.clone()));
     }
+}
+
+/// Reads the header `x-delay`. Zero, negative and non-numeric values mean no delay.
+pub fn requested_delay_ms(record: &Record) -> Option<u64> {
+    let delay_ms: f64 = str::from_utf8(record.header(DELAY)?).ok()?.parse().ok()?;
+    (delay_ms.is_finite() && delay_ms >= 1.0).then_some(delay_ms as u64)
 }
 
 /// Removes the headers that publishers cannot set and consumers do not receive.

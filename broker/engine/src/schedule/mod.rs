@@ -12,7 +12,7 @@ mod publish;
 mod requests;
 
 pub use log::OVERHEAD_BYTES;
-pub use message::due_of;
+pub use message::{due_of, requested_delay_ms};
 pub use requests::Schedules;
 
 use crate::engine::{Engine, Found};

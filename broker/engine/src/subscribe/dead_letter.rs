@@ -7,7 +7,7 @@ use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
 use crate::publish::forward::{self, Limit, Pending, Published};
 use crate::schedule::log::prepare;
-use crate::schedule::message::set_due;
+use crate::schedule::message::{requested_delay_ms, set_due};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -42,8 +42,6 @@ pub const EXPIRES: &str = "weir-expires-ms";
 const PATH: &str = "weir-dead-path";
 /// Header with the stamp of the batch in which a broker has written [`PATH`].
 const PATH_CHECK: &str = "weir-dead-path-check";
-/// Header with the delay that a delaying exchange applies, in decimal ms.
-const DELAY: &str = "x-delay";
 /// Longest delay, ms: ten years, as for a publish.
 const DELAY_MS_MAX: u64 = 315_360_000_000;
 
@@ -292,8 +290,7 @@ pub(super) fn route(
     let keys = Vec::from_iter([&*key].into_iter().chain(copies.iter().map(String::as_str)));
     let headers = record.headers.iter();
     let headers = Vec::from_iter(headers.map(|(n, v)| (&**n, v.as_deref().unwrap_or_default())));
-    // Negative and non-numeric values mean no delay.
-    let delay_ms = text(DELAY).parse::<f64>().map_or(0, |ms| ms as u64).min(DELAY_MS_MAX);
+    let delay_ms = requested_delay_ms(record).unwrap_or(0).min(DELAY_MS_MAX);
 
     let meta = engine.view.metadata();
     // JMS has no rule that drops them, so they wait until a client has created their queue again.

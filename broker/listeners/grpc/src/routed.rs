@@ -4,7 +4,8 @@ use crate::GrpcContext;
 use futures::{StreamExt as _, stream};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::Routed;
-use weir_engine::queues::{Route, Target};
+use weir_engine::queues::{CopyOutcomes, Route, Target};
+use weir_engine::schedule::requested_delay_ms;
 use weir_gateway::message::{EXCHANGE, MESSAGE_ID, RESERVED_PREFIX, ROUTING_KEY};
 use weir_gateway::{Outgoing, Publish};
 use weir_proto::{names, v1};
@@ -28,12 +29,6 @@ struct RoutedMessage {
     delayed_until_ms: Option<u64>,
 }
 
-/// Reads the header `x-delay`. As in AMQP, zero, negative and non-numeric values mean no delay.
-fn delayed_until_ms(record: &Record) -> Option<u64> {
-    let delay_ms: u64 = str::from_utf8(record.header("x-delay")?).ok()?.parse().ok()?;
-    (delay_ms > 0).then(|| now_ms().saturating_add(delay_ms))
-}
-
 impl GrpcContext {
     /// Returns the number of copies. `message` replaces that of the request.
     pub(crate) async fn publish_routed(
@@ -44,7 +39,7 @@ impl GrpcContext {
     ) -> Result<u32, Error> {
         let exchange = Names(&session.namespace).full(&request.exchange)?;
         let key = request.routing_key;
-        let route = self.find_route(session, &exchange, &key, &message.record).await?;
+        let mut route = self.find_route(session, &exchange, &key, &message.record).await?;
         let session = self.quotas().admit_request(session).await?;
 
         let id = Some(request.message_id).filter(|id| !id.is_empty());
@@ -54,11 +49,15 @@ impl GrpcContext {
         if let (Some(id), None) = (&id, record.header(MESSAGE_ID)) {
             record.set_header(MESSAGE_ID, id.clone()); // it counts for the limits of the topics
         }
-        let delayed_until_ms = delayed_until_ms(record).filter(|_| route.delays);
+
+        let delay_ms = requested_delay_ms(record).filter(|_| route.delays);
+        let delayed_until_ms = delay_ms.map(|delay_ms| now_ms().saturating_add(delay_ms));
         if let Some(time_ms) = delayed_until_ms {
             bounds::deliver_at(time_ms, now_ms())?;
         }
 
+        let excused = route.excuse_refusing(record, self.metrics());
+        route.targets.retain(|target| !excused.contains(&target.route.id));
         let copies = self
             .publish_copies(&session, &RoutedMessage { route, message, id, delayed_until_ms })
             .await?;
@@ -96,7 +95,7 @@ impl GrpcContext {
         self.queues.route(session, namespace, exchange, Routed { keys: &[key], headers: &headers })
     }
 
-    /// An optional topic may miss a message that exceeds its limits, if another topic stores it.
+    /// Returns the number of stored copies.
     async fn publish_copies(
         &self,
         session: &Session,
@@ -105,27 +104,22 @@ impl GrpcContext {
         let targets = &routed.route.targets;
         let record = &routed.message.record;
         let bytes = batch_bytes_max(std::slice::from_ref(record));
-        for target in targets.iter().filter(|target| !target.is_optional) {
+        for target in targets {
             target.check_limits(record, bytes)?;
         }
 
         let calls = stream::iter(0..targets.len())
             .map(|index| self.publish_copy(session, routed, &targets[index]));
-        let outcomes: Vec<_> =
+        let results: Vec<_> =
             calls.buffered((COPIES_BYTES_MAX / bytes).clamp(1, COPIES_MAX)).collect().await;
-        let copies = outcomes.iter().flatten().count() as u32;
 
-        for (target, outcome) in targets.iter().zip(outcomes) {
-            let Err(error) = outcome else { continue };
-            let exceeds_limits =
-                error.kind == ErrorKind::BacklogFull || target.check_limits(record, bytes).is_err();
-            if target.is_optional && exceeds_limits && copies > 0 {
-                self.metrics().missed_by(target.topic(), &error.message);
-            } else if self.has_topic(target.route.id) {
-                return Err(error);
+        let mut outcomes = CopyOutcomes::default();
+        for (target, result) in targets.iter().zip(results) {
+            if result.is_ok() || self.has_topic(target.route.id) {
+                outcomes.record(target, result);
             }
         }
-        Ok(copies)
+        outcomes.finish(self.metrics())
     }
 
     async fn publish_copy(

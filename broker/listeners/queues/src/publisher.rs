@@ -10,7 +10,7 @@ use weir_client::producer::Receipt;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::metrics::Metrics;
 use weir_engine::model::Routed;
-use weir_engine::queues::{Route, Target};
+use weir_engine::queues::{CopyOutcomes, Route, Target};
 use weir_gateway::message::PRIORITY;
 use weir_gateway::{Gateway, Outgoing, Producer, ProducerOptions, Publish, from_receipt};
 use weir_records::{self as records, Record};
@@ -90,23 +90,11 @@ impl Destination {
         record: &Record,
         metrics: &Metrics,
     ) -> Arc<Self> {
-        let targets = &self.route.targets;
-        if targets.len() == 1 || !targets.iter().any(|target| target.is_optional) {
+        let excused = self.route.excuse_refusing(record, metrics);
+        if excused.is_empty() {
             return self;
         }
-
-        let bytes = records::batch_bytes_max(std::slice::from_ref(record));
-        let refusal = |target| Some((target, Target::check_limits(target, record, bytes).err()?));
-        let refusals: Vec<(&Target, Error)> = targets.iter().filter_map(refusal).collect();
-        let may_omit = refusals.iter().all(|(target, _)| target.is_optional);
-        if !may_omit || refusals.is_empty() || refusals.len() == targets.len() {
-            return self;
-        }
-
-        for (target, error) in &refusals {
-            metrics.missed_by(target.topic(), &error.message);
-        }
-        self.only(|target| target.check_limits(record, bytes).is_ok())
+        self.only(|target| !excused.contains(&target.route.id))
     }
 
     /// The record that one of the topics stores.
@@ -151,9 +139,7 @@ impl Copies {
     pub async fn wait(self, gateway: &Gateway) -> Result<(), Error> {
         // those of a scheduled message are complete
         let Some(to) = self.to else { return self.first.transpose().map(drop) };
-        let mut is_stored = self.is_stored_elsewhere;
-        let mut outcome = Ok(());
-        let mut missed = Vec::new();
+        let mut outcomes = CopyOutcomes::with_stored(self.is_stored_elsewhere.into());
         for (target, receipt) in
             to.route.targets.iter().zip(self.first.into_iter().chain(self.further))
         {
@@ -164,34 +150,21 @@ impl Copies {
                 }
                 Err(error) => Err(error),
             };
-            is_stored |= stored.is_ok();
-            let Err(error) = stored else { continue };
-            if target.is_optional && error.kind == ErrorKind::BacklogFull {
-                missed.push((target, error));
+            if let Err(error) = &stored
+                && !outcomes.is_final()
+                && Box::pin(is_deleted(gateway.broker(), target, error, &to.has_waited)).await
+            {
                 continue;
             }
-            // a full backlog is the answer that its queue has asked for, and must hide no failure
-            let has_failed =
-                outcome.as_ref().is_err_and(|e: &Error| e.kind != ErrorKind::BacklogFull);
-            if !has_failed
-                && !Box::pin(is_deleted(gateway.broker(), target, &error, &to.has_waited)).await
-            {
-                outcome = Err(error);
-            }
+            outcomes.record(target, stored);
         }
 
-        for (target, error) in missed {
-            if is_stored {
-                gateway.broker().metrics().missed_by(target.topic(), &error.message);
-            } else {
-                outcome = outcome.and(Err(error));
-            }
-        }
-        if self.is_mandatory && !is_stored && outcome.is_ok() {
+        let copies = outcomes.finish(gateway.broker().metrics())?;
+        if self.is_mandatory && copies == 0 {
             let text = "the queues of the message were deleted before they could store it";
             return Err(Error::new(ErrorKind::UnknownTopic, text));
         }
-        outcome
+        Ok(())
     }
 }
 

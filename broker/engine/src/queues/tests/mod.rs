@@ -1,5 +1,6 @@
 //! Queues of one broker, in simulated time.
 
+mod copies;
 mod dead_letters;
 mod deletion;
 mod priorities;

@@ -9,6 +9,7 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, Either};
 use http_body_util::BodyExt as _;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use tonic::Status;
 use tonic::body::Body;
@@ -42,7 +43,8 @@ const OF_LEADERS: &[&str] = &[
 /// The ways of a broker to the others.
 #[derive(Clone)]
 pub(crate) struct Relay {
-    broker: Broker,
+    /// The router clones its services several times for each call, and a broker has many parts.
+    broker: Arc<Broker>,
     connector: Connector,
     calls: Pool,
 }
@@ -50,7 +52,8 @@ pub(crate) struct Relay {
 impl Relay {
     pub(crate) fn new(broker: Broker, connector: Connector) -> Self {
         let refusal = "this broker relays too many calls; retry, or connect to the leader";
-        Self { broker, connector, calls: Pool::of_items(CALLS_MAX, Rule::Shared(refusal)) }
+        let calls = Pool::of_items(CALLS_MAX, Rule::Shared(refusal));
+        Self { broker: Arc::new(broker), connector, calls }
     }
 
     async fn call(

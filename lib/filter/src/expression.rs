@@ -6,7 +6,6 @@ mod arithmetic;
 mod cost;
 mod fields;
 mod json;
-mod source;
 mod types;
 
 use crate::error::Error;

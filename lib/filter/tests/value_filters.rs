@@ -81,13 +81,6 @@ fn a_fraction_equals_the_literal_with_the_same_digits() {
 }
 
 #[test]
-fn numbers_that_are_slow_to_round_count_against_the_budget() {
-    let many = |number: &str| format!("[{}]", vec![number; 7_000].join(","));
-    assert_eq!(verdict("size(value) == 0", &many("0.00012345678901234567e-100")), Unwanted);
-    assert_eq!(verdict("size(value) == 0", &many("1.2345678901234567890123")), TooCostly);
-}
-
-#[test]
 fn a_missing_field_and_a_value_that_is_not_json_fail() {
     let filter = compile("value.total > 100");
     let mut evaluator = filter.evaluator();

@@ -3,7 +3,6 @@
 
 use super::arithmetic::number;
 use super::fields::Fields;
-use super::source::Source;
 use cel::Value;
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use std::collections::HashMap;
@@ -13,10 +12,6 @@ use std::fmt;
 pub(super) const SCAN_WORK: u64 = 16;
 /// Bytes of text that cost as much as an element or a field's name, which each need allocations.
 const ELEMENT_BYTES: usize = 128;
-/// Significant digits that always fit into 64 bits.
-const SHORT_DIGITS_MAX: usize = 19;
-/// Bytes of text that cost as much as a longer number, whose rounding may need long arithmetic.
-const LONG_NUMBER_BYTES: usize = 8 << 10;
 /// Limit of nested objects and arrays that are read.
 const DEPTH_MAX: usize = 64;
 /// Stack to read, copy and compare a value of that depth without optimization, in bytes.
@@ -28,7 +23,7 @@ pub(super) enum ReadError {
     OverBudget,
 }
 
-/// Returns a budget that suffices to [`read`] all of a value, except for [`LONG_NUMBER_BYTES`].
+/// Returns a budget that suffices to [`read`] all of a value.
 pub(super) fn bytes_max(json: &[u8]) -> usize {
     let separators = json.iter().filter(|byte| matches!(byte, b',' | b':' | b'[' | b'{')).count();
     json.len() + (separators + 1) * ELEMENT_BYTES
@@ -44,11 +39,9 @@ pub(super) fn read(value: &[u8], fields: &Fields, budget: usize) -> Result<Value
         _ => value,
     };
 
-    let source = &Source::new(json);
-    let mut parser = serde_json::Deserializer::from_reader(source);
+    let mut parser = serde_json::Deserializer::from_slice(json);
     let mut budget = Some(budget);
-    let element =
-        Element { source, fields, budget: &mut budget, depth: 0 }.deserialize(&mut parser);
+    let element = Element { fields, budget: &mut budget, depth: 0 }.deserialize(&mut parser);
     match element.and_then(|element| parser.end().map(|()| element)) {
         Ok(element) => Ok(element),
         Err(_) if budget.is_none() => Err(ReadError::OverBudget),
@@ -56,14 +49,8 @@ pub(super) fn read(value: &[u8], fields: &Fields, budget: usize) -> Result<Value
     }
 }
 
-fn significant_digits(text: &str) -> usize {
-    let bytes = text.trim_start_matches(['-', '0', '.']).bytes();
-    bytes.take_while(|byte| !matches!(byte, b'e' | b'E')).filter(u8::is_ascii_digit).count()
-}
-
 /// Reads one JSON value of any type.
 struct Element<'a> {
-    source: &'a Source<'a>,
     fields: &'a Fields,
     /// the bytes that are left; `None` once a limit is exceeded
     budget: &'a mut Option<usize>,
@@ -78,7 +65,7 @@ impl Element<'_> {
     }
 
     fn child<'a>(&'a mut self, fields: &'a Fields) -> Element<'a> {
-        Element { source: self.source, fields, budget: self.budget, depth: self.depth + 1 }
+        Element { fields, budget: self.budget, depth: self.depth + 1 }
     }
 }
 
@@ -114,12 +101,8 @@ impl<'de> Visitor<'de> for Element<'_> {
         Ok(i64::try_from(value).map_or(Value::UInt(value), Value::Int))
     }
 
-    fn visit_f64<E: de::Error>(mut self, approximation: f64) -> Result<Value, E> {
-        let text = self.source.last_number().unwrap_or_default();
-        if significant_digits(text) > SHORT_DIGITS_MAX {
-            self.charge::<E>(LONG_NUMBER_BYTES)?;
-        }
-        Ok(number(text.parse().unwrap_or(approximation)))
+    fn visit_f64<E>(self, value: f64) -> Result<Value, E> {
+        Ok(number(value))
     }
 
     fn visit_str<E: de::Error>(mut self, value: &str) -> Result<Value, E> {

@@ -3,6 +3,7 @@
 use crate::engine::Appended;
 use crate::error::{Error, ErrorKind};
 use crate::facade::broker::Broker;
+use crate::publish::forward::to_stamp;
 use crate::publish::{Appender, Batch, Encoding, warn_of_header};
 use futures::future::BoxFuture;
 use ring::digest::{Context, SHA256};
@@ -149,10 +150,6 @@ fn digest_of(principal: &Principal, id: &str) -> u128 {
     digest.update(id.as_bytes());
     digest.update(principal.name.as_bytes());
     u128::from_be_bytes(*digest.finish().as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
-}
-
-fn to_stamp(ProducerStamp { id, epoch, sequence }: ProducerStamp) -> Stamp {
-    Stamp { id: id as i64, epoch: epoch as i16, sequence }
 }
 
 #[cfg(test)]

@@ -82,8 +82,13 @@ impl Sender {
     async fn publish_patiently(&self, messages: &Messages) -> Result<u64, Error> {
         loop {
             match self.publish_once(messages).await {
-                Err(Error { kind: ErrorKind::Throttled | ErrorKind::Overloaded, .. }) => {
-                    tokio::time::sleep(BACKOFF_MAX).await;
+                Err(Error {
+                    kind: ErrorKind::Throttled | ErrorKind::Overloaded,
+                    retry_after_ms,
+                    ..
+                }) => {
+                    let delay = Duration::from_millis(retry_after_ms.into());
+                    tokio::time::sleep(delay.max(BACKOFF_MAX)).await;
                 }
                 Err(error) if error.kind.is_sequence() => {
                     let text = "later messages of this publisher are stored, and it is unknown \
@@ -96,13 +101,12 @@ impl Sender {
     }
 
     async fn publish_once(&self, messages: &Messages) -> Result<u64, Error> {
-        let publish = |leader: Leader| leader.publish(&self.caller, messages.clone());
         if messages.due_ms.is_empty() {
-            let at = (&*messages.topic, messages.partition);
-            return self.caller.at_leader(at, Duration::ZERO, publish).await;
+            return self.caller.publish_identified(messages).await;
         }
 
         // any broker schedules messages
-        publish(Leader::Local).await.map_err(|error| self.caller.without_redirection(error))
+        let scheduled = Leader::Local.publish(&self.caller, messages.clone()).await;
+        scheduled.map_err(|error| self.caller.without_redirection(error))
     }
 }

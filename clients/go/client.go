@@ -32,20 +32,35 @@ type Client struct {
 // NewClient returns a client, which connects at its first call. It fails if an address or a file
 // cannot be used.
 func NewClient(config Config) (*Client, error) {
-	settings, err := config.resolve(podVolume)
+	return NewClientWith(config)
+}
+
+// NewClientWith is NewClient with further settings.
+func NewClientWith(config Config, options ...ClientOption) (*Client, error) {
+	settings, err := config.resolve(podVolume, options...)
 	if err != nil {
 		return nil, err
 	}
 
 	client := &Client{settings: settings}
-	client.connections = connectionPool{settings: &client.settings, users: map[*connection]int{}, closed: make(chan struct{})}
+	client.connections = connectionPool{
+		settings:     &client.settings,
+		interceptors: stubConnection{client}.interceptors(),
+		closed:       make(chan struct{}),
+		users:        map[*connection]int{},
+		lent:         map[int]*connection{},
+	}
 	return client, nil
 }
 
-// Conn returns a connection for the stubs of weirv1. It follows the client to other addresses, but
-// repeats no call.
+// Conn returns a *grpc.ClientConn to the address in use, for the stubs of weirv1. Its calls follow the
+// client to other addresses, but are not repeated.
 func (c *Client) Conn() grpc.ClientConnInterface {
-	return stubConnection{c}
+	channel, err := c.connections.lend()
+	if err != nil {
+		return stubConnection{c} // its calls return the error
+	}
+	return channel
 }
 
 // Close closes the client's publishers as Publisher.Close does, and then ends all calls at once. To

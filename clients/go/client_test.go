@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"runtime/pprof"
 	"strconv"
 	"strings"
@@ -16,6 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 	weir "weir.dev/client"
 	"weir.dev/client/weirtest"
 	"weir.dev/client/weirv1"
@@ -32,12 +35,13 @@ type fixture struct {
 func TestWithABroker(t *testing.T) {
 	weirtest.Start(t).Setenv(t)
 	for name, test := range map[string]func(*testing.T, fixture){
-		"keys-stay-in-order-through-failures":            keysStayInOrder,
-		"the-context-of-a-kept-message-lasts":            keptContextLasts,
-		"the-context-ends-with-the-lease":                contextEndsWithLease,
-		"a-commit-does-not-end-its-own-context":          commitKeepsContext,
-		"concurrent-requests-get-their-own-replies":      requestsGetOwnReplies,
-		"a-loop-over-read-may-break-and-may-begin-again": readMayBreak,
+		"keys-stay-in-order-through-failures":             keysStayInOrder,
+		"the-context-of-a-kept-message-lasts":             keptContextLasts,
+		"the-context-ends-with-the-lease":                 contextEndsWithLease,
+		"a-commit-does-not-end-its-own-context":           commitKeepsContext,
+		"concurrent-requests-get-their-own-replies":       requestsGetOwnReplies,
+		"conn-is-a-channel-whose-calls-follow-the-client": connIsAChannel,
+		"a-loop-over-read-may-break-and-may-begin-again":  readMayBreak,
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -225,6 +229,24 @@ func readMayBreak(t *testing.T, f fixture) {
 		}
 	}
 	weir.Equal(t, values, "0101")
+}
+
+func connIsAChannel(t *testing.T, f fixture) {
+	client, err := weir.NewClient(weir.Config{Servers: "unix:" + t.TempDir() + "/absent," + os.Getenv("WEIR_SERVER")})
+	weir.Equal(t, err, nil)
+	first := client.Conn().(*grpc.ClientConn)
+	_, err = client.Publish(f.ctx, f.name, &weir.Message{})
+	weir.Equal(t, err, nil)
+	weir.Equal(t, client.Conn().(*grpc.ClientConn).GetState(), connectivity.Ready)
+
+	stream, err := weirv1.NewLogClient(first).Read(f.ctx, &weirv1.ReadRequest{Topic: f.name})
+	weir.Equal(t, err, nil)
+	_, err = stream.Recv()
+	weir.Equal(t, err, nil)
+
+	weir.Equal(t, client.Close(), nil)
+	weir.Equal(t, first.GetState(), connectivity.Shutdown)
+	weir.Equal(t, client.Conn().(*grpc.ClientConn).GetState(), connectivity.Shutdown)
 }
 
 func TestContextsLimitTheWaitsOfAPublisher(t *testing.T) {

@@ -38,17 +38,43 @@ type Config struct {
 	AllowPlaintextCredentials bool
 	// Logger gets failures of handlers, and those that the client overcomes. Default: slog.Default().
 	Logger *slog.Logger
-	// User is a StreamUser, as namespace/name. A token takes precedence. Default: WEIR_USER.
-	User string
-	// PasswordFile has the password of that user. Default: WEIR_PASSWORD_FILE.
-	PasswordFile string
-	// CertFile has a client certificate in PEM format, and turns TLS on. Default: WEIR_CERT_FILE.
-	CertFile string
-	// KeyFile has the private key of that certificate. Default: WEIR_KEY_FILE.
-	KeyFile string
-	// Name identifies the client in `weir describe` and in the console. Default: WEIR_CLIENT_NAME, or
-	// the host name, which in Kubernetes is that of the pod.
-	Name string
+}
+
+// ClientOption is a setting for NewClientWith. An identity that it sets counts as one of Config.
+type ClientOption func(*clientOptions)
+
+// clientOptions has the settings that Config cannot gain, because programs fill it without keys.
+type clientOptions struct {
+	Config
+	user         string
+	passwordFile string
+	certFile     string
+	keyFile      string
+	name         string
+}
+
+// User signs in as a StreamUser, given as namespace/name. A token takes precedence. Default:
+// WEIR_USER and WEIR_PASSWORD_FILE.
+func User(name, passwordFile string) ClientOption {
+	return func(c *clientOptions) {
+		c.user = name
+		c.passwordFile = passwordFile
+	}
+}
+
+// ClientCertificate presents a certificate in PEM format, and turns TLS on. Default: WEIR_CERT_FILE
+// and WEIR_KEY_FILE.
+func ClientCertificate(certFile, keyFile string) ClientOption {
+	return func(c *clientOptions) {
+		c.certFile = certFile
+		c.keyFile = keyFile
+	}
+}
+
+// ClientName identifies the client in `weir describe` and in the console. Default: WEIR_CLIENT_NAME,
+// or the host name, which in Kubernetes is that of the pod.
+func ClientName(name string) ClientOption {
+	return func(c *clientOptions) { c.name = name }
 }
 
 // settings is a Config that is complete and checked. A file is nil if there is none.
@@ -71,7 +97,7 @@ type endpoint struct {
 }
 
 // withDefaults fills empty fields from the variables, and then from the volume of the pod.
-func (c Config) withDefaults(volume string) Config {
+func (c clientOptions) withDefaults(volume string) clientOptions {
 	mounted := func(name string) string {
 		path := filepath.Join(volume, name)
 		if _, err := os.Stat(path); err != nil {
@@ -84,16 +110,14 @@ func (c Config) withDefaults(volume string) Config {
 	c.CAFile = cmp.Or(c.CAFile, os.Getenv("WEIR_CA_FILE"), mounted("ca.crt"))
 	c.ServerName = cmp.Or(c.ServerName, os.Getenv("WEIR_TLS_SERVER_NAME"))
 	c.AllowPlaintextCredentials = c.AllowPlaintextCredentials || os.Getenv("WEIR_ALLOW_PLAINTEXT_CREDENTIALS") == "true"
-	c.Name = cmp.Or(c.Name, os.Getenv("WEIR_CLIENT_NAME"), hostName())
+	c.name = cmp.Or(c.name, os.Getenv("WEIR_CLIENT_NAME"), hostName())
 	c.Logger = cmp.Or(c.Logger, slog.Default())
 
 	// An identity comes from one place, because a token from another would replace it.
 	if !c.hasIdentity() {
 		c.TokenFile = os.Getenv("WEIR_TOKEN_FILE")
-		c.User = os.Getenv("WEIR_USER")
-		c.PasswordFile = os.Getenv("WEIR_PASSWORD_FILE")
-		c.CertFile = os.Getenv("WEIR_CERT_FILE")
-		c.KeyFile = os.Getenv("WEIR_KEY_FILE")
+		c.user, c.passwordFile = variablePair("WEIR_USER", "WEIR_PASSWORD_FILE")
+		c.certFile, c.keyFile = variablePair("WEIR_CERT_FILE", "WEIR_KEY_FILE")
 	}
 	if !c.hasIdentity() {
 		c.TokenFile = mounted("token")
@@ -101,8 +125,16 @@ func (c Config) withDefaults(volume string) Config {
 	return c
 }
 
-func (c Config) hasIdentity() bool {
-	return cmp.Or(c.TokenFile, c.User, c.PasswordFile, c.CertFile, c.KeyFile) != ""
+// variablePair ignores a secret without its owner, which asks for no identity.
+func variablePair(owner, secret string) (string, string) {
+	if os.Getenv(owner) == "" {
+		return "", ""
+	}
+	return os.Getenv(owner), os.Getenv(secret)
+}
+
+func (c clientOptions) hasIdentity() bool {
+	return cmp.Or(c.TokenFile, c.user, c.passwordFile, c.certFile, c.keyFile) != ""
 }
 
 func hostName() string {
@@ -113,10 +145,15 @@ func hostName() string {
 	return name[:min(len(name), nameBytesMax)]
 }
 
-func (c Config) resolve(volume string) (settings, error) {
+func (config Config) resolve(volume string, options ...ClientOption) (settings, error) {
+	c := clientOptions{Config: config}
+	for _, option := range options {
+		option(&c)
+	}
+
 	c = c.withDefaults(volume)
-	found := settings{user: c.User, serverName: c.ServerName, name: c.Name, log: c.Logger}
-	if len(c.Name) > nameBytesMax || !isPrintable(c.Name) {
+	found := settings{user: c.user, serverName: c.ServerName, name: c.name, log: c.Logger}
+	if len(c.name) > nameBytesMax || !isPrintable(c.name) {
 		return found, fmt.Errorf("the client's name must have at most %d printable ASCII characters; check WEIR_CLIENT_NAME", nameBytesMax)
 	}
 	if err := found.loadFiles(c); err != nil {
@@ -137,7 +174,7 @@ func (c Config) resolve(volume string) (settings, error) {
 	return found, nil
 }
 
-func (s *settings) loadFiles(c Config) (err error) {
+func (s *settings) loadFiles(c clientOptions) (err error) {
 	load := func(variable string, parse func(string) (string, error), paths ...string) *reloadedFile {
 		if slices.Contains(paths, "") {
 			return nil
@@ -148,16 +185,16 @@ func (s *settings) loadFiles(c Config) (err error) {
 	}
 
 	s.ca = load("WEIR_CA_FILE", parseCA, c.CAFile)
-	s.certificate = load("WEIR_CERT_FILE and WEIR_KEY_FILE", parseCertificate, c.CertFile, c.KeyFile)
+	s.certificate = load("WEIR_CERT_FILE and WEIR_KEY_FILE", parseCertificate, c.certFile, c.keyFile)
 	switch {
 	case c.TokenFile != "":
 		s.token = load("WEIR_TOKEN_FILE", parseToken, c.TokenFile)
-	case (c.CertFile == "") != (c.KeyFile == ""):
-		return errors.New("set both WEIR_CERT_FILE and WEIR_KEY_FILE")
-	case (c.User == "") != (c.PasswordFile == ""):
-		return errors.New("set both WEIR_USER and WEIR_PASSWORD_FILE")
+	case (c.certFile == "") != (c.keyFile == ""):
+		return errors.New("set both WEIR_CERT_FILE and WEIR_KEY_FILE, or both arguments of ClientCertificate")
+	case (c.user == "") != (c.passwordFile == ""):
+		return errors.New("set both WEIR_USER and WEIR_PASSWORD_FILE, or both arguments of User")
 	default:
-		s.password = load("WEIR_PASSWORD_FILE", parsePassword, c.PasswordFile)
+		s.password = load("WEIR_PASSWORD_FILE", parsePassword, c.passwordFile)
 	}
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -37,8 +38,36 @@ func TestCodePrecedesVariablesAndVariablesPrecedeTheVolumeOfThePod(t *testing.T)
 		t.Setenv(variable, "")
 	}
 	expect(Config{}, volume)
+	for _, lone := range []string{"WEIR_PASSWORD_FILE", "WEIR_KEY_FILE"} {
+		t.Setenv(lone, variables+"/token")
+		expect(Config{}, volume)
+	}
 	t.Setenv("WEIR_CA_FILE", variables+"/ca.crt")
 	t.Setenv("WEIR_TOKEN_FILE", variables+"/token")
 	expect(Config{}, variables)
 	expect(Config{CAFile: code + "/ca.crt", TokenFile: code + "/token"}, code)
+}
+
+// Programs of version 0.2.0 may depend on these.
+var (
+	_                               = Config{"", "", "", "", false, nil} == Config{}
+	_                               = Error{0, "", ""} == Error{}
+	_ func(Config) (*Client, error) = NewClient
+)
+
+func TestOptionsReplaceTheIdentityAndTheNameOfTheVariables(t *testing.T) {
+	folder := t.TempDir()
+	password := filepath.Join(folder, "password")
+	Equal(t, os.WriteFile(password, []byte("secret\n"), 0o600), nil)
+	t.Setenv("WEIR_TOKEN_FILE", password)
+	t.Setenv("WEIR_CLIENT_NAME", "pod")
+	config := Config{Servers: "localhost:1"}
+
+	found, err := config.resolve(folder, User("shop/erp", password), ClientName("till"))
+	Equal(t, err, nil)
+	Equal(t, found.token, nil)
+	Equal(t, []string{found.user, found.password.read(), found.name}, []string{"shop/erp", "secret", "till"})
+
+	_, err = config.resolve(folder, ClientCertificate("absent.crt", "absent.key"))
+	Equal(t, strings.Contains(err.Error(), "absent.crt with absent.key"), true)
 }

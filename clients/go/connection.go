@@ -33,13 +33,15 @@ type connection struct {
 
 // connectionPool has the connection for new calls, and the earlier ones that calls still use.
 type connectionPool struct {
-	settings *settings
-	closed   chan struct{}
+	settings     *settings
+	interceptors []grpc.DialOption
+	closed       chan struct{}
 
 	mutex   sync.Mutex
 	current *connection // nil until a call needs it
 	address int         // index in settings.endpoints
 	users   map[*connection]int
+	lent    map[int]*connection // by address
 }
 
 // acquire returns the current connection, which stays open until it is released.
@@ -49,9 +51,35 @@ func (p *connectionPool) acquire() (*connection, error) {
 	if p.isClosed() {
 		return nil, ErrClosed
 	}
+	return p.useCurrent()
+}
 
+// lend returns a channel that stays open as long as the client, so there is only one for each address.
+func (p *connectionPool) lend() (*grpc.ClientConn, error) {
+	p.mutex.Lock()
+	defer p.mutex.Unlock()
+
+	if p.lent[p.address] == nil {
+		connection, err := p.useCurrent()
+		if err != nil {
+			return nil, err
+		}
+		p.lent[p.address] = connection
+	}
+
+	lent := p.lent[p.address]
+	if p.isClosed() {
+		_ = lent.channel.Close() // it may be closed already
+	} else if lent != p.current {
+		lent.channel.Connect() // no call does that, and the program may watch its state
+	}
+	return lent.channel, nil
+}
+
+// useCurrent needs the mutex.
+func (p *connectionPool) useCurrent() (*connection, error) {
 	if p.current == nil {
-		channel, err := p.settings.connect(p.settings.endpoints[p.address])
+		channel, err := p.settings.connect(p.settings.endpoints[p.address], p.interceptors)
 		if err != nil {
 			return nil, err
 		}
@@ -117,14 +145,15 @@ func isDone(done <-chan struct{}) bool {
 	}
 }
 
-func (s *settings) connect(to endpoint) (*grpc.ClientConn, error) {
+func (s *settings) connect(to endpoint, interceptors []grpc.DialOption) (*grpc.ClientConn, error) {
 	transport := insecure.NewCredentials()
 	if to.usesTLS {
 		transport = reloadingTLS{credentials.NewTLS(nil), s}
 	}
-	return grpc.NewClient(to.target,
+
+	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(transport),
-		grpc.WithUserAgent("weir-go/"+Version),
+		grpc.WithUserAgent("weir-go/" + Version),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(messageBytesMax)),
 		// A broker whose machine has failed is left after 20 s.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}),
@@ -132,7 +161,8 @@ func (s *settings) connect(to endpoint) (*grpc.ClientConn, error) {
 			Backoff:           grpcbackoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: time.Second},
 			MinConnectTimeout: 5 * time.Second,
 		}),
-	)
+	}
+	return grpc.NewClient(to.target, append(options, interceptors...)...)
 }
 
 // reloadingTLS reads the CA and the client certificate for each handshake.

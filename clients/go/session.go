@@ -5,8 +5,6 @@ package weir
 import (
 	"context"
 	"errors"
-	"slices"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -64,7 +62,7 @@ func (s *session) withCredential(options []grpc.CallOption) []grpc.CallOption {
 	if s.authorization != "" {
 		metadata["authorization"] = s.authorization
 	}
-	return append([]grpc.CallOption{grpc.PerRPCCredentials(metadata)}, options...)
+	return append([]grpc.CallOption{inSession, grpc.PerRPCCredentials(metadata)}, options...)
 }
 
 type callMetadata map[string]string
@@ -151,51 +149,4 @@ func (s *session) renew(ctx context.Context, ids []string) bool {
 		return true
 	}
 	return err == nil
-}
-
-// stubConnection opens a session for each call of the user's own stubs. Errors remain those of gRPC.
-type stubConnection struct{ client *Client }
-
-func (c stubConnection) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
-	session, finish, err := c.open(ctx)
-	if err != nil {
-		return err
-	}
-
-	err = session.Invoke(ctx, method, request, response, options...)
-	finish(err)
-	return err
-}
-
-func (c stubConnection) NewStream(ctx context.Context, kind *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
-	session, finish, err := c.open(ctx)
-	if err != nil {
-		return nil, err
-	}
-
-	stream, err := session.NewStream(ctx, kind, method, append(slices.Clip(options), grpc.OnFinish(finish))...)
-	if err != nil {
-		finish(err)
-	}
-	return stream, err
-}
-
-// open returns a session, and the function that takes the outcome of its call.
-func (c stubConnection) open(ctx context.Context) (*session, func(error), error) {
-	session, err := c.client.openSession()
-	if err != nil {
-		return nil, nil, status.Error(codes.Canceled, err.Error())
-	}
-
-	var once sync.Once
-	finish := func(err error) {
-		once.Do(func() {
-			_ = session.conclude(err) // the stub returns the original
-			session.release()
-		})
-	}
-	if err = session.authorize(ctx); err != nil {
-		finish(err)
-	}
-	return session, finish, err
 }

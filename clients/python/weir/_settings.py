@@ -146,7 +146,12 @@ class Identity(NamedTuple):
 
     def or_environment(self) -> Identity:
         """An identity comes from one place, because a token from another would replace it."""
-        return self if any(self) else Identity(*(os.environ.get(f"WEIR_{field.upper()}") for field in self._fields))
+        if any(self):
+            return self
+
+        token, user, password, certificate, key = (os.environ.get(f"WEIR_{field.upper()}") for field in self._fields)
+        # A secret without its owner asks for no identity.
+        return Identity(token, user, user and password, certificate, certificate and key)
 
     def credential(self) -> ReloadedFile | None:
         if self.token_file or not any(self):

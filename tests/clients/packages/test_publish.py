@@ -86,6 +86,12 @@ def test_the_certificate_must_have_the_ca_and_the_name(cluster: Cluster, drive: 
     assert publish(60, WEIR_TLS_SERVER_NAME="localhost") == "stored 0"
 
 
+@pytest.mark.without("java", "node", "rust", reason="only the programs of 0.2.0 in Python and Go rely on it")
+def test_a_password_or_key_without_its_owner_is_ignored(spy: Spy, drive: Drive) -> None:
+    variables = {**spy.variables, "WEIR_PASSWORD_FILE": "absent", "WEIR_KEY_FILE": "absent"}
+    assert drive(variables, "--publish=orders").ask("a") == "stored 0"
+
+
 @pytest.mark.without("rust", reason="it refuses some of these only when it connects, as its own tests show")
 def test_wrong_settings_are_refused_with_their_remedy(drive: Drive, tmp_path: Path) -> None:
     text = tmp_path / "text"

@@ -6,16 +6,20 @@ import queue
 import threading
 from collections.abc import Callable
 
-from ._process import start_thread
+from ._process import is_in_signal_handler, start_thread
 from ._settings import log
+
+# Seconds for which a signal handler waits. A callback may need any lock that the interrupted code holds.
+_SIGNAL_WAIT_MAX = 5.0
 
 
 class Callbacks:
-    def __init__(self) -> None:
+    def __init__(self, lock: threading.RLock) -> None:
+        """Takes the publisher's lock, so that `wait` releases it if a signal handler has interrupted its holder."""
         self._due: queue.SimpleQueue[list[Callable[[], None]] | None] = queue.SimpleQueue()
         self._submitted = 0
         self._finished = 0
-        self._progress = threading.Condition()
+        self._progress = threading.Condition(lock)
         self._thread = start_thread(self._run)
 
     def submit(self, callbacks: list[Callable[[], None]]) -> None:
@@ -27,10 +31,13 @@ class Callbacks:
 
     def wait(self) -> None:
         """Waits for the callbacks that are due, unless one of them is the caller."""
-        submitted = self._submitted
-        if threading.current_thread() is not self._thread:
-            with self._progress:
-                self._progress.wait_for(lambda: self._finished >= submitted)
+        if threading.current_thread() is self._thread:
+            return
+
+        limit = _SIGNAL_WAIT_MAX if is_in_signal_handler() else None
+        with self._progress:
+            submitted = self._submitted
+            self._progress.wait_for(lambda: self._finished >= submitted, limit)
 
     def end(self) -> None:
         self._due.put(None)

@@ -68,6 +68,7 @@ class Pipeline(ForkAware):
         self._topic = topic
         self._capacity = capacity
         self._timeout = timeout
+        self._is_closing = False
         self._is_closed = False
         self._is_inherited = False
         self._adopting = ProcessLock()
@@ -130,18 +131,19 @@ class Pipeline(ForkAware):
             if len(message) > MESSAGE_BYTES_MAX:
                 problem = f"the message has {len(message)} bytes, and no topic accepts more than 32 MiB"
                 return self._outbox.refuse(Error(grpc.StatusCode.INVALID_ARGUMENT, "TOO_LARGE", problem)), 0
-            if self._blocked and not is_next:
+            if self._blocked and not (is_next or self._is_closing):
                 return None
 
             batch = self._outbox.add(message, time.monotonic())
+            index = batch.count - 1 if batch else 0
             if self._rest is None:  # a signal handler has interrupted this call, and closed the publisher
                 self._outbox.fail_until(math.inf, unavailable("the publisher is closed"))
                 raise ValueError("the publisher is closed")
             if batch is None:
                 return None
-            if batch.count == 1:
+            if index == 0:
                 self._sendable.notify_all()
-            return batch, batch.count - 1
+            return batch, index
 
     def put(self, message: bytes) -> tuple[Batch, int]:
         """Waits for room. Callers take turns, so that small messages cannot starve a large one."""
@@ -201,6 +203,11 @@ class Pipeline(ForkAware):
             callbacks.wait()
 
     def close(self) -> None:
+        with self._lock:
+            # Callers stop taking turns, because a signal handler may have interrupted the one that is next.
+            self._is_closing = True
+            self._progress.notify_all()
+
         self.wait_for_all()  # callbacks may still publish
         self._is_closed = True
         self.wait_for_all()
@@ -217,7 +224,7 @@ class Pipeline(ForkAware):
     def _start(self) -> None:
         self._unfinished.add(self)
         self._last_use = time.monotonic()
-        self._callbacks = Callbacks()
+        self._callbacks = Callbacks(self._lock)
         self._rest = threading.Event()
         self._threads = [_process.start_thread(task, self._rest) for task in (self._send, self._keep_time)]
         _running.add(self)

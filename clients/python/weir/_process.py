@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import importlib
+import inspect
 import signal
 import sys
 import threading
@@ -29,6 +30,20 @@ def start_thread(function: Callable[..., object], *arguments: object) -> threadi
     thread = threading.Thread(target=function, args=arguments, name="weir", daemon=True)
     thread.start()
     return thread
+
+
+def is_in_signal_handler() -> bool:
+    """Recognizes a signal handler by its argument, which is the frame that it has interrupted."""
+    frame = inspect.currentframe()
+    while frame and frame.f_back:
+        names, rest, _, variables = inspect.getargvalues(frame)
+        further = variables.get(rest or "")
+        arguments = [*map(variables.get, names), *(further if isinstance(further, tuple) else ())]
+
+        frame = frame.f_back
+        if id(frame) in map(id, arguments):
+            return True
+    return False
 
 
 def cooperate_with_gevent() -> None:

@@ -18,6 +18,24 @@ def handle(got):
     signal.raise_signal(signal.SIGTERM)
     print(got.message.value.decode())
 """
+INTERRUPTED_PUBLISH = """
+import signal, sys, threading, weir
+weir._callbacks._SIGNAL_WAIT_MAX = {limit}
+weir._pipeline._JOIN_WITHIN = 0.01
+client = weir.Client()
+publisher, other = client.publisher("orders"), client.publisher("orders")
+interrupted = threading.Event()
+with publisher._pipeline._lock:  # the future is not done before it has its callback
+    publisher.publish("first").add_done_callback(lambda _: (interrupted.wait(), {target}.publish("callback")))
+signal.signal(signal.SIGTERM, lambda *_: (interrupted.set(), publisher.close(), print("closed"), sys.exit()))
+
+pipeline = {target}._pipeline
+def interrupt(*_, **__):
+    del pipeline.offer
+    signal.raise_signal(signal.SIGTERM)
+pipeline.offer = interrupt
+pipeline.put(b"")  # has the lock, and is the next to get room
+"""
 FORKS = """
 import os, sys, weir
 client = weir.Client()
@@ -84,6 +102,16 @@ signal.signal(signal.SIGTERM, lambda *_: (print("own"), client.close()))
 client.subscribe("mailer", handle)
 """
     assert output(cluster, source) == ["own", "a"]
+
+
+def test_a_signal_handler_closes_a_publisher_whose_callback_publishes(cluster: Cluster) -> None:
+    assert output(cluster, INTERRUPTED_PUBLISH.format(target="publisher", limit=None)) == ["closed"]
+    assert set(cluster.places()) == {"first", "callback"}
+
+
+def test_a_signal_handler_gives_up_a_callback_that_waits_for_the_interrupted_code(cluster: Cluster) -> None:
+    assert output(cluster, INTERRUPTED_PUBLISH.format(target="other", limit=0.1)) == ["closed"]
+    assert "first" in cluster.places()
 
 
 def test_children_inherit_a_publisher_but_neither_its_messages_nor_its_numbers(cluster: Cluster) -> None:

@@ -14,6 +14,8 @@ import (
 // keptGrace is the time that kept messages have after the last handler of a stopping consumer.
 const keptGrace = 10 * time.Second
 
+var errCommitting = errors.New("the handler has returned before its transaction was committed")
+
 // consumer has one mutex for all its state. Its methods need that mutex unless they take it
 // themselves, and they release it for calls, handlers and the log.
 type consumer struct {
@@ -176,6 +178,11 @@ func (c *consumer) handle(d *delivery) {
 	var failure *nack
 	c.unlocked(func() { failure = c.judge(d, c.handler(d, got)) })
 
+	// An acknowledgement would lose the results of the message.
+	if err := d.commitError; err != nil && failure == nil && !d.isKept && !d.isSettled {
+		c.unlocked(func() { failure = c.judge(d, err) })
+	}
+
 	if d.isOverdue {
 		c.stuckWorkers--
 		c.hasChanged.Broadcast()
@@ -245,17 +252,17 @@ func (c *consumer) beginCommit(ackIDs map[string]bool) []*delivery {
 
 	deliveries := c.schedule.find(func(d *delivery) bool { return d.isWithUser() && ackIDs[d.ackID] })
 	for _, d := range deliveries {
-		d.isCommitting = true
+		d.commitError = errCommitting
 	}
 	return deliveries
 }
 
-func (c *consumer) endCommit(d *delivery, isCommitted bool) {
+func (c *consumer) endCommit(d *delivery, err error) {
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
 
-	d.isCommitting = false
-	if isCommitted {
+	d.commitError = err
+	if err == nil {
 		d.isSettled = true
 		c.releaseIfKept(d)
 	}

@@ -49,13 +49,15 @@ type delivery struct {
 	phase     phase
 	ownsKey   bool
 
-	isInDoubt    bool
-	isKept       bool
-	isSettled    bool
-	isCommitting bool
-	isExtending  bool
-	isLost       bool
-	isOverdue    bool
+	isInDoubt   bool
+	isKept      bool
+	isSettled   bool
+	isExtending bool
+	isLost      bool
+	isOverdue   bool
+
+	// Why the last commit with this message has not acknowledged it, or nil.
+	commitError error
 
 	lease     time.Duration
 	renewedAt time.Duration

@@ -48,7 +48,7 @@ func (c *consumer) extend(deliveries []*delivery, kind extension) (lost []*deliv
 			d.isExtending = false
 		}
 		for _, d := range expired {
-			if !d.isSettled && !d.isCommitting { // a settlement may overtake an extension
+			if !d.isSettled && d.commitError != errCommitting { // a settlement may overtake an extension
 				c.lose(d)
 				lost = append(lost, d)
 			}
@@ -97,21 +97,25 @@ func (c *consumer) confirmStart(d *delivery) bool {
 // among their waiting messages are dropped.
 func (c *consumer) sweepAfter(ended []*delivery) {
 	for _, d := range ended {
-		partition := d.partition
-		partition.needsSweep = true
-		if !partition.isSweeping {
-			partition.isSweeping = true
-			c.schedule.hold(partition)
-			c.spawn(func() { c.sweep(partition) })
-		}
+		d.partition.sweepsAll = true
+		c.startSweep(d.partition)
+	}
+}
+
+func (c *consumer) startSweep(partition *partitionGate) {
+	if !partition.isSweeping {
+		partition.isSweeping = true
+		c.schedule.hold(partition)
+		c.spawn(func() { c.sweep(partition) })
 	}
 }
 
 func (c *consumer) sweep(partition *partitionGate) {
-	mayBeStale := func(d *delivery) bool { return d.partition == partition && d.phase == waiting && d.terms != nil }
-	for partition.needsSweep {
-		partition.needsSweep = false
-		c.extend(c.schedule.find(mayBeStale), asUnstarted)
+	for partition.sweepsAll || len(partition.failedLanes) > 0 {
+		suspects := c.schedule.find(partition.isInNextSweep)
+		partition.sweepsAll = false
+		clear(partition.failedLanes)
+		c.extend(suspects, asUnstarted)
 	}
 
 	partition.isSweeping = false

@@ -218,8 +218,9 @@ func (c *consumer) sendFailures() {
 			return stub.NackIds(ctx, nack.request(c.subscription, ids))
 		})
 		for _, d := range deliveries {
-			if _, hasLane := d.lane(); hasLane {
-				c.sweepAfter([]*delivery{d})
+			if lane, hasLane := d.lane(); hasLane {
+				d.partition.failedLanes[lane] = true
+				c.startSweep(d.partition)
 				c.schedule.endHold(d.partition)
 			}
 		}

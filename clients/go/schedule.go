@@ -25,7 +25,18 @@ type partitionGate struct {
 	// Counts the holds that there have been. A confirmation from before a hold proves nothing.
 	epoch      uint64
 	isSweeping bool
-	needsSweep bool
+	// The next sweep covers all waiting messages, or only those of these lanes.
+	sweepsAll   bool
+	failedLanes map[lane]bool
+}
+
+func (p *partitionGate) isInNextSweep(d *delivery) bool {
+	if d.partition != p || d.phase != waiting || d.terms == nil {
+		return false
+	}
+
+	lane, _ := d.lane()
+	return p.sweepsAll || p.failedLanes[lane]
 }
 
 type topicKey struct{ topic, key string }
@@ -91,7 +102,7 @@ func (s *schedule) add(arrival *arrival, messages []*ReceivedMessage, leasedAt t
 
 func (s *schedule) partition(id partitionID) *partitionGate {
 	if s.partitions[id] == nil {
-		s.partitions[id] = &partitionGate{partitionID: id}
+		s.partitions[id] = &partitionGate{partitionID: id, failedLanes: map[lane]bool{}}
 	}
 	return s.partitions[id]
 }

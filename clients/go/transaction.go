@@ -63,7 +63,8 @@ type Transaction struct {
 	hasEnded    bool
 }
 
-// Ack adds the acknowledgement of a message. Its lease must last until the commit.
+// Ack adds the acknowledgement of a message. Its lease must last until the commit. If the commit
+// fails, the message is redelivered even if its handler returns nil.
 func (t *Transaction) Ack(subscription string, got *ReceivedMessage) {
 	if last := len(t.acks) - 1; last >= 0 && t.acks[last].Subscription == subscription {
 		t.acks[last].AckIds = append(t.acks[last].AckIds, got.AckId)
@@ -80,6 +81,8 @@ func (t *Transaction) Commit(ctx context.Context) error {
 	}
 	t.hasEnded = true
 	p := t.producer
+	deliveries := p.client.beginCommit(t.acks)
+
 	p.committing.Lock()
 	defer p.committing.Unlock()
 	p.sequence++
@@ -88,21 +91,20 @@ func (t *Transaction) Commit(ctx context.Context) error {
 		Publishes: t.traced(ctx), Acks: t.acks, WaitApplied: t.WaitApplied,
 	}
 
-	deliveries := p.client.beginCommit(t.acks)
 	attempts := 0
 	err := p.client.repeat(ctx, respondWithin, func(ctx context.Context, session *session) error {
 		attempts++
 		_, err := weirv1.NewTransactionsClient(session).Commit(ctx, request)
 		return err
 	})
-	for _, delivery := range deliveries {
-		delivery.consumer.endCommit(delivery, err == nil)
+	if err != nil {
+		err = fmt.Errorf("%w: %w", outcome(err, attempts > 1), err)
 	}
 
-	if err != nil {
-		return fmt.Errorf("%w: %w", outcome(err, attempts > 1), err)
+	for _, delivery := range deliveries {
+		delivery.consumer.endCommit(delivery, err)
 	}
-	return nil
+	return err
 }
 
 // beginCommit finds the acknowledged messages among those of the client's handlers.

@@ -155,20 +155,6 @@ scenario("a blocked event loop is not taken for a frozen broker", async ({ clien
   assert.deepEqual(warnings, []);
 });
 
-scenario("a handler that swallows a failed commit does not acknowledge", async ({ client, topic }) => {
-  const producer = await client.transactional(topic);
-  await client.publish(topic, "a");
-
-  const swallow = (message) =>
-    producer
-      .begin()
-      .publish("absent", "x")
-      .ack(message)
-      .commit()
-      .catch(() => {});
-  assert.equal((await take(client, topic, 2, swallow))[1].attempt, 2);
-});
-
 scenario("a generator is refused as a handler, and costs no attempt", async ({ client, topic }) => {
   await client.publish(topic, "a");
 

@@ -213,7 +213,7 @@ class Client:
 
         This call and each commit are repeated for `timeout` seconds. Raises Error.
         """
-        return TransactionalProducer(self._brokers, self._consumers.note_acked, transactional_id, timeout)
+        return TransactionalProducer(self._brokers, self._consumers, transactional_id, timeout)
 
     def producer_group(self, name: str, *, timeout: float = 60) -> ProducerGroup:
         """Returns a member of a producer group, whose calls are repeated for `timeout` seconds."""

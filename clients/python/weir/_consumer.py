@@ -174,10 +174,12 @@ class Consumer:
             self._scheduler.settle(delivery, nack)
             self._wake()
 
-    def note_acked(self, ack_ids: Iterable[str]) -> None:
+    def note_commit(self, ack_ids: Iterable[str], error: Exception | None) -> None:
         with self._lock:
             for delivery in filter(None, map(self._scheduler.started.get, ack_ids)):
-                self._scheduler.note_settled(delivery)
+                delivery.commit_error = error
+                if error is None:
+                    self._scheduler.note_settled(delivery)
             self._wake()
 
     def _wake(self) -> None:
@@ -354,10 +356,11 @@ class Consumers(ForkAware):
                 return kept
         raise ValueError("no handler of this client has the message; call `keep` before the handler returns")
 
-    def note_acked(self, ack_ids: Iterable[str]) -> None:
-        """A transaction has acknowledged these messages."""
+    def note_commit(self, request: v1.CommitRequest, error: Exception | None) -> None:
+        """Without an error, the transaction has acknowledged its messages."""
         for consumer in list(self.open):
-            consumer.note_acked(ack_ids)
+            for ack in request.acks:
+                consumer.note_commit(ack.ack_ids, error)
 
     # These two take no lock, because a signal handler may close the client.
 

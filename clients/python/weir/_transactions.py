@@ -9,6 +9,7 @@ import grpc
 
 from . import _trace, v1
 from ._brokers import Brokers
+from ._consumer import Consumers
 from ._errors import Aborted, Error, Fenced, OutcomeUnknown
 from ._messages import message_of
 from ._process import Stop
@@ -110,9 +111,9 @@ class Transaction(Draft):
 class TransactionalProducer:
     """Commits one transaction after the other. `Client.transactional` returns one."""
 
-    def __init__(self, brokers: Brokers, on_acked: Callable[[Iterable[str]], None], name: str, timeout: float) -> None:
+    def __init__(self, brokers: Brokers, consumers: Consumers, name: str, timeout: float) -> None:
         self._brokers = brokers
-        self._on_acked = on_acked
+        self._consumers = consumers
         self._name = name
         self._timeout = timeout
         request = v1.InitTransactionsRequest(transactional_id=name)
@@ -129,6 +130,14 @@ class TransactionalProducer:
         return Transaction(self._commit)
 
     def _commit(self, request: v1.CommitRequest) -> None:
+        self._announce(request)
+        self._send(request)
+
+    def _announce(self, request: v1.CommitRequest) -> None:
+        """Covers a commit that is cancelled or interrupted, and so has no outcome when its handler returns."""
+        self._consumers.note_commit(request, RuntimeError("the handler has returned before its transaction was committed"))
+
+    def _send(self, request: v1.CommitRequest) -> None:
         attempts = 0
 
         def attempt(channel: grpc.Channel, left: float) -> None:
@@ -142,9 +151,10 @@ class TransactionalProducer:
             try:
                 self._brokers.repeat(self._timeout, attempt)
             except Error as error:
-                raise _outcome(error, attempts > 1)(error.code, error.reason, error.message) from None
-        for ack in request.acks:
-            self._on_acked(ack.ack_ids)
+                outcome = _outcome(error, attempts > 1)(error.code, error.reason, error.message)
+                self._consumers.note_commit(request, outcome)
+                raise outcome from None
+        self._consumers.note_commit(request, None)
 
 
 class HalfMessage(_Publishes):

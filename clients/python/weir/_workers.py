@@ -57,6 +57,7 @@ def _work(consumer: Consumer, handler: Handler, wake_interval: float | None) -> 
             result = handler(delivery.got)
             if result is not None:
                 await_result(consumer, result)
+            delivery.check_commit()
         except BaseException as error:  # noqa: BLE001
             nack = consumer.note_exception(delivery, error)
 

@@ -9,7 +9,8 @@ The programs in driver/ find their settings in the environment, and exchange lin
                        It prints `stopping` after SIGTERM.
     --transact=ID      commits a message for each topic of a line, and answers `committed`, or `aborted`,
                        `unknown` or `fenced` with the reason. With --subscribe, its handler does that
-                       for one line, and acknowledges its message in the transaction.
+                       for one line, and acknowledges its message in the transaction. With --catch, it returns
+                       normally after a failed commit.
     --group=NAME       answers `done` to `prepare ID`, `commit ID` and `rollback ID`. After `check all` it
                        prints `asked ID TOPIC VALUE` for each check, and takes the id as its decision.
     --publisher=TOPIC  [--buffer-bytes=N] [--timeout=SECONDS] publishes each line `KEY VALUE [DELAY_MS]` without

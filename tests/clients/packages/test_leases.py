@@ -94,6 +94,22 @@ def test_a_lane_waits_for_its_failure_and_its_stale_copies_cost_few_calls(cluste
     assert worker.ask("ack 0") == "got 1 1", "the doubt has ended"
 
 
+@pytest.mark.without("rust", reason="it checks the whole partition")
+@pytest.mark.parametrize("suffixes", [[":first"], [":first", ":second"]], ids=["single", "pairs"])
+def test_a_failure_costs_no_extensions_of_other_keys(cluster: Cluster, spy: Spy, drive: Drive, suffixes: list[str]) -> None:
+    keys = 30
+    cluster.subscription("mailer", mode=v1.KEY_SHARED, ack_deadline_ms=300_000)
+    cluster.publish(*(f"{key}{suffix}" for key in range(keys) for suffix in suffixes))
+    worker = drive(spy.variables, "--work=mailer", "--prefetch=100")
+    until(lambda: sum(len(response.messages) for _, response in spy.answered["Receive"]) == keys * len(suffixes))
+
+    for key in range(keys):
+        assert worker.read() == f"got {key}{suffixes[0]} 1"
+        worker.write(f"fail {key}{suffixes[0]}")
+        until(lambda key=key: len(spy.answered["NackIds"]) > key)
+    assert sum(len(request.ack_ids) for request in spy.requests["ExtendIds"] if request.unstarted) <= 5 * keys
+
+
 def test_an_id_that_fails_with_a_transient_error_is_repeated(cluster: Cluster, spy: Spy, drive: Drive) -> None:
     def fail_twice(_: object, response: v1.SettleIdsResponse) -> None:
         if len(spy.answered["AcknowledgeIds"]) < 2:

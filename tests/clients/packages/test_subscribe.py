@@ -70,6 +70,18 @@ def test_a_stuck_handler_loses_its_message(cluster: Cluster, drive: Drive) -> No
     assert consumer.ask("ack") == "got b 1"
 
 
+@pytest.mark.long
+def test_a_handler_that_is_stuck_since_an_earlier_stream_ends_the_current_one(cluster: Cluster, spy: Spy, drive: Drive) -> None:
+    cluster.subscription("mailer", mode=v1.SHARED, ack_deadline_ms=300_000)
+    cluster.publish("a")
+    consumer = drive(spy.variables, "--subscribe=mailer", "--lease-max=10")
+    assert consumer.read() == "got a 1"
+
+    spy.calls["Receive"][-1].cancel()
+    until(lambda: sum(len(response.messages) for _, response in spy.answered["Receive"]) == 2)
+    assert [got.message.value for got in cluster.pull("mailer")] == [b"a"]
+
+
 @pytest.mark.parametrize("is_killed", [False, True])
 def test_a_message_that_no_handler_saw_costs_no_attempt(cluster: Cluster, spy: Spy, drive: Drive, is_killed: bool) -> None:
     cluster.subscription("mailer", mode=v1.SHARED)

@@ -2,11 +2,13 @@
 
 import time
 
+import grpc
 import pytest
 from cluster import Cluster, Drive
 from lines import finish
+from spy import Spy
 from weir import v1
-from weir_harness import unique
+from weir_harness import unique, until
 
 
 def test_a_reader_starts_at_an_offset_or_a_time_and_finds_headers_by_name(cluster: Cluster, drive: Drive) -> None:
@@ -34,6 +36,29 @@ def test_a_follower_continues_at_its_position_on_a_new_connection(cluster: Clust
     getattr(cluster.proxy, fault)()
     cluster.publish("c")
     assert reader.read() == "read c 0 2 -"
+
+
+@pytest.mark.without("go", "rust", reason="their readers have no option for the timeout")
+def test_a_read_times_out_although_each_stream_has_a_first_response(cluster: Cluster, spy: Spy, drive: Drive) -> None:
+    def fail_at_messages(_: object, response: v1.ReadResponse) -> None:
+        if response.messages:
+            spy.calls["Read"][-1].abort(grpc.StatusCode.UNAVAILABLE, "the partition has no leader")
+
+    spy.on_response["Read"] = fail_at_messages
+    cluster.publish("a")
+    assert drive(spy.variables, "--read=orders", "--timeout=3").read().startswith("error")
+    assert spy.answered["Read"]
+
+
+@pytest.mark.without("rust", reason="its caller chooses the replicas")
+def test_a_topic_gets_three_replicas_while_one_of_three_brokers_is_not_active(spy: Spy, drive: Drive) -> None:
+    def add_brokers(_: object, metadata: v1.GetMetadataResponse) -> None:
+        for phase in ("active", "joining"):
+            metadata.brokers.add(phase=phase)
+
+    spy.on_response["Get"] = add_brokers
+    drive(spy.variables, f"--create={unique()}")
+    assert until(lambda: spy.requests["ChangeTopic"])[0].spec.replicas == 3
 
 
 def test_creating_leaves_an_existing_topic_and_subscription_unchanged(cluster: Cluster, drive: Drive) -> None:

@@ -88,6 +88,24 @@ def test_a_fenced_handler_ends_its_subscription_and_costs_no_attempt(cluster: Cl
     assert drive(cluster.variables, "--transact=worker", "--subscribe=mailer").read() == "got a 1"
 
 
+@pytest.mark.without("rust", reason="only the result of its handler counts")
+def test_a_handler_that_catches_the_error_of_its_commit_still_fails(cluster: Cluster, drive: Drive) -> None:
+    cluster.topic("payments")
+    cluster.subscription("mailer")
+    cluster.publish("a", "b")
+    worker = drive(cluster.variables, "--transact=worker", "--subscribe=mailer", "--catch")
+    assert worker.read() == "got a 1"
+    assert worker.ask("absent") == "aborted NO_TOPIC"
+    assert worker.read() == "got a 2"
+    assert worker.ask("payments") == "committed"
+    assert worker.read() == "got b 1"
+
+    assert drive(cluster.variables, "--transact=worker").ask("payments") == "committed"
+    assert worker.ask("payments") == "fenced FENCED"
+    assert "FENCED" in worker.read()
+    assert cluster.position() == 1
+
+
 def test_half_messages_are_decided_by_their_producer_or_by_checks(cluster: Cluster, drive: Drive) -> None:
     cluster.topic("payments")
     group = unique()

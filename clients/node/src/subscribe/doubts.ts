@@ -24,7 +24,7 @@ export class Doubts {
   #overflow: Doubt | undefined;
 
   of(lease: Lease): Doubt | undefined {
-    return this.#lanes.size === 0 ? undefined : (this.#lanes.get(this.#lane(lease)) ?? this.#overflow);
+    return this.#lanes.size === 0 ? undefined : (this.#lanes.get(this.lane(lease)) ?? this.#overflow);
   }
 
   /** Puts the lane of a message in doubt, if the mode has lanes. */
@@ -48,17 +48,17 @@ export class Doubts {
       if (lease.arrival >= confirmed.arrival) break;
       if (this.of(lease) === doubt) lease.requiredEpoch = doubt.epoch;
     }
-    this.#lanes.delete(this.#lane(confirmed));
+    this.#lanes.delete(this.lane(confirmed));
   }
 
   #add(lease: Lease): Doubt {
     const doubt = { unanswered: 0, epoch: 0, arrival: 0 };
-    if (this.#lanes.size < LANES_MAX) this.#lanes.set(this.#lane(lease), doubt);
+    if (this.#lanes.size < LANES_MAX) this.#lanes.set(this.lane(lease), doubt);
     else this.#overflow = doubt;
     return doubt;
   }
 
-  #lane(lease: Lease): string {
+  lane(lease: Lease): string {
     return this.mode === SubscriptionMode.KEY_SHARED ? `${lease.partition}\n${lease.key ?? ""}` : lease.partition;
   }
 }

@@ -14,6 +14,7 @@ const DEADLINE_MS_DEFAULT = 30_000;
 const RETRY_DELAY_MS_MIN = 100;
 const RETRY_DELAY_MS_MAX = 10_000;
 const START_REPORTS_MAX = 4;
+const SUSPECTS_MAX = 10_000;
 
 interface Listener {
   /** `admit` may now decide differently. */
@@ -27,7 +28,7 @@ export class Leases implements LeaseOwner {
   readonly #held = new Set<Lease>();
   readonly #doubts = new Doubts();
   readonly #reporter: Reporter;
-  /** The partitions whose waiting messages must be checked before another one starts, and those being checked. */
+  /** The lanes and partitions whose waiting messages need a check before another starts, and those being checked. */
   readonly #suspect = new Set<string>();
   readonly #checking = new Set<string>();
   readonly #started: Lease[] = [];
@@ -146,7 +147,7 @@ export class Leases implements LeaseOwner {
     const onAnswer = () => {
       if (!doubt) return;
       doubt.unanswered--;
-      this.#suspectLane(lease);
+      this.#distrust(lease, this.#doubts.lane(lease));
     };
     this.#reporter.nack({ lease, nack: { ...nack, delayMs: nack.delayMs ?? this.#retryDelay(lease, nack) }, onAnswer });
   }
@@ -161,32 +162,41 @@ export class Leases implements LeaseOwner {
 
     lease.isLost = true;
     this.#held.delete(lease);
-    this.#suspectLane(lease);
+
+    // The check of a lane expects stale copies. Any other may mean that its whole partition has moved.
+    const lane = this.#doubts.lane(lease);
+    this.#distrust(lease, this.#checking.has(lane) ? lane : lease.partition);
   }
 
-  #suspectLane(lease: Lease): void {
+  #distrust(lease: Lease, scope: string): void {
     this.#doubts.raise(lease);
-    if (this.#terms) this.#suspect.add(lease.partition);
+    // The key of a lane may never return. A forgotten lane remains in doubt, so its starts are still confirmed.
+    if (this.#terms && (scope === lease.partition || this.#suspect.size < SUSPECTS_MAX)) this.#suspect.add(scope);
     this.listener.onChange();
   }
 
   #awaitsCheck(lease: Lease): boolean {
     if (this.#suspect.size === 0 && this.#checking.size === 0) return false;
 
-    const { partition } = lease;
-    if (!this.#checking.has(partition) && this.#suspect.delete(partition)) void this.#check(partition);
-    return this.#checking.has(partition);
+    return this.#scopes(lease).some((scope) => {
+      if (!this.#checking.has(scope) && this.#suspect.delete(scope)) void this.#check(scope);
+      return this.#checking.has(scope);
+    });
   }
 
-  /** Finds all stale copies of a partition with one extension. */
-  async #check(partition: string): Promise<void> {
-    const waiting = [...this.#held].filter((lease) => lease.isWaiting && lease.partition === partition);
-    this.#checking.add(partition);
+  #scopes(lease: Lease): string[] {
+    return [lease.partition, this.#doubts.lane(lease)];
+  }
+
+  /** Finds all stale copies of a lane or a partition with one extension. */
+  async #check(scope: string): Promise<void> {
+    const waiting = [...this.#held].filter((lease) => lease.isWaiting && this.#scopes(lease).includes(scope));
+    this.#checking.add(scope);
     await this.#extend(waiting, true);
 
     // The copies that this check has found stale need no second one. Their lanes remain in doubt.
-    this.#suspect.delete(partition);
-    this.#checking.delete(partition);
+    this.#suspect.delete(scope);
+    this.#checking.delete(scope);
     this.listener.onChange();
   }
 

@@ -27,8 +27,8 @@ class Terms:
 
 class Delivery:
     __slots__ = (
-        "ack_id", "confirmed", "got", "is_extending", "is_kept", "is_lost", "is_overdue", "is_reported", "is_running",
-        "is_settled", "key", "must_confirm", "number", "stale_at", "started", "terms", "verified",
+        "ack_id", "commit_error", "confirmed", "got", "is_extending", "is_kept", "is_lost", "is_overdue", "is_reported",
+        "is_running", "is_settled", "key", "must_confirm", "number", "stale_at", "started", "terms", "verified",
     )  # fmt: skip
 
     def __init__(self, got: v1.ReceivedMessage, number: int, terms: Terms, stale_at: float, epoch: int) -> None:
@@ -52,6 +52,12 @@ class Delivery:
         self.is_kept = False
         self.is_settled = False
         self.is_overdue = False
+        self.commit_error: Exception | None = None  # why its last commit has not acknowledged it
+
+    def check_commit(self) -> None:
+        """Fails a handler that has caught the error of its commit. An acknowledgement would lose its results."""
+        if self.commit_error and not (self.is_kept or self.is_settled):
+            raise self.commit_error
 
     def partition(self) -> Hashable:
         return self.got.topic_id, self.got.partition

@@ -37,12 +37,18 @@ class Doubts:
             self._unanswered[lane] -= 1
             if not self._unanswered[lane]:
                 del self._unanswered[lane]
-            self.note_ended_lease(delivery)
+            self._doubt_lane(delivery)
 
-    def note_ended_lease(self, delivery: Delivery) -> None:
+    def note_ended_leases(self, deliveries: list[Delivery], *, were_waiting: bool) -> None:
+        """A stale copy in a lane in doubt is expected. Any other may mean that its whole partition has moved."""
+        unexpected = [each for each in deliveries if not (were_waiting and each.lane() in self._lanes)]
+        for delivery in deliveries:
+            self._doubt_lane(delivery)
+        for delivery in unexpected:
+            self._partitions[delivery.partition()] = self.epoch
+
+    def _doubt_lane(self, delivery: Delivery) -> None:
         self.epoch += 1
-        self._partitions[delivery.partition()] = self.epoch
-
         lane = delivery.lane()
         if lane and not self._covers_all:
             earlier = self._lanes.get(lane, _Doubt(0, 0))
@@ -64,7 +70,9 @@ class Doubts:
         return delivery.lane() in self._unanswered
 
     def needs_verification(self, delivery: Delivery) -> bool:
-        return delivery.terms.are_known and delivery.verified < self._partitions.get(delivery.partition(), 0)
+        doubt = self._lanes.get(delivery.lane())
+        epoch = max(self._partitions.get(delivery.partition(), 0), doubt.epoch if doubt else 0)
+        return delivery.terms.are_known and delivery.verified < epoch
 
     def needs_confirmation(self, delivery: Delivery) -> bool:
         if self._covers_all:

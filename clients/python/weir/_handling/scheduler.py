@@ -205,9 +205,8 @@ class Scheduler:
 
         # A settlement may have overtaken the extension of its message.
         lost = [each for each in expired if self.is_current(each) and not (is_extension and each.is_settled)]
-        for delivery in lost:
-            self._doubts.note_ended_lease(delivery)
         if lost:
+            self._doubts.note_ended_leases(lost, were_waiting=call.kind is Kind.EXTEND_UNSTARTED)
             self._lose(lost)
 
         if call.kind is Kind.NACK:

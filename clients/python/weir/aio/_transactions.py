@@ -45,8 +45,9 @@ class TransactionalProducer:
         return Transaction(self._commit)
 
     async def _commit(self, request: v1.CommitRequest) -> None:
+        self._producer._announce(request)
         async with self._committing:
-            await in_pool(self._pool, lambda: self._producer._commit(request))
+            await in_pool(self._pool, lambda: self._producer._send(request))
 
 
 class ProducerGroup:

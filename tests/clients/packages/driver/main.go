@@ -26,6 +26,7 @@ var (
 	producerID   = flag.String("transact", "", "")
 	groupName    = flag.String("group", "", "")
 	timeout      = flag.Float64("timeout", 60, "")
+	catches      = flag.Bool("catch", false, "")
 	leaseMax     = flag.Float64("lease-max", 3600, "")
 	input        = bufio.NewScanner(os.Stdin)
 )
@@ -108,7 +109,10 @@ func transact(client *weir.Client) error {
 			transaction := producer.Begin()
 			transaction.Ack(*subscription, got)
 			input.Scan()
-			return commit(ctx, transaction)
+			if err := commit(ctx, transaction); !*catches {
+				return err
+			}
+			return nil
 		})
 	}
 	for input.Scan() {

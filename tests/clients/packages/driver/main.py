@@ -19,7 +19,7 @@ for mode in ("publish", "trace", "subscribe", "transact", "group", "publisher", 
     parser.add_argument(f"--{mode}")
 for number in ("prefetch", "partition", "offset", "time-ms"):
     parser.add_argument(f"--{number}", type=int)
-for switch in ("aio", "auto", "follow"):
+for switch in ("aio", "auto", "catch", "follow"):
     parser.add_argument(f"--{switch}", action="store_true")
 parser.add_argument("--concurrency", type=int, default=1)
 parser.add_argument("--buffer-bytes", type=int, default=8 << 20)
@@ -95,7 +95,8 @@ def transact(client: weir.Client) -> None:
         announce(got)
         transaction = producer.begin()
         transaction.ack(flags.subscribe, got)
-        commit(transaction, read_answer())
+        with contextlib.suppress(weir.Error) if flags.catch else contextlib.nullcontext():
+            commit(transaction, read_answer())
 
     if flags.subscribe:
         client.subscribe(flags.subscribe, process)
@@ -206,7 +207,8 @@ def request(client: weir.Client) -> None:
 
 def read(client: weir.Client) -> None:
     since = None if flags.time_ms is None else datetime.fromtimestamp(flags.time_ms / 1000, UTC)
-    for got in client.read(flags.read, partition=flags.partition, offset=flags.offset, since=since, follow=flags.follow):
+    start = {"partition": flags.partition, "offset": flags.offset, "since": since}
+    for got in client.read(flags.read, **start, follow=flags.follow, timeout=flags.timeout):
         say("read", got.message.value.decode(), got.partition, got.offset, (weir.header(got, "h") or b"-").decode())
 
 

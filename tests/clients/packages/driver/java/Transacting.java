@@ -17,7 +17,13 @@ final class Transacting {
     if (Driver.flag("subscribe").isPresent()) {
       Handling.serve(client, Driver.flag("subscribe").get(), delivery -> {
         Handling.announce(delivery);
-        commit(producer.begin().ack(delivery));
+        try {
+          commit(producer.begin().ack(delivery));
+        } catch (CommitException error) {
+          if (Driver.flag("catch").isEmpty()) {
+            throw error;
+          }
+        }
       });
       return;
     }

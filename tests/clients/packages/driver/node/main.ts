@@ -158,7 +158,8 @@ async function request(client: Client, topic: string): Promise<void> {
 async function read(client: Client, topic: string): Promise<void> {
   const time = number("time-ms");
   const from = time === undefined ? number("offset") : new Date(time);
-  for await (const message of client.read(topic, { partition: number("partition"), from, follow: "follow" in flags })) {
+  const options = { partition: number("partition"), from, follow: "follow" in flags, timeoutMs };
+  for await (const message of client.read(topic, options)) {
     print("read", message.text(), message.partition, message.offset, message.header("h") ?? "-");
   }
 }
@@ -185,7 +186,11 @@ async function transact(client: Client, id: string): Promise<void> {
   const producer = await client.transactional(id, { timeoutMs });
   const subscription = text("subscribe");
   if (subscription) {
-    return consume(client, subscription, async (message) => commit(producer.begin().ack(message), await ask(message)));
+    return consume(client, subscription, async (message) => {
+      await commit(producer.begin().ack(message), await ask(message)).catch((error) => {
+        if (!flags.catch) throw error;
+      });
+    });
   }
 
   for await (const line of lines) await commit(producer.begin(), line).catch(() => {}); // it has printed the outcome

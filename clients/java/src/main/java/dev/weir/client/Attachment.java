@@ -16,7 +16,7 @@ final class Attachment {
   }
 
   /** Messages whose leases end together. The key is null if the lane is the whole partition. */
-  private record Lane(Partition partition, Lease.Key key) {
+  record Lane(Partition partition, Lease.Key key) {
     static Lane of(Lease lease) {
       return new Lane(Partition.of(lease), lease.terms.getMode() == SubscriptionMode.KEY_SHARED ? lease.key : null);
     }

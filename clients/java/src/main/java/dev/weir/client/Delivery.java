@@ -23,6 +23,7 @@ public final class Delivery extends StoredMessage {
 
   private final Lease lease;
   private final Dispatcher dispatcher;
+  private volatile RuntimeException commitError;
 
   Delivery(Lease lease, Dispatcher dispatcher) {
     super(lease.received);
@@ -93,7 +94,17 @@ public final class Delivery extends StoredMessage {
     return lease.received.getAckId();
   }
 
+  /** Returns why the last commit with this message has not acknowledged it, or null. */
+  RuntimeException commitError() {
+    return commitError;
+  }
+
+  void onUncommitted(RuntimeException cause) {
+    commitError = cause;
+  }
+
   void onCommitted() {
+    commitError = null;
     dispatcher.markSettled(lease);
   }
 

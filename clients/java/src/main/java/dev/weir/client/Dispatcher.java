@@ -74,6 +74,10 @@ final class Dispatcher {
       var delivery = new Delivery(lease, this);
       try {
         handler.handle(delivery);
+        RuntimeException commitError = delivery.commitError();
+        if (commitError != null && isSettledByReturn(lease)) {
+          delivery.nack(commitError); // an acknowledgement would lose the results of the message
+        }
       } catch (Throwable failure) {
         delivery.nack(failure);
       }
@@ -141,6 +145,10 @@ final class Dispatcher {
     if (lease.confirmation != null) {
       lease.confirmation.complete(null);
     }
+  }
+
+  private synchronized boolean isSettledByReturn(Lease lease) {
+    return !lease.isKept && !lease.isSettled;
   }
 
   private synchronized void onReturned(Lease lease) {

@@ -17,10 +17,11 @@ public interface Handler {
     return delivery -> {
       delivery.keep();
       function.apply(delivery).whenComplete((result, error) -> {
-        if (error == null) {
+        Throwable failure = error == null ? delivery.commitError() : error;
+        if (failure == null) {
           delivery.ack();
         } else {
-          delivery.nack(error);
+          delivery.nack(failure);
         }
       });
     };

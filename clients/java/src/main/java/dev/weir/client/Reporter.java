@@ -3,6 +3,7 @@ package dev.weir.client;
 import static dev.weir.client.EventLoop.LOG;
 import static java.lang.System.Logger.Level.WARNING;
 
+import dev.weir.client.Attachment.Lane;
 import dev.weir.client.Attachment.Partition;
 import io.grpc.MethodDescriptor;
 import java.util.ArrayList;
@@ -95,28 +96,35 @@ final class Reporter {
 
   private CompletableFuture<Void> reportFailures(Map<NackIdsRequest, List<Lease>> failures) {
     List<Lease> inLanes = failures.values().stream().flatMap(List::stream).filter(Attachment::hasLane).toList();
-    var ended = new ArrayList<>(inLanes);
+    var expired = new ArrayList<Lease>();
     var calls = failures.entrySet().stream().map(group -> send(SubscriberGrpc.getNackIdsMethod(),
-        ids -> group.getKey().toBuilder().addAllAckIds(ids).build(), group.getValue(), ended::addAll));
+        ids -> group.getKey().toBuilder().addAllAckIds(ids).build(), group.getValue(), expired::addAll));
 
     return all(calls).thenRun(() -> {
       synchronized (dispatcher) {
-        checkPartitionsOf(ended);
+        checkPartitionsOf(expired);
+        check(inLanes, Lane::of);
         inLanes.forEach(lease -> lease.attachment.resume(Partition.of(lease)));
       }
     });
   }
 
-  /** Pauses the partitions of these messages, until an extension has revealed which waiting messages are stale. */
   private void checkPartitionsOf(List<Lease> leases) {
+    check(leases, Partition::of);
+  }
+
+  /** Pauses the partitions of these messages, until an extension has revealed the stale copies in their scopes. */
+  private <S> void check(List<Lease> leases, Function<Lease, S> scope) {
     if (leases.isEmpty()) {
       return;
     }
 
     Set<Partition> partitions = leases.stream().map(Partition::of).collect(Collectors.toSet());
     partitions.forEach(partition -> partition.attachment().pause(partition));
+
+    Set<S> scopes = leases.stream().map(scope).collect(Collectors.toSet());
     List<Lease> waiting = dispatcher.select(lease -> lease.hasTerms && lease.isHeld() && !lease.hasStarted
-        && lease.confirmation == null && partitions.contains(Partition.of(lease)));
+        && lease.confirmation == null && scopes.contains(scope.apply(lease)));
 
     extend(waiting, true, lost -> {}).thenRun(() -> {
       synchronized (dispatcher) {

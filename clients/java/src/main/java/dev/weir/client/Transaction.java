@@ -56,7 +56,14 @@ public final class Transaction {
         request.addAcks(TransactionAck.newBuilder()
             .setSubscription(subscription).addAllAckIds(group.stream().map(Delivery::ackId).toList())));
 
-    producer.commit(request);
+    var unfinished = new IllegalStateException("the handler has returned before its transaction was committed");
+    deliveries.forEach(delivery -> delivery.onUncommitted(unfinished));
+    try {
+      producer.commit(request);
+    } catch (RuntimeException error) {
+      deliveries.forEach(delivery -> delivery.onUncommitted(error));
+      throw error;
+    }
     deliveries.forEach(Delivery::onCommitted);
   }
 

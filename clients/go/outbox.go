@@ -11,7 +11,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 	"weir.dev/client/weirv1"
 )
 
@@ -111,7 +110,7 @@ func (o *outbox) fitsRequest(count, size int) bool {
 	return count == 1 || (count <= requestMessagesMax && size+count*requestOverhead <= limit)
 }
 
-// add encodes a message, of which proto.Size has just returned the size.
+// add encodes a message, of which messageSize has just returned the size.
 func (o *outbox) add(message *Message, size int) Future {
 	open := o.newest()
 	if open == nil || open.isSealed || !o.fitsRequest(open.count+1, open.size+size) {
@@ -120,7 +119,7 @@ func (o *outbox) add(message *Message, size int) Future {
 
 	encoded := protowire.AppendTag(*open.encoded, messagesField, protowire.BytesType)
 	encoded = protowire.AppendVarint(encoded, uint64(size))
-	encoded, err := proto.MarshalOptions{UseCachedSize: true, AllowPartial: true}.MarshalAppend(encoded, message)
+	encoded, err := appendMessage(encoded, message)
 	if err != nil {
 		return o.refuse(&Error{Code: codes.InvalidArgument, Reason: "RECORDS", Message: "the message cannot be encoded: " + err.Error()})
 	}
@@ -156,7 +155,7 @@ func (o *outbox) nextRequest() *weirv1.PublishMessagesRequest {
 		return nil
 	}
 
-	encoded, count := o.cut((*batch.encoded)[batch.sentBytes:])
+	encoded, count := o.cut(batch)
 	request := &weirv1.PublishMessagesRequest{FirstNumber: o.nextNumber, Route: o.route}
 	request.ProtoReflect().SetUnknown(encoded) // unknown fields are sent as they are
 
@@ -167,8 +166,13 @@ func (o *outbox) nextRequest() *weirv1.PublishMessagesRequest {
 	return request
 }
 
-// cut returns as many of the encoded messages as a request takes.
-func (o *outbox) cut(encoded []byte) (taken []byte, count int) {
+// cut returns as many of the unsent messages of a batch as a request takes.
+func (o *outbox) cut(batch *batch) (taken []byte, count int) {
+	encoded := (*batch.encoded)[batch.sentBytes:]
+	if batch.sentBytes == 0 && o.fitsRequest(batch.count, batch.size) {
+		return encoded, batch.count
+	}
+
 	var end, size int
 	for end < len(encoded) {
 		start := end + protowire.SizeTag(messagesField)
@@ -205,8 +209,14 @@ func (o *outbox) answer(response *weirv1.PublishMessagesResponse) error {
 		}
 		o.countFailures(len(failed.Indexes), refusal)
 	}
-	batch.partitions = append(batch.partitions, response.Partitions...)
-	batch.offsets = append(batch.offsets, response.Offsets...)
+
+	if batch.offsets == nil {
+		batch.partitions = response.Partitions
+		batch.offsets = response.Offsets
+	} else {
+		batch.partitions = append(batch.partitions, response.Partitions...)
+		batch.offsets = append(batch.offsets, response.Offsets...)
+	}
 
 	if len(batch.offsets) == batch.count {
 		// Only a response proves that the sender no longer reads the buffer.

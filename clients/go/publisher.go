@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/protobuf/proto"
 	"weir.dev/client/weirv1"
 )
 
@@ -125,7 +124,7 @@ func (c *Client) Publisher(topic string, options ...PublisherOption) *Publisher 
 // while the buffer is full. The context limits that wait, and provides the trace.
 func (p *Publisher) Publish(ctx context.Context, message *Message) Future {
 	message = addTrace(message, traceHeaders(ctx))
-	size := proto.Size(message)
+	size := messageSize(message)
 
 	p.mutex.Lock()
 	defer p.mutex.Unlock()

@@ -98,7 +98,7 @@ func (c *consumer) awaitWorker() bool {
 // receive serves one stream, and returns the reason for its end.
 func (c *consumer) receive(streams *streamSeries, stream *receiveStream, request *weirv1.ReceiveRequest) error {
 	return streams.serve(stream.ctx, silenceMax, func(ctx context.Context, session *session, watchdog *watchdog) error {
-		responses, err := weirv1.NewSubscriberClient(session).Receive(ctx, request)
+		responses, err := weirv1.NewSubscriberClient(session).Receive(ctx, request, withBatchCodec)
 		if err != nil {
 			return err
 		}

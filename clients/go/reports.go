@@ -196,7 +196,7 @@ func (c *consumer) sendAcks() {
 		r.ackCalls = append(r.ackCalls, first)
 
 		expired := c.callWithIDs(deliveries, func(ctx context.Context, stub weirv1.SubscriberClient, ids []string) (*weirv1.SettleIdsResponse, error) {
-			return stub.AcknowledgeIds(ctx, &weirv1.AcknowledgeIdsRequest{Subscription: c.subscription, AckIds: ids})
+			return stub.AcknowledgeIds(ctx, &weirv1.AcknowledgeIdsRequest{Subscription: c.subscription, AckIds: ids}, withBatchCodec)
 		})
 		r.ackCalls = slices.DeleteFunc(r.ackCalls, func(number uint64) bool { return number == first })
 		c.noteTooLate(expired)

@@ -112,7 +112,7 @@ func (s *sender) serve(ctx context.Context, session *session, watchdog *watchdog
 	defer end()
 	s.whileOpen(open, func() { s.endStream = end })
 
-	stream, err := weirv1.NewPublisherClient(session).PublishMessages(open)
+	stream, err := weirv1.NewPublisherClient(session).PublishMessages(open, withBatchCodec)
 	if err != nil {
 		return err
 	}

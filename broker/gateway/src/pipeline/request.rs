@@ -88,7 +88,7 @@ impl Sender {
                     ..
                 }) => {
                     let delay = Duration::from_millis(retry_after_ms.into());
-                    tokio::time::sleep(delay.max(BACKOFF_MAX)).await;
+                    tokio::time::sleep(delay.clamp(BACKOFF_MAX, Duration::from_secs(1))).await;
                 }
                 Err(error) if error.kind.is_sequence() => {
                     let text = "later messages of this publisher are stored, and it is unknown \

@@ -18,6 +18,7 @@ use weir_engine::memory::Reservation;
 use weir_engine::{Broker, Messages};
 use weir_records::Record;
 use weir_security::Origin;
+use weir_security::settings::Protocol;
 
 /// Limit of producers. Beyond it, the half that was used least recently is closed.
 const PRODUCERS_MAX: usize = 10_000;
@@ -185,7 +186,9 @@ impl Producers {
             }
         };
         let receipt = producer.push(records, (bytes, batch_bytes_max), share, Some(budget));
-        let kept = may_share.then_some(messages); // a large call frees its records here
+        // ZMTP cannot report an unknown outcome, and its listener retries refusals itself.
+        let may_repeat = may_share && caller.session.origin.protocol != Protocol::Zmtp.row().name;
+        let kept = may_repeat.then_some(messages); // a large call frees its records here
         caller.metrics().forwarded(caller.session.origin.protocol);
         caller.count_bytes(bytes);
         let position = receipt?.await;

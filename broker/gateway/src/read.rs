@@ -47,7 +47,8 @@ pub enum ReadFrom {
 pub struct ReadScope {
     /// The only partition to read.
     pub partition: Option<u32>,
-    /// Whether it ends with the records that exist when it is opened.
+    /// Whether it ends after the records that exist when it is opened. Its last fetch may also
+    /// return later ones.
     pub stops_at_end: bool,
 }
 

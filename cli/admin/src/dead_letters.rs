@@ -2,7 +2,7 @@
 //! their offsets, so the other dead letters are not touched.
 
 use crate::delivery::{self, Place};
-use crate::messages::{Cursor, Event, Gap, Message};
+use crate::messages::{Cause, Cursor, Event, Gap, Message};
 use crate::pending::Pending;
 use crate::redrive::{self, FAILED, Redriven};
 use crate::words::counted;
@@ -264,7 +264,9 @@ pub async fn skip(
             selected += 1;
         }
         if batch.is_empty() {
-            anyhow::ensure!(selected > 0 || !letters.gaps.is_empty(), none_selected(name));
+            let has_unreadable =
+                letters.gaps.iter().any(|gap| matches!(gap.cause, Cause::Undecodable(_)));
+            anyhow::ensure!(selected > 0 || has_unreadable, none_selected(name));
             return Ok(Skipped { count: skipped, gaps: letters.gaps });
         }
 

@@ -40,7 +40,7 @@ pub(crate) fn items(leases: Vec<v1::SettledLease>) -> Result<Vec<Settle>, Error>
             Some(How::ExtendMs(deadline_ms)) => Settlement::Extend { deadline_ms },
             Some(How::KeepMs(deadline_ms)) => Settlement::Keep { deadline_ms },
             Some(How::Ack(false) | How::LateAck(false) | How::Release(false)) | None => {
-                let text = "each lease needs ack, nack, release, postpone_ms, reject or extend_ms";
+                let text = "each lease needs ack, nack, release, postpone_ms, reject, extend_ms or keep_ms";
                 return Err(Error::new(ErrorKind::Empty, text));
             }
         };

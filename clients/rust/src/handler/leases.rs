@@ -71,8 +71,6 @@ struct Lease {
     /// Until a handler takes it.
     message: Option<v1::ReceivedMessage>,
     must_confirm: bool,
-    /// Its start may be reported, but it gave up its worker because its partition stalled.
-    has_yielded: bool,
     /// `None` once the lease has ended.
     extended: Option<Instant>,
     started: Option<Instant>,
@@ -185,7 +183,6 @@ impl Leases {
             attempt: message.delivery_attempt,
             message: Some(message),
             must_confirm: self.terms.is_none_or(|terms| terms.confirm_starts),
-            has_yielded: false,
             extended: Some(arrived),
             started: None,
             is_kept: false,
@@ -391,7 +388,8 @@ impl Leases {
         }
     }
 
-    /// Ends a turn that takes too long, so that a leaderless partition delays only itself.
+    /// Ends a turn that takes too long, so that the other partitions are reported again. A start
+    /// that awaits its confirmation keeps its worker, because the broker may have counted it.
     pub(super) fn detect_stalls(&mut self, now: Instant) {
         if self.awaited.values().all(|sent| now - *sent < STALLED_AFTER) {
             return;
@@ -399,19 +397,6 @@ impl Leases {
         self.stalled.extend(take(&mut self.awaited).into_keys());
         self.blocked.extend(self.checking.intersection(&self.stalled).copied());
         self.end_turn();
-
-        for id in self.confirming.clone() {
-            // It yields only once, or no start would ever be confirmed by a slow broker.
-            if let Some(lease) = self.held.get_mut(&id)
-                && self.stalled.contains(&lease.partition)
-                && !lease.has_yielded
-            {
-                lease.has_yielded = true;
-                self.blocked.insert(lease.partition);
-                self.confirming.remove(&id);
-                self.parked.insert(id);
-            }
-        }
     }
 
     fn end_turn(&mut self) {
@@ -493,12 +478,7 @@ impl Leases {
         self.stopped.get_or_insert(now);
 
         // Their starts may be reported, so the end of the stream would count as their failure.
-        let mut unstarted = take(&mut self.confirming);
-        let yielded =
-            self.held.iter().filter(|(_, lease)| lease.has_yielded && lease.started.is_none());
-        unstarted.extend(yielded.map(|(id, _)| *id));
-
-        for id in unstarted {
+        for id in take(&mut self.confirming) {
             let lease = &self.held[&id];
             let report = self.settlements.entry(lease.partition).or_default();
             report.nacks.entry(Nack::Release).or_default().push((id, lease.ack_id.clone()));
@@ -608,21 +588,17 @@ mod tests {
     }
 
     #[test]
-    fn a_start_that_is_confirmed_slowly_yields_its_worker_once() {
+    fn a_start_that_is_confirmed_slowly_keeps_its_worker() {
         let mut leases = two_partitions(true);
         let late = stall(&mut leases);
-        assert_eq!(starts(&mut leases, &[]), [3]);
-        leases.reported((0, 0), Some(late));
-        assert!(starts(&mut leases, &[]).is_empty(), "the only worker is busy");
+        assert!(starts(&mut leases, &[]).is_empty());
 
-        leases.note(3, Event::Returned(Outcome::Committed));
-        let late = stall(&mut leases);
         leases.reported((0, 0), Some(late));
         assert_eq!(leases.next_start(Instant::now()).unwrap().0, 1);
     }
 
     #[test]
-    fn a_stop_releases_a_message_that_has_yielded() {
+    fn a_stop_releases_a_message_whose_confirmation_has_stalled() {
         let mut leases = two_partitions(true);
         let late = stall(&mut leases);
         leases.stop(Instant::now());

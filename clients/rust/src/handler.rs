@@ -5,10 +5,10 @@ mod calls;
 mod delivery;
 mod leases;
 
+pub(crate) use self::delivery::Settler;
 pub use self::delivery::{Delivery, HandlerError, Kept, Reject};
-pub(crate) use self::delivery::{Outcome, Settler};
 
-use self::delivery::Event;
+use self::delivery::{Event, Outcome};
 use self::leases::{Leases, Partition, Reported};
 use crate::{Client, Error};
 use futures::future::{BoxFuture, OptionFuture};
@@ -176,7 +176,13 @@ impl Dispatcher<'_> {
         self.leases.reported(partition, result.ok());
     }
 
-    fn note(&mut self, id: u64, event: Event) {
+    fn note(&mut self, id: u64, mut event: Event) {
+        if matches!(event, Event::Returned(Outcome::Ack))
+            && let Some(failure) = self.leases.take_commit_failure(id)
+        {
+            event = Event::Returned(failure);
+        }
+
         if let Event::Returned(Outcome::Fenced(error)) = &event {
             self.fail(error.clone());
         }

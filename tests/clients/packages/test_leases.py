@@ -94,7 +94,6 @@ def test_a_lane_waits_for_its_failure_and_its_stale_copies_cost_few_calls(cluste
     assert worker.ask("ack 0") == "got 1 1", "the doubt has ended"
 
 
-@pytest.mark.without("rust", reason="it checks the whole partition")
 @pytest.mark.parametrize("suffixes", [[":first"], [":first", ":second"]], ids=["single", "pairs"])
 def test_a_failure_costs_no_extensions_of_other_keys(cluster: Cluster, spy: Spy, drive: Drive, suffixes: list[str]) -> None:
     keys = 30

@@ -88,7 +88,6 @@ def test_a_fenced_handler_ends_its_subscription_and_costs_no_attempt(cluster: Cl
     assert drive(cluster.variables, "--transact=worker", "--subscribe=mailer").read() == "got a 1"
 
 
-@pytest.mark.without("rust", reason="only the result of its handler counts")
 def test_a_handler_that_catches_the_error_of_its_commit_still_fails(cluster: Cluster, drive: Drive) -> None:
     cluster.topic("payments")
     cluster.subscription("mailer")

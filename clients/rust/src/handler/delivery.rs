@@ -19,7 +19,7 @@ pub type HandlerError = Box<dyn std::error::Error + Send + Sync>;
 pub struct Reject(pub String);
 
 #[derive(Debug)]
-pub(crate) enum Outcome {
+pub(super) enum Outcome {
     Ack,
     /// A transaction has acknowledged the message.
     Committed,
@@ -37,16 +37,23 @@ impl From<Result<(), HandlerError>> for Outcome {
         }
 
         tracing::warn!(%error, "a handler has failed");
-        let mut text = error.to_string();
-        text.truncate(text.floor_char_boundary(DETAIL_BYTES_MAX));
+        let text = detail(&error);
         if error.is::<Reject>() { Self::Reject(text) } else { Self::Fail(text) }
     }
+}
+
+fn detail(error: &impl std::fmt::Display) -> String {
+    let mut text = error.to_string();
+    text.truncate(text.floor_char_boundary(DETAIL_BYTES_MAX));
+    text
 }
 
 /// What has happened to a message that a handler has started with.
 #[derive(Debug)]
 pub(super) enum Event {
     Kept,
+    /// A commit has not acknowledged it. This outcome replaces its handler's `Ok`.
+    Uncommitted(Outcome),
     Settled(Outcome),
     Returned(Outcome),
 }
@@ -63,8 +70,22 @@ impl Settler {
         let _ = self.events.send((self.id, event)); // after the end, the message is redelivered
     }
 
+    /// Covers a commit that is cancelled, and so has no result when its handler returns.
+    pub(crate) fn begin_commit(&self) {
+        let text = "the handler has returned before its transaction was committed";
+        self.send(Event::Uncommitted(Outcome::Fail(text.to_owned())));
+    }
+
+    pub(crate) fn end_commit(&self, result: &Result<(), CommitError>) {
+        self.send(match result {
+            Ok(()) => Event::Settled(Outcome::Committed),
+            Err(CommitError::Fenced(cause)) => Event::Uncommitted(Outcome::Fenced(cause.clone())),
+            Err(error) => Event::Uncommitted(Outcome::Fail(detail(error))),
+        });
+    }
+
     /// Only the first outcome of a message counts.
-    pub(crate) fn settle(&self, outcome: Outcome) {
+    fn settle(&self, outcome: Outcome) {
         self.send(Event::Settled(outcome));
     }
 }

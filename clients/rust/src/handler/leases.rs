@@ -74,6 +74,8 @@ struct Lease {
     /// `None` once the lease has ended.
     extended: Option<Instant>,
     started: Option<Instant>,
+    /// Why its last commit has not acknowledged it.
+    commit_failure: Option<Box<Outcome>>,
     is_kept: bool,
     is_settled: bool,
 }
@@ -185,6 +187,7 @@ impl Leases {
             must_confirm: self.terms.is_none_or(|terms| terms.confirm_starts),
             extended: Some(arrived),
             started: None,
+            commit_failure: None,
             is_kept: false,
             is_settled: false,
         };
@@ -255,6 +258,12 @@ impl Leases {
             || lease.lane.as_ref().is_some_and(|lane| self.doubts.contains_key(lane))
     }
 
+    /// Returns the failure of a handler that has ignored the error of its commit.
+    pub(super) fn take_commit_failure(&mut self, id: u64) -> Option<Outcome> {
+        let lease = self.held.get_mut(&id).filter(|lease| !lease.is_kept && !lease.is_settled)?;
+        lease.commit_failure.take().map(|failure| *failure)
+    }
+
     pub(super) fn note(&mut self, id: u64, event: Event) {
         let Some(lease) = self.held.get_mut(&id) else { return };
         if matches!(event, Event::Returned(_)) {
@@ -262,6 +271,7 @@ impl Leases {
         }
         match event {
             Event::Kept => lease.is_kept = true,
+            Event::Uncommitted(failure) => lease.commit_failure = Some(Box::new(failure)),
             Event::Returned(Outcome::Ack) if lease.is_kept => {}
             Event::Returned(outcome) | Event::Settled(outcome) => self.settle(id, outcome),
         }

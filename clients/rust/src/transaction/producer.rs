@@ -3,7 +3,7 @@
 use super::call::{Failure, Options, init, repeat};
 use super::error::CommitError;
 use super::publishes::Publishes;
-use crate::handler::{Delivery, Outcome, Settler};
+use crate::handler::{Delivery, Settler};
 use crate::subscriber::Delivered;
 use crate::{Client, Error, Record};
 use std::collections::BTreeMap;
@@ -126,8 +126,8 @@ impl Transaction<'_> {
         self.acks.push(delivered);
     }
 
-    /// Adds the acknowledgement of a handler's message. Unless the commit succeeds, the result of
-    /// the handler settles the message, so return the error of the commit.
+    /// Adds the acknowledgement of a handler's message. If the commit fails, the handler counts as
+    /// failed even if it returns `Ok`, unless it has kept the message.
     pub fn ack_delivery(&mut self, delivery: &Delivery) {
         self.deliveries.push(delivery.transaction_ack());
     }
@@ -147,13 +147,14 @@ impl Transaction<'_> {
     pub async fn commit(self) -> Result<(), CommitError> {
         let Self { producer, publishes, acks, deliveries } = self;
         let mut all_acks = by_partition(&acks);
-        all_acks.extend(deliveries.iter().map(|(ack, _)| ack.clone()));
+        for (ack, settler) in &deliveries {
+            all_acks.push(ack.clone());
+            settler.begin_commit();
+        }
         let result = producer.commit(publishes, all_acks).await;
 
-        if result.is_ok() {
-            for (_, settler) in deliveries {
-                settler.settle(Outcome::Committed);
-            }
+        for (_, settler) in deliveries {
+            settler.end_commit(&result);
         }
         for delivered in acks {
             match &result {

@@ -1,7 +1,7 @@
 //! The tasks with transactions and half messages.
 
 use crate::consume::{announce, until_sigterm};
-use crate::{flag, read_line, record, timeout, value_of};
+use crate::{flag, has_switch, read_line, record, timeout, value_of};
 use anyhow::Result;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,7 +45,10 @@ pub(crate) async fn transact(client: &Client, id: &str) -> Result<()> {
             let mut producer = producer.lock().await;
             let mut transaction = producer.begin();
             transaction.ack_delivery(&delivery);
-            commit(transaction, &read_line().await.unwrap_or_default()).await?;
+            let result = commit(transaction, &read_line().await.unwrap_or_default()).await;
+            if !has_switch("--catch") {
+                result?;
+            }
             Ok(())
         }
     };

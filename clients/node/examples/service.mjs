@@ -35,6 +35,8 @@ try {
   // Resolves after a signal, once the running handlers have finished. Rejects after a permanent error.
   await client.subscribe("mailer", sendMail, { concurrency: 16, signal: stop.signal });
 } finally {
+  // Busy keep-alive connections would keep the server open.
+  server.prependListener("request", (_, response) => response.setHeader("Connection", "close"));
   await once(server.close(), "close"); // first, because open HTTP requests still publish
   await client.close();
 }

@@ -155,6 +155,17 @@ scenario("a blocked event loop is not taken for a frozen broker", async ({ clien
   assert.deepEqual(warnings, []);
 });
 
+scenario("handlers that block the event loop beyond the deadline get longer leases", async ({ client, topic }) => {
+  const subscription = `${topic}-short`;
+  await client.createSubscription(subscription, topic, { mode: "shared", ackDeadlineMs: 1000 });
+  await client.publish(topic, "a");
+
+  await take(client, subscription, 2, () => block(3000));
+
+  const { offset } = await client.call("Subscriber.GetPosition", { subscription });
+  assert.equal(offset.toNumber(), 1);
+});
+
 scenario("a generator is refused as a handler, and costs no attempt", async ({ client, topic }) => {
   await client.publish(topic, "a");
 

@@ -11,6 +11,7 @@ const { Queue } = require("../dist/queue");
 const { detailOf } = require("../dist/subscribe/delivery");
 const { Doubts } = require("../dist/subscribe/doubts");
 const { Lease } = require("../dist/subscribe/lease");
+const { Stalls } = require("../dist/subscribe/stalls");
 const { scram } = require("../dist/transport/scram");
 const { Settings } = require("../dist/transport/settings");
 
@@ -85,6 +86,16 @@ test("only a later message ends a doubt, and not for the copies before it", () =
   confirm(fresh);
   assert.equal(doubts.of(stale), undefined);
   assert.ok(stale.requiredEpoch > stale.confirmedEpoch);
+});
+
+test("a stall of the event loop is forgotten after ten minutes", () => {
+  const stalls = new Stalls(0);
+  stalls.tick(5000);
+  for (let now = 5100; now <= 605_000; now += 100) stalls.tick(now);
+  assert.equal(stalls.longestMs, 5000);
+
+  stalls.tick(605_100);
+  assert.equal(stalls.longestMs, 0);
 });
 
 test("a queue keeps its order when it compacts", () => {

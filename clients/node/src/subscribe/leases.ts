@@ -6,11 +6,14 @@ import { oncePerTurn } from "../waiting";
 import { Doubts } from "./doubts";
 import { type Admission, Lease, type LeaseOwner, type Nack, type Settlement } from "./lease";
 import { Reporter } from "./reporter";
+import type { Stalls } from "./stalls";
 
 /** An extension must last for several ticks. */
 const EXTENSION_MS_MIN = 1_000;
 /** For brokers of version 0.1.0, which do not report the subscription's deadline. */
 const DEADLINE_MS_DEFAULT = 30_000;
+/** A stall may delay both the answer to an extension and the next extension. */
+const STALLS_PER_EXTENSION = 6;
 const RETRY_DELAY_MS_MIN = 100;
 const RETRY_DELAY_MS_MAX = 10_000;
 const START_REPORTS_MAX = 4;
@@ -46,6 +49,7 @@ export class Leases implements LeaseOwner {
   constructor(
     brokers: Brokers,
     subscription: string,
+    private readonly stalls: Stalls,
     private readonly listener: Listener,
   ) {
     this.#reporter = new Reporter(brokers, subscription, {
@@ -81,7 +85,7 @@ export class Leases implements LeaseOwner {
     if (lease.isConfirming || doubt?.unanswered || this.#awaitsCheck(lease)) return "wait";
 
     const isProven = lease.confirmedEpoch >= Math.max(lease.requiredEpoch, doubt?.epoch ?? 0);
-    if (isProven && lease.age(now) <= 2 / 3) return "start";
+    if (isProven && lease.age(now + this.stalls.longestMs) <= 2 / 3) return "start";
 
     lease.isConfirming = true;
     lease.isStartReported = true;
@@ -117,7 +121,10 @@ export class Leases implements LeaseOwner {
     this.#arrivalTime = this.#lastTick;
     this.#lastTick = now;
 
-    const due = [...this.#held].filter((lease) => lease.age(now) >= 1 / 3 && !lease.isExtending && !lease.isConfirming);
+    const afterStall = now + this.stalls.longestMs;
+    const due = [...this.#held].filter(
+      (lease) => lease.age(afterStall) >= 1 / 3 && !lease.isExtending && !lease.isConfirming,
+    );
     if (due.length === 0) return;
 
     const started = due.filter((lease) => !lease.isWaiting);
@@ -227,7 +234,7 @@ export class Leases implements LeaseOwner {
 
   async #extend(leases: Lease[], unstarted: boolean): Promise<void> {
     const sentAt = performance.now();
-    const durationMs = Math.max(this.#deadlineMs, EXTENSION_MS_MIN);
+    const durationMs = Math.max(this.#deadlineMs, EXTENSION_MS_MIN, STALLS_PER_EXTENSION * this.stalls.longestMs);
     for (const lease of leases) lease.isExtending = true;
 
     await this.#reporter.extend(leases, durationMs, unstarted);

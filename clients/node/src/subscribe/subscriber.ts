@@ -13,6 +13,7 @@ import { Delivery, detailOf } from "./delivery";
 import type { Lease, Settlement } from "./lease";
 import { Leases } from "./leases";
 import { Scheduler } from "./scheduler";
+import { Stalls } from "./stalls";
 
 const TICK_MS = 100;
 const SILENCE_MS = 5_000;
@@ -42,6 +43,7 @@ export class Subscriber {
   readonly #stopping = new AbortController();
   readonly #progress = new Condition();
   readonly #backoff = new Backoff();
+  readonly #stalls = new Stalls(performance.now());
   #stream: Stream<"Subscriber.Receive"> | undefined;
   #leases: Leases | undefined;
   #unanswered = 0;
@@ -133,7 +135,7 @@ export class Subscriber {
   async #useStream(): Promise<void> {
     const options = { silenceMs: SILENCE_MS, hasHeartbeats: false };
     const stream = new Stream(this.brokers, "Subscriber.Receive", this.#request, options);
-    const leases = new Leases(this.brokers, this.subscription, {
+    const leases = new Leases(this.brokers, this.subscription, this.#stalls, {
       onChange: this.#scheduler.dispatchSoon,
       onError: (error) => {
         if (stream.hasEnded && !this.brokers.isClosed) {
@@ -235,6 +237,7 @@ export class Subscriber {
 
   #tick(): void {
     const now = performance.now();
+    this.#stalls.tick(now);
     this.#leases?.tick(now);
     this.#scheduler.dropLost();
 

@@ -3,15 +3,20 @@ package shop;
 import dev.weir.client.Message;
 import dev.weir.client.Position;
 import dev.weir.client.Publisher;
+import dev.weir.client.PublisherOptions;
 import dev.weir.client.SubscribeOptions;
 import dev.weir.client.Subscription;
 import dev.weir.client.WeirClient;
+import dev.weir.client.WeirException;
+import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import org.springframework.beans.factory.annotation.Value;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
 import org.springframework.context.annotation.Bean;
+import org.springframework.http.ResponseEntity;
 import org.springframework.stereotype.Component;
+import org.springframework.web.bind.annotation.ExceptionHandler;
 import org.springframework.web.bind.annotation.PathVariable;
 import org.springframework.web.bind.annotation.PostMapping;
 import org.springframework.web.bind.annotation.RequestBody;
@@ -31,7 +36,7 @@ public class ShopService {
 
   @Bean
   Publisher orders(WeirClient weir) {
-    return weir.publisher("orders");
+    return weir.publisher("orders", new PublisherOptions().timeout(Duration.ofSeconds(10)));
   }
 
   @Bean
@@ -56,6 +61,14 @@ public class ShopService {
     @PostMapping("/orders/{customer}") // responds once the order is stored
     CompletableFuture<Position> order(@PathVariable String customer, @RequestBody String order) {
       return orders.publish(Message.of(order).withKey(customer));
+    }
+
+    @ExceptionHandler
+    ResponseEntity<String> failed(WeirException error) {
+      if (!error.isTransient()) {
+        throw error;
+      }
+      return ResponseEntity.status(503).body("the order may not be stored");
     }
   }
 }

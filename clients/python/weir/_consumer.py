@@ -6,6 +6,7 @@ import math
 import threading
 import time
 import uuid
+from asyncio import CancelledError
 from collections.abc import Callable, Iterable
 
 from . import _process, _settlement, v1
@@ -150,6 +151,9 @@ class Consumer:
 
     def note_exception(self, delivery: Delivery, error: BaseException) -> Nack:
         """Returns what the exception of a handler means for its message."""
+        if isinstance(error, CancelledError):  # it may have awaited a cancelled task, which must not end the consumer
+            error = RuntimeError("the handler was cancelled")
+
         if isinstance(error, Fenced) or not isinstance(error, Exception):
             self.stop(error)  # every further message would fail too, or the program is ending
         elif not isinstance(error, (Reject, Retry)):
@@ -276,7 +280,7 @@ class Consumer:
 
             if expired and call.kind is Kind.ACK:
                 place = self._place(expired[0])
-                log.warning("%d leases had ended, so messages may be redelivered from %s on", len(expired), place)
+                log.warning("%d of the leases had ended; messages may be redelivered from %s on", len(expired), place)
             with self._lock:
                 self._scheduler.note_answer(call, expired)
                 self._wake_worker()

@@ -1,5 +1,6 @@
 """What only the Python package has."""
 
+import asyncio
 import shutil
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -82,7 +83,8 @@ def test_the_message_of_an_asynchronous_handler_is_not_acknowledged(serve: Serve
     assert cluster.position() == 0
 
 
-def test_the_future_that_a_handler_returns_decides_about_its_message(serve: Serve) -> None:
+@pytest.mark.parametrize("failure", [ConnectionError, asyncio.CancelledError])
+def test_the_future_that_a_handler_returns_decides_about_its_message(serve: Serve, failure: type[BaseException]) -> None:
     cluster = serve()
     cluster.subscription("mailer")
     cluster.publish("a")
@@ -92,7 +94,7 @@ def test_the_future_that_a_handler_returns_decides_about_its_message(serve: Serv
     def work(got: v1.ReceivedMessage) -> None:
         attempts.append(got.offset)
         if len(attempts) == 1:
-            raise ConnectionError("the database is down")
+            raise failure
         stop.set()
 
     server, ca, token = cluster.variables.values()

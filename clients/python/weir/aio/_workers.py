@@ -64,9 +64,6 @@ async def _work(consumer: Consumer, handler: Handler) -> None:
         try:
             await _complete(consumer, handler(delivery.got))
             delivery.check_commit()
-        except asyncio.CancelledError:
-            # It may have awaited a cancelled task, which must not end its worker.
-            nack = consumer.note_exception(delivery, RuntimeError("the handler was cancelled"))
         except GeneratorExit:  # the task is being destroyed
             raise
         except BaseException as error:  # noqa: BLE001

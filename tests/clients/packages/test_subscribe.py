@@ -34,7 +34,7 @@ def test_a_handler_outlasts_the_deadline_and_clients_outlast_their_tokens(serve:
     publisher = drive(cluster.variables, "--publish=orders")
     assert publisher.ask("slow") == "stored 0"
     assert publisher.ask("prefetched") == "stored 1"
-    consumer = drive(cluster.variables, "--subscribe=mailer")
+    consumer = drive({**cluster.variables, "SHORT_TOKENS": "1"}, "--subscribe=mailer")  # Rust needs an option for them
     assert consumer.read() == "got slow 1"
 
     # The handler works until a stream whose token is not replaced has ended, 10 s after that token.

@@ -45,7 +45,13 @@ fn reason_of(error: &Error) -> &str {
 }
 
 async fn run() -> Result<()> {
-    let client = &Client::new(&std::env::var("WEIR_SERVER").unwrap_or("127.0.0.1:7420".into()))?;
+    let mut builder = Client::builder().environment();
+    if std::env::var_os("SHORT_TOKENS").is_some() {
+        builder = builder.reload_interval(Duration::from_secs(1));
+    }
+    let client =
+        &builder.build(&std::env::var("WEIR_SERVER").unwrap_or("127.0.0.1:7420".into()))?;
+
     let first = std::env::args().nth(1).unwrap_or_default();
     match first.split_once('=') {
         Some(("--publish", topic)) => publish::singly(client, topic).await,

@@ -214,6 +214,7 @@ impl<L: Links> PartitionSender<L> {
             }
             if self.next_id - self.in_flight.len() as u64 > answered_before {
                 backoff = super::backoff();
+                self.silent_streams = 0;
                 self.route.confirm();
             }
             tokio::time::sleep(backoff.next().unwrap_or(BACKOFF_MAX)).await;
@@ -383,44 +384,43 @@ impl<L: Links> PartitionSender<L> {
             let may_send = has_more && self.in_flight.len() < self.sent_max();
             let is_waiting = unresponsive.is_none() && !self.in_flight.is_empty();
             tokio::select! {
-                            biased;
-                            ack = acks.next() => {
-                                (answered, unresponsive) = (Instant::now(), None);
-                                let Some(ack) = ack.transpose()? else {
-                                    return Ok(StreamEnd::Reopen(format!("{address} ended the stream")));
-                                };
-                                let decided = ack.outcome.is_some().then_some(ack.id);
-            if decided.is_some() { self.silent_streams = 0; }
-                                if let Some(end) = self.on_ack(ack).or_else(|| self.pace(decided?, &batches)) {
-                                    return Ok(end);
-                                }
-                            }
-                            closed = self.buffer.next(self.options.linger), if may_send => match closed {
-                                Some(closed) => {
-                                    let batch = self.stamp(closed);
-                                    let wire = self.to_wire(&batch);
-                                    if self.in_flight.is_empty() {
-                                        answered = Instant::now();
-                                    }
-                                    self.in_flight.push_back(batch);
-                                    if batches.send(wire).await.is_err() {
-                                        return Ok(StreamEnd::Reopen(format!("{address} closed the stream")));
-                                    }
-                                }
-                                None => has_more = false,
-                            },
-                            () = tokio::time::sleep_until(answered + LEADER_CHECK_INTERVAL),
-                                if is_waiting =>
-                            {
-                                unresponsive = Some(Box::pin(self.unresponsive(leader, answered)));
-                            }
-                            why = async { unresponsive.as_mut().expect("guarded").await },
-                                if unresponsive.is_some() =>
-                            {
-                                self.silent_streams += 1;
-                                return Ok(StreamEnd::Reopen(why));
-                            }
+                biased;
+                ack = acks.next() => {
+                    (answered, unresponsive) = (Instant::now(), None);
+                    let Some(ack) = ack.transpose()? else {
+                        return Ok(StreamEnd::Reopen(format!("{address} ended the stream")));
+                    };
+                    let decided = ack.outcome.is_some().then_some(ack.id);
+                    if let Some(end) = self.on_ack(ack).or_else(|| self.pace(decided?, &batches)) {
+                        return Ok(end);
+                    }
+                }
+                closed = self.buffer.next(self.options.linger), if may_send => match closed {
+                    Some(closed) => {
+                        let batch = self.stamp(closed);
+                        let wire = self.to_wire(&batch);
+                        if self.in_flight.is_empty() {
+                            answered = Instant::now();
                         }
+                        self.in_flight.push_back(batch);
+                        if batches.send(wire).await.is_err() {
+                            return Ok(StreamEnd::Reopen(format!("{address} closed the stream")));
+                        }
+                    }
+                    None => has_more = false,
+                },
+                () = tokio::time::sleep_until(answered + LEADER_CHECK_INTERVAL),
+                    if is_waiting =>
+                {
+                    unresponsive = Some(Box::pin(self.unresponsive(leader, answered)));
+                }
+                why = async { unresponsive.as_mut().expect("guarded").await },
+                    if unresponsive.is_some() =>
+                {
+                    self.silent_streams += 1;
+                    return Ok(StreamEnd::Reopen(why));
+                }
+            }
         }
     }
 

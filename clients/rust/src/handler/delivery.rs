@@ -70,12 +70,6 @@ impl Settler {
         let _ = self.events.send((self.id, event)); // after the end, the message is redelivered
     }
 
-    /// Covers a commit that is cancelled, and so has no result when its handler returns.
-    pub(crate) fn begin_commit(&self) {
-        let text = "the handler has returned before its transaction was committed";
-        self.send(Event::Uncommitted(Outcome::Fail(text.to_owned())));
-    }
-
     pub(crate) fn end_commit(&self, result: &Result<(), CommitError>) {
         self.send(match result {
             Ok(()) => Event::Settled(Outcome::Committed),
@@ -138,6 +132,9 @@ impl Delivery {
     }
 
     pub(crate) fn transaction_ack(&self) -> (v1::TransactionAck, Settler) {
+        let text = "the handler has returned before its transaction was committed";
+        self.settler.send(Event::Uncommitted(Outcome::Fail(text.to_owned())));
+
         let ack = v1::TransactionAck {
             subscription: self.subscription.to_string(),
             ack_ids: vec![self.ack_id.clone()],

@@ -126,8 +126,8 @@ impl Transaction<'_> {
         self.acks.push(delivered);
     }
 
-    /// Adds the acknowledgement of a handler's message. If the commit fails, the handler counts as
-    /// failed even if it returns `Ok`, unless it has kept the message.
+    /// Adds the acknowledgement of a handler's message. Unless the commit succeeds, the handler
+    /// counts as failed even if it returns `Ok`, unless it has kept the message.
     pub fn ack_delivery(&mut self, delivery: &Delivery) {
         self.deliveries.push(delivery.transaction_ack());
     }
@@ -147,10 +147,7 @@ impl Transaction<'_> {
     pub async fn commit(self) -> Result<(), CommitError> {
         let Self { producer, publishes, acks, deliveries } = self;
         let mut all_acks = by_partition(&acks);
-        for (ack, settler) in &deliveries {
-            all_acks.push(ack.clone());
-            settler.begin_commit();
-        }
+        all_acks.extend(deliveries.iter().map(|(ack, _)| ack.clone()));
         let result = producer.commit(publishes, all_acks).await;
 
         for (_, settler) in deliveries {

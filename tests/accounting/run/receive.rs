@@ -76,10 +76,7 @@ impl ConsumerLink for ReceiveLink {
 
         if settlement == Settlement::Ack {
             subscriber
-                .acknowledge_ids(proto::AcknowledgeIdsRequest {
-                    subscription,
-                    ack_ids,
-                })
+                .acknowledge_ids(proto::AcknowledgeIdsRequest { subscription, ack_ids })
                 .await?;
         } else {
             let reject = (settlement == Settlement::Reject).then(|| "flawed".to_owned());

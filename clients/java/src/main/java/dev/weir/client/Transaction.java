@@ -33,6 +33,7 @@ public final class Transaction {
   public Transaction ack(Delivery delivery) {
     requireOpen();
     deliveries.add(Objects.requireNonNull(delivery, "delivery"));
+    delivery.onUncommitted(new IllegalStateException("the handler has returned before its transaction was committed"));
     return this;
   }
 
@@ -56,8 +57,6 @@ public final class Transaction {
         request.addAcks(TransactionAck.newBuilder()
             .setSubscription(subscription).addAllAckIds(group.stream().map(Delivery::ackId).toList())));
 
-    var unfinished = new IllegalStateException("the handler has returned before its transaction was committed");
-    deliveries.forEach(delivery -> delivery.onUncommitted(unfinished));
     try {
       producer.commit(request);
     } catch (RuntimeException error) {

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from ._process import is_in_signal_handler, start_thread
 from ._settings import log
 
-# Seconds for which a signal handler waits. A callback may need any lock that the interrupted code holds.
+# Seconds for which a signal handler waits for one callback, which may need a lock that the interrupted code holds.
 _SIGNAL_WAIT_MAX = 5.0
 
 
@@ -19,6 +19,7 @@ class Callbacks:
         self._due: queue.SimpleQueue[list[Callable[[], None]] | None] = queue.SimpleQueue()
         self._submitted = 0
         self._finished = 0
+        self._calls = 0
         self._progress = threading.Condition(lock)
         self._thread = start_thread(self._run)
 
@@ -37,7 +38,12 @@ class Callbacks:
         limit = _SIGNAL_WAIT_MAX if is_in_signal_handler() else None
         with self._progress:
             submitted = self._submitted
-            self._progress.wait_for(lambda: self._finished >= submitted, limit)
+            calls = self._calls
+            while not self._progress.wait_for(lambda: self._finished >= submitted, limit):
+                if calls == self._calls:
+                    log.warning("a callback is blocked, so the signal handler stops waiting for callbacks")
+                    return
+                calls = self._calls
 
     def end(self) -> None:
         self._due.put(None)
@@ -49,6 +55,7 @@ class Callbacks:
                     callback()
                 except BaseException:  # noqa: BLE001, even sys.exit must not cancel the later callbacks
                     log.exception("the callback of a published message has failed")
+                self._calls += 1
 
             with self._progress:
                 self._finished += 1

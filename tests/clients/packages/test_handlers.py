@@ -1,5 +1,7 @@
 """Concurrent handlers: keys, kept messages, failures, and the end."""
 
+import contextlib
+import queue
 import random
 import time
 
@@ -32,8 +34,9 @@ def test_no_message_overtakes_a_failed_one_of_its_key(cluster: Cluster, drive: D
     cluster.publish(*values)
 
     worker = drive(cluster.variables, "--work=mailer", "--concurrency=4")
-    while min(expected.values()) < 20:
-        _, value, _ = worker.read().split()
+
+    def answer(line: str) -> None:
+        _, value, _ = line.split()
         key, number = value.split(":")
         if int(number) != expected[key]:
             # A failure also returns the running messages of an exclusive partition, which may so be repeated.
@@ -42,7 +45,15 @@ def test_no_message_overtakes_a_failed_one_of_its_key(cluster: Cluster, drive: D
             expected[key] += 1
         worker.write(f"fail {value}" if value in failing else f"ack {value}")
         failing.discard(value)
-    until(lambda: cluster.position() == cluster.stored())
+
+    def is_settled() -> bool:
+        with contextlib.suppress(queue.Empty):
+            answer(worker.read(patience=0))  # a repetition may follow the last new message
+        return cluster.position() == cluster.stored()
+
+    while min(expected.values()) < 20:
+        answer(worker.read())
+    until(is_settled)
 
 
 def test_a_kept_message_frees_its_worker_but_not_its_key(cluster: Cluster, drive: Drive) -> None:

@@ -54,7 +54,7 @@ func errorOfCall(err error) *Error {
 		}
 	}
 	if failure.Code == codes.Unavailable && failure.Reason == "" {
-		failure.Message += "; check WEIR_SERVER, and that WEIR_CA_FILE, or the pod's volume, has the CA of this cluster"
+		failure.Message += "; if this persists, check WEIR_SERVER, and that WEIR_CA_FILE, or the pod's volume, has the CA of this cluster"
 	}
 	return failure
 }

@@ -91,7 +91,7 @@ function remedy(code: Code, reason: string, text: string): string {
     return "check the password or certificate, or that WEIR_TOKEN_FILE, or the pod's volume, has a current token with the audience of this cluster";
   }
   if (code === "UNAVAILABLE" && !reason) {
-    return "check WEIR_SERVER, and that WEIR_CA_FILE, or the pod's volume, has the CA of this cluster";
+    return "if this persists, check WEIR_SERVER, and that WEIR_CA_FILE, or the pod's volume, has the CA of this cluster";
   }
   return "";
 }

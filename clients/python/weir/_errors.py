@@ -91,7 +91,7 @@ def of_call(error: grpc.RpcError) -> Error:
     elif error.code() == grpc.StatusCode.UNIMPLEMENTED or message == _UNKNOWN_METHOD:
         message = f"{message or 'the broker does not know this call'}; use the client port of brokers of version 0.3.0"
     elif error.code() == grpc.StatusCode.UNAVAILABLE and not reason:
-        message += "; check WEIR_SERVER, and that WEIR_CA_FILE, or the pod's volume, has the CA"
+        message += "; if this persists, check WEIR_SERVER, and that WEIR_CA_FILE, or the pod's volume, has the CA"
         message += " of this cluster"
     return Error(error.code(), reason, message)
 

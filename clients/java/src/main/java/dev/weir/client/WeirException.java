@@ -69,7 +69,8 @@ public class WeirException extends RuntimeException {
       case UNAUTHENTICATED -> "; check the password, the certificate, or that WEIR_TOKEN_FILE or the pod's volume has "
           + "a current token with the audience of this cluster";
       case UNAVAILABLE -> reason.isEmpty()
-          ? "; check WEIR_SERVER, and that WEIR_CA_FILE or the pod's volume has the CA of this cluster" : "";
+          ? "; if this persists, check WEIR_SERVER, and that WEIR_CA_FILE or the pod's volume has the cluster's CA"
+          : "";
       case UNIMPLEMENTED -> UPGRADE;
       case PERMISSION_DENIED -> description.contains("this port does not have the method") ? UPGRADE : "";
       default -> "";

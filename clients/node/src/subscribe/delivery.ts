@@ -8,6 +8,8 @@ import type { Lease, Settlement } from "./lease";
 
 const DELAY_MS_MAX = 86_400_000;
 const DETAIL_BYTES_MAX = 255;
+// A chain of causes may be a cycle.
+const CAUSES_MAX = 8;
 
 export interface NackOptions {
   /** Why the delivery has failed. After the last attempt, its text is in the dead letter. */
@@ -21,10 +23,17 @@ interface Source {
   settle(lease: Lease, settlement: Settlement): void;
 }
 
-/** Returns the text of whatever was thrown, shortened at a character boundary. */
+function textOf(error: unknown, causesMax: number): string {
+  if (!isNativeError(error)) return typeof error === "string" ? error : inspect(error);
+
+  const text = `${error.message || error.name}`;
+  const cause = error.cause === undefined || causesMax === 0 ? "" : textOf(error.cause, causesMax - 1);
+  return text.includes(cause) ? text : `${text}: ${cause}`;
+}
+
+/** Returns the text of whatever was thrown, with its causes, shortened at a character boundary. */
 export function detailOf(error: unknown): string {
-  const text =
-    typeof error === "string" ? error : isNativeError(error) ? `${error.message || error.name}` : inspect(error);
+  const text = textOf(error, CAUSES_MAX);
   const { read } = new TextEncoder().encodeInto(text, new Uint8Array(DETAIL_BYTES_MAX));
   return Buffer.from(text.slice(0, read)).toString(); // replaces lone surrogates, which Protobuf forbids
 }

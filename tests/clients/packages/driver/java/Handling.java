@@ -85,7 +85,7 @@ final class Handling {
       throw new RejectException("unreadable");
     }
     if (!command.equals("ack")) {
-      throw new IOException("the handler fails");
+      throw new IOException("wrapped", new IOException("the handler fails"));
     }
   }
 

@@ -5,6 +5,7 @@ import static java.lang.System.Logger.Level.ERROR;
 
 import com.google.protobuf.ByteString;
 import java.time.Duration;
+import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.CompletionException;
 import java.util.stream.Stream;
@@ -53,7 +54,7 @@ public final class Delivery extends StoredMessage {
 
   /** Settles the message as if the handler had thrown this error. */
   public void nack(Throwable error) {
-    for (Throwable cause : Stream.iterate(error, Objects::nonNull, Throwable::getCause).limit(CAUSES_MAX).toList()) {
+    for (Throwable cause : withCauses(error)) {
       if (cause instanceof RejectException) {
         reject(cause.getMessage());
         return;
@@ -67,7 +68,7 @@ public final class Delivery extends StoredMessage {
     }
 
     Throwable cause = error instanceof CompletionException && error.getCause() != null ? error.getCause() : error;
-    var request = NackIdsRequest.newBuilder().setError(shortened(cause.toString()));
+    var request = NackIdsRequest.newBuilder().setError(shortened(describe(cause)));
     if (!lease.terms.getHasBackoff()) {
       request.setDelayMs(backoffMillis(attempt()));
     }
@@ -110,6 +111,16 @@ public final class Delivery extends StoredMessage {
 
   static long backoffMillis(int attempt) {
     return (long) Math.min(BACKOFF_MILLIS_MIN * Math.pow(2, attempt - 1), BACKOFF_MILLIS_MAX);
+  }
+
+  private static List<Throwable> withCauses(Throwable error) {
+    return Stream.iterate(error, Objects::nonNull, Throwable::getCause).limit(CAUSES_MAX).toList();
+  }
+
+  /** Appends the causes that the error's own text does not include. */
+  private static String describe(Throwable error) {
+    return withCauses(error).stream().map(Throwable::toString)
+        .reduce((text, cause) -> text.contains(cause) ? text : text + ": " + cause).orElseThrow();
   }
 
   /** Cuts a text between two characters, to the size that brokers accept. */

@@ -10,7 +10,7 @@ The programs in driver/ find their settings in the environment, and exchange lin
     --transact=ID      commits a message for each topic of a line, and answers `committed`, or `aborted`,
                        `unknown` or `fenced` with the reason. With --subscribe, its handler does that
                        for one line, and acknowledges its message in the transaction. With --catch, it returns
-                       normally after a failed commit.
+                       normally after a failed commit. In Java, Node and Rust, the line `forget` skips the commit.
     --group=NAME       answers `done` to `prepare ID`, `commit ID` and `rollback ID`. After `check all` it
                        prints `asked ID TOPIC VALUE` for each check, and takes the id as its decision.
     --publisher=TOPIC  [--buffer-bytes=N] [--timeout=SECONDS] publishes each line `KEY VALUE [DELAY_MS]` without

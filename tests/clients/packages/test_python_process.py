@@ -4,12 +4,15 @@ import os
 import re
 import subprocess
 import sys
+import threading
 import urllib.request
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 import weir.testing
 from cluster import Cluster, Run
+from weir import _callbacks
 from weir_harness import PATIENCE, ROOT, python_with, until
 
 TERMINATING_HANDLER = """
@@ -172,3 +175,21 @@ def test_the_fixture_replaces_the_environment_for_its_duration(monkeypatch: pyte
     assert (os.environ["WEIR_USER"], os.environ.get("WEIR_SERVER")) == ("shop/erp", None)
     with pytest.raises(RuntimeError, match="--mistyped"), weir.testing.serve("--mistyped"):
         pass
+
+
+def test_a_signal_handler_waits_beyond_its_limit_while_callbacks_end(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(_callbacks, "is_in_signal_handler", lambda: True)
+    callbacks = _callbacks.Callbacks(threading.RLock())
+    permits = threading.Semaphore(0)
+
+    def time_out_after_one_callback(is_finished: Callable[[], bool], _limit: float) -> bool:
+        calls = callbacks._calls
+        permits.release()
+        until(lambda: callbacks._calls > calls)
+        return calls == 2 and threading.Condition.wait_for(callbacks._progress, is_finished, PATIENCE)
+
+    monkeypatch.setattr(callbacks._progress, "wait_for", time_out_after_one_callback)
+    callbacks.submit([permits.acquire] * 3)
+    callbacks.wait()
+    assert callbacks._calls == 3
+    callbacks.end()

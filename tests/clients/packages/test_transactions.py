@@ -105,6 +105,15 @@ def test_a_handler_that_catches_the_error_of_its_commit_still_fails(cluster: Clu
     assert cluster.position() == 1
 
 
+@pytest.mark.without("python", "aio", "go")  # their programs for 0.2.0 may discard a transaction, and acknowledge
+def test_a_handler_that_forgets_its_commit_fails(cluster: Cluster, drive: Drive) -> None:
+    cluster.subscription("mailer")
+    cluster.publish("a")
+    worker = drive(cluster.variables, "--transact=worker", "--subscribe=mailer")
+    assert worker.read() == "got a 1"
+    assert worker.ask("forget") == "got a 2"
+
+
 def test_half_messages_are_decided_by_their_producer_or_by_checks(cluster: Cluster, drive: Drive) -> None:
     cluster.topic("payments")
     group = unique()

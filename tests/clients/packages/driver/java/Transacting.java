@@ -38,7 +38,12 @@ final class Transacting {
   }
 
   private static void commit(Transaction transaction) {
-    for (String topic : Driver.INPUT.next().split(" ")) {
+    String topics = Driver.INPUT.next();
+    if (topics.equals("forget")) {
+      return;
+    }
+
+    for (String topic : topics.split(" ")) {
       transaction.publish(topic, Message.of("x"));
     }
 

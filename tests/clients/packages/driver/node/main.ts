@@ -91,7 +91,7 @@ async function ask(message: Delivery): Promise<string> {
 
 function obey(message: Delivery, verb: string): void {
   if (verb === "reject") message.reject("unreadable");
-  else if (verb !== "ack") throw new Error("the handler fails");
+  else if (verb !== "ack") throw new Error("wrapped", { cause: new Error("the handler fails") });
 }
 
 function subscribe(client: Client, subscription: string): Promise<void> {
@@ -171,6 +171,8 @@ async function create(client: Client, name: string): Promise<void> {
 }
 
 async function commit(transaction: Transaction, topics: string): Promise<void> {
+  if (topics === "forget") return;
+
   for (const topic of topics.split(" ")) transaction.publish(topic, "x");
   await transaction.commit({ waitApplied: true }).catch((error) => {
     print(

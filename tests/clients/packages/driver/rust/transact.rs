@@ -13,6 +13,10 @@ use weir_client::transaction::{
 };
 
 async fn commit(mut transaction: Transaction<'_>, topics: &str) -> Result<(), CommitError> {
+    if topics == "forget" {
+        return Ok(());
+    }
+
     for topic in topics.split(' ') {
         transaction.publish(topic, record("x"));
     }

@@ -178,6 +178,24 @@ scale:
   - ten times the partitions | 234,631 | 659,241 | 3.20 | 1.43 | 1,036 | 224
   - records of 100 B | 1,796,612 | 4,126,332 | 0.43 | 0.17 | 111 | 113
   - three brokers, three replicas | 110,098 | 741,927 | 10.5 | 1.30 | 3,113 | 429
+services:
+  commit: dab97ebc
+  machine: 2 cores, 24 GiB
+  command: make bench WHAT=services ROUNDS=3
+  table:
+  - measurement | Python | Go | Java | Node
+  - publish, messages/s | 158,288 (138,087 to 182,735) | 1,052,990 (920,043 to 1,091,282) | 594,209 (536,970 to 686,133) | 292,483 (284,925 to 374,111)
+  - publish, times Kafka's client | 0.32 (0.32 to 0.32) | 0.78 (0.70 to 0.83) | 2.93 (2.61 to 3.04) | 5.70 (4.88 to 7.70)
+  - 'publish, times NATS | 6.88 (6.26 to 7.52) | 9.81 (9.57 to 10.2) |  | '
+  - handle, messages/s | 95,881 (63,260 to 103,580) | 344,282 (313,820 to 362,309) | 228,977 (198,538 to 229,569) | 110,277 (89,784 to 120,462)
+  - handle, times Kafka's client | 0.24 (0.22 to 0.32) | 0.18 (0.17 to 0.20) | 0.19 (0.19 to 0.29) | 0.71 (0.63 to 0.78)
+  - 'handle, times NATS | 1.53 (1.21 to 1.80) | 3.66 (3.40 to 3.77) |  | '
+  - lone message through a publisher, µs | 714 (703 to 763) | 492 (458 to 495) | 1,185 (1,138 to 1,305) | 679 (677 to 780)
+  - lone message, publisher's time divided by the call's | 0.85 (0.85 to 0.97) | 0.80 (0.76 to 0.83) | 0.66 (0.64 to 0.68) | 0.51 (0.45 to 0.55)
+  - publish, client's MiB after a fifth | 56.1 | 32.5 | 256 | 124
+  - publish, client's MiB at the end | 54.1 | 32.4 | 266 | 124
+  - handle, client's MiB after a fifth | 65.9 | 29.2 | 272 | 193
+  - handle, client's MiB at the end | 64.4 | 22.6 | 284 | 187
 temporary-queues:
   commit: d27d10d1
   machine: 2 cores, 24 GiB, a disk with 171 µs and 241 MB/s

@@ -85,9 +85,13 @@ pub(crate) fn middle(turns: &[Figures], name: &str) -> String {
     median(turns.iter().filter_map(|turn| turn.get(name))).map(written).unwrap_or_default()
 }
 
-/// Formats the median with the smallest and the largest value.
+/// Formats the median with the smallest and the largest of several values.
 fn spread(values: &[f64]) -> String {
     let Some(middle) = median(values.iter().copied()) else { return String::new() };
+    if values.len() == 1 {
+        return written(middle);
+    }
+
     let [least, most] = [f64::min, f64::max].map(|of| values.iter().copied().fold(middle, of));
     format!("{} ({} to {})", written(middle), written(least), written(most))
 }

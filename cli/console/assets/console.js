@@ -1,6 +1,6 @@
 // Adds updates and shortcuts to pages that also work without scripts.
 import { followPointer } from "./charts.js";
-import { keepCurrent } from "./live.js";
+import { keepCurrent, searchWhileTyping } from "./live.js";
 import { follow } from "./tail.js";
 
 function switchTheme() {
@@ -42,5 +42,6 @@ addEventListener("pageshow", () => {
   for (const form of document.forms) form.ariaBusy = null;
 });
 followPointer();
+searchWhileTyping();
 if (document.querySelector("main[data-live]")) keepCurrent();
 if (document.getElementById("tail")) follow();

@@ -69,7 +69,7 @@ async function refresh() {
   }
 }
 
-function searchWhileTyping() {
+export function searchWhileTyping() {
   let timer;
   document.addEventListener("input", ({ target }) => {
     if (target.name !== "q") return;
@@ -86,7 +86,6 @@ export async function keepCurrent() {
   button.addEventListener("click", () => {
     button.ariaPressed = String(button.ariaPressed === "false");
   });
-  searchWhileTyping();
   let refreshed = Date.now();
   // A page that is live only while a change runs says when that has ended.
   while (document.querySelector("main[data-live]")) {

@@ -54,6 +54,7 @@ GRAMMAR = Grammar(
             properties=[{"n": 7}, {"n": 1, "s": "ab"}, {"s": "b", "b": True}, {"n": 4.5, "s": "a:ü"}],
             correlation=["ab"],
             type=["ab", "b"],
+            group=["g", "h"],
             expires=["past", "future"],
         ),
         Operation(

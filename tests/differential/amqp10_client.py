@@ -147,6 +147,7 @@ class Amqp10Client(Client):
             properties=fields.get("properties"),
             correlation_id=fields.get("correlation"),
             subject=fields.get("type"),
+            group_id=fields.get("group"),
             expiry_time=EXPIRY.get(fields.get("expires"), 0) / 1000,
         )
         return self._answer(self._transfer(address, message))

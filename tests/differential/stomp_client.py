@@ -80,6 +80,7 @@ class StompClient(Client):
             "priority": fields.get("priority", DEFAULT_PRIORITY),
             "correlation-id": fields.get("correlation"),
             "type": fields.get("type"),
+            "JMSXGroupID": fields.get("group"),
             "expires": EXPIRY.get(fields.get("expires")),
         }
         return self._call("SEND", headers | fields.get("properties", {}), body)

@@ -2,6 +2,7 @@
 
 import collections
 import contextlib
+import itertools
 import json
 import os
 import queue
@@ -11,6 +12,7 @@ import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 
 import pytest
 import stomp
@@ -93,6 +95,19 @@ class Amqp:
                 raise ConnectionError(f"{sent.remote_state} {sent.remote.condition}")
             sent.settle()
             yield
+
+    def consume_unevenly(self):
+        """Reads with two consumers. The slow one handles a message only while the fast one has none."""
+        slow, fast = (self.connection.create_receiver(QUEUE, name=name, credit=0) for name in ("slow", "fast"))
+        for receiver in (slow, fast):
+            receiver.link.flow(WINDOW)
+
+        while True:
+            self.connection.wait(lambda: slow.fetcher.has_message or fast.fetcher.has_message)
+            receiver = fast if fast.fetcher.has_message else slow
+            yield receiver.fetcher.pop().properties
+            receiver.accept()
+            receiver.link.flow(1)
 
     def browse(self):
         browser = self.connection.create_receiver(QUEUE, credit=100, options=Copy())
@@ -221,3 +236,21 @@ def test_killed_leaders_lose_no_confirmed_message_and_any_broker_selects_and_bro
             rest = (fields for fields in client.consume() if fields["protocol"] == "stomp")
             check("left by the selector, and consumed", rest, of_stomp)
         assert healthy_partition(brokers)["leader"] != follower["id"]
+
+
+def test_message_groups_keep_their_order_when_the_leader_is_killed(tmp_path):
+    groups = [SimpleNamespace(name=name, confirmed=5 * WINDOW) for name in "abcd"]
+    with weir(tmp_path, "--brokers=3", "--amqp=0") as brokers:
+        with contextlib.closing(Amqp(brokers[0])) as client:
+            sender = client.connection.create_sender(QUEUE)
+            for group in groups:
+                for number in range(group.confirmed):
+                    fields = {"producer": group.name, "number": number}
+                    sender.send(Message("job", durable=True, group_id=group.name, properties=fields))
+
+        leader = healthy_partition(brokers)["leader"]
+        with contextlib.closing(Amqp(next(each for each in brokers if each["id"] != leader))) as client:
+            messages = client.consume_unevenly()
+            before = list(itertools.islice(messages, 3 * WINDOW))
+            kill(next(each for each in brokers if each["id"] == leader), tmp_path / "weir.log")
+            check("grouped", itertools.chain(before, messages), groups)

@@ -5,7 +5,7 @@
 //! unacknowledged ones again. Nothing is leased until it has done so.
 
 use super::parked::Parked;
-use super::window::State;
+use super::window::{Slot, State};
 use super::{Arrival, Cause, Delivery, Policy};
 use crate::entry::Removal;
 use crate::machine::partition::cursor::Failed;
@@ -52,7 +52,9 @@ impl Delivery {
         }
         let Some(&slot) = self.window.get(offset) else { return false };
         let rank = self.policy.rank(arrival.priority);
-        if slot.state == State::Ready && self.is_shared() {
+        if slot.state == State::Ready && self.policy.is_group(slot.lane) {
+            self.pool.regroup(Slot { rank, ..slot }, State::Ready, None);
+        } else if slot.state == State::Ready && self.is_shared() {
             self.pool.remove(slot.rank, offset);
             self.pool.insert(rank, offset);
             self.parked.note_drained(slot.rank.into());

@@ -156,6 +156,12 @@ impl AttachedConsumer {
         matches!(self.role, Role::Active | Role::Standby)
     }
 
+    /// Returns true if its message groups stay with it between their messages. A consumer of a queue
+    /// may acknowledge a message before it processes it.
+    pub(super) fn keeps_groups(&self) -> bool {
+        self.role == Role::Active && matches!(self.lease, Lease::WhileAttached { .. })
+    }
+
     /// Number of messages that can be leased to the consumer now.
     pub(super) fn capacity(&self) -> u64 {
         if self.is_blocked() { 0 } else { self.room() }
@@ -359,7 +365,7 @@ impl Consumers {
             Mode::Exclusive | Mode::Failover => ids.next(),
             // rendezvous hashing: a consumer that attaches or detaches moves only its own share
             Mode::KeyShared => ids.max_by_key(|id| mix(lane ^ mix(*id))),
-            Mode::Shared => None, // has no lanes
+            Mode::Shared => None, // see `groups.rs`
         }
     }
 

@@ -74,10 +74,15 @@ impl Delivery {
             self.consumers.capacity().saturating_add(self.probes + self.consumers.floating());
         let demand = credit.min(self.free_leases());
         let ready = self.window.ready();
-        let wanted = if self.policy.priorities && (demand > 0 || self.parked.len() > 0) {
+        let is_full_of_groups =
+            self.policy.groups && self.pool.groups.ready() >= self.policy.ready_max;
+        let wanted = if is_full_of_groups && !self.has_starved_consumer() {
+            // short groups are not parked, and would fill the window
+            0
+        } else if self.policy.priorities && (demand > 0 || self.parked.len() > 0) {
             // the most urgent message can be the last one of the log
             PRIORITY_AHEAD
-        } else if self.policy.mode != Mode::KeyShared {
+        } else if self.policy.mode != Mode::KeyShared && !self.policy.groups {
             demand.saturating_sub(ready)
         } else if ready < self.policy.ready_max || self.has_starved_consumer() {
             // the ready messages may all belong to keys that are blocked or whose consumers have

@@ -2,6 +2,7 @@
 //! a message's state pass through this file, so that window, lanes, pool and consumers agree.
 
 use super::consumers::{AttachedConsumer, ConsumerId, Lease, Outstanding};
+use super::groups::Owner;
 use super::policy::WAIT_MS_MAX;
 use super::window::{Slot, State, Suspicion};
 use super::{Cause, Delivery, Grant, Return};
@@ -71,10 +72,10 @@ impl Delivery {
     /// As [`Self::is_ready_for`], regardless of any limits.
     pub(super) fn has_ready_for(&self, id: ConsumerId, consumer: &AttachedConsumer) -> bool {
         let has_first = |(lane, ticket): &(u64, u64)| self.lanes.first(*lane, *ticket).is_some();
-        match self.pool.choices.get(&id) {
-            Some(choice) => choice.ready() > 0,
-            None if self.is_shared() => self.has_ready(),
-            None => consumer.lanes.iter().any(has_first),
+        if self.is_shared() {
+            self.pool.candidates(id) > 0
+        } else {
+            consumer.lanes.iter().any(has_first)
         }
     }
 
@@ -126,12 +127,16 @@ impl Delivery {
 
     /// Leases a message that was removed from its lane or the pool.
     pub(super) fn lease(&mut self, consumer: ConsumerId, offset: u64, now_ms: u64) -> Grant {
-        let Slot { bytes, failures, suspicion, rank, .. } = self.window.slot(offset);
+        let Slot { bytes, failures, suspicion, rank, lane, .. } = self.window.slot(offset);
         if self.is_shared() {
             self.parked.note_drained(rank.into());
         }
         let deadline_ms = now_ms.saturating_add(self.consumers.start_lease(consumer, bytes));
-        self.window.set_state(offset, State::Leased { consumer, deadline_ms });
+        let state = State::Leased { consumer, deadline_ms };
+        if self.policy.is_group(lane) {
+            self.regroup(offset, state);
+        }
+        self.window.set_state(offset, state);
         let is_started = self.consumers.get(consumer).is_none_or(|c| !c.reports_starts);
         self.window.set_started(offset, is_started);
         if suspicion != Suspicion::None {
@@ -360,7 +365,9 @@ impl Delivery {
     /// Adds a message whose state is ready to the pool or to its lane.
     pub(super) fn add_ready(&mut self, offset: u64) {
         let slot = self.window.slot(offset);
-        if self.is_shared() {
+        if self.policy.is_group(slot.lane) {
+            self.pool.regroup(slot, State::Ready, None);
+        } else if self.is_shared() {
             self.pool.insert(slot.rank, offset);
         } else {
             self.lanes.add_ready(slot.lane, offset);
@@ -370,6 +377,9 @@ impl Delivery {
     /// Removes a message from its lane, the pool or its consumer, and changes its state.
     pub(super) fn set_state(&mut self, offset: u64, state: State) {
         let slot = self.window.slot(offset);
+        if self.policy.is_group(slot.lane) {
+            self.regroup(offset, state);
+        }
         match slot.state {
             State::Leased { consumer, .. } => {
                 self.lanes.end_lease(slot.lane);
@@ -389,6 +399,23 @@ impl Delivery {
             self.pool.forget(offset);
         }
         self.window.set_state(offset, state);
+    }
+
+    /// Tells the group of a message about the state that the window is about to record.
+    #[inline(never)] // keeps the paths of ungrouped messages short
+    fn regroup(&mut self, offset: u64, state: State) {
+        let owner = match state {
+            State::Leased { consumer: id, .. } => self.consumers.get(id).map(|consumer| Owner {
+                id,
+                is_sticky: consumer.keeps_groups(),
+                one_per_lane: consumer.one_per_lane,
+            }),
+            _ => None,
+        };
+
+        let slot = self.window.slot(offset);
+        self.pool.regroup(slot, state, owner);
+        self.parked.note_drained(slot.lane);
     }
 
     /// Updates lanes whose messages have changed.

@@ -8,13 +8,14 @@
 //! The messages from the cursor's position on form a window, see `window.rs` for their states. In
 //! the ordered modes a lane contains all messages, or those of one key. Each lane has one consumer
 //! at a time, and a message that waits for its backoff delays the later ones of its lane. In the
-//! shared mode all ready messages are in one pool. The ends of long lanes are parked outside the
-//! window, so that they do not fill it.
+//! shared mode all ready messages are in one pool, and only message groups have an order. The ends
+//! of long lanes are parked outside the window, so that they do not fill it.
 
 mod change;
 mod consumers;
 mod demand;
 mod floating;
+mod groups;
 mod intervention;
 mod lanes;
 mod leases;
@@ -23,6 +24,7 @@ mod parking;
 mod policy;
 mod pool;
 mod queue;
+mod ranking;
 mod removal;
 mod reserved;
 mod selective;
@@ -253,8 +255,9 @@ impl Delivery {
     }
 
     fn remove(&mut self, id: ConsumerId, how: Return) {
+        self.release_groups(id);
         let Some(consumer) = self.consumers.remove(id) else { return };
-        self.pool.choices.remove(&id);
+        self.pool.end_choice(id);
         let is_held = |slot: &Slot| slot.is_leased_to(id);
         if consumer.leased > 0 {
             self.window.mark_in_doubt(|slot| is_held(slot) && slot.is_started);

@@ -3,7 +3,7 @@
 //! priorities, each rank takes the place of a lane.
 //!
 //! A message is three varints: the distance from the offset before it, its size, and its expiry
-//! XOR the expiry before it.
+//! XOR the expiry before it. The bits above the size hold its priority XOR the priority before it.
 
 use super::{Arrival, NEVER};
 use prost::encoding::{decode_varint, encode_varint};
@@ -17,11 +17,12 @@ const PARKED_BYTES_MAX: usize = 16 << 20;
 #[derive(Clone, Copy, Debug)]
 struct Base {
     offset: u64,
+    priority: u8,
     expires_ms: u64,
 }
 
 /// The parked messages of one lane, in order.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Queue {
     encoded: Vec<u8>,
     /// Position of the first message in `encoded`.
@@ -34,7 +35,7 @@ struct Queue {
 
 impl Queue {
     fn new() -> Self {
-        let base = Base { offset: 0, expires_ms: NEVER };
+        let base = Base { offset: 0, priority: 0, expires_ms: NEVER };
         Self { encoded: Vec::new(), start: 0, front: base, back: base }
     }
 
@@ -44,24 +45,27 @@ impl Queue {
 
     fn push(&mut self, offset: u64, arrival: Arrival) {
         encode_varint(offset - self.back.offset, &mut self.encoded);
-        encode_varint(arrival.bytes.into(), &mut self.encoded);
+        let priority_change = u64::from(arrival.priority ^ self.back.priority);
+        encode_varint((priority_change << u32::BITS) | u64::from(arrival.bytes), &mut self.encoded);
         encode_varint(arrival.expires_ms ^ self.back.expires_ms, &mut self.encoded);
-        self.back = Base { offset, expires_ms: arrival.expires_ms };
+        self.back = Base { offset, priority: arrival.priority, expires_ms: arrival.expires_ms };
     }
 
     fn pop(&mut self, key_hash: u64) -> (u64, Arrival) {
         let mut rest = self.unread();
         let mut read = || decode_varint(&mut rest).expect("no queue is empty");
         let offset = self.front.offset + read();
-        let bytes = read() as u32;
+        let packed = read();
+        let bytes = packed as u32;
+        let priority = self.front.priority ^ (packed >> u32::BITS) as u8;
         let expires_ms = self.front.expires_ms ^ read();
         self.start = self.encoded.len() - rest.len();
-        self.front = Base { offset, expires_ms };
+        self.front = Base { offset, priority, expires_ms };
         if self.start > self.encoded.len() / 2 {
             self.encoded = self.unread().to_vec();
             self.start = 0;
         }
-        (offset, Arrival { key_hash, priority: 0, bytes, expires_ms })
+        (offset, Arrival { key_hash, priority, bytes, expires_ms })
     }
 
     fn first_offset(&self) -> u64 {
@@ -98,9 +102,20 @@ impl Parked {
         self.by_lane.values().map(Queue::first_offset).min()
     }
 
+    /// Offset of the first parked message of each lane, with that lane, in any order.
+    pub(super) fn heads(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.by_lane.iter().map(|(lane, queue)| (queue.first_offset(), *lane))
+    }
+
     /// Offset of the first parked message of a lane.
     pub(super) fn first_of(&self, lane: u64) -> Option<u64> {
         self.by_lane.get(&lane).map(Queue::first_offset)
+    }
+
+    /// Offsets of the parked messages of a lane, in order.
+    pub(super) fn offsets(&self, lane: u64) -> impl Iterator<Item = u64> {
+        let mut copy = self.by_lane.get(&lane).cloned().unwrap_or_else(Queue::new);
+        std::iter::from_fn(move || (!copy.unread().is_empty()).then(|| copy.pop(lane).0))
     }
 
     /// Notes that a lane has lost a ready message.
@@ -157,20 +172,20 @@ mod tests {
     proptest! {
         #[test]
         fn parked_messages_return_as_they_were(
-            messages in prop::collection::vec((1u64..1 << 40, any::<(u32, u64)>()), 1..50),
+            messages in prop::collection::vec((1u64..1 << 40, any::<(u8, u32, u64)>()), 1..50),
         ) {
             let mut parked = Parked::default();
             let mut wanted = Vec::new();
             let mut offset = 0;
-            for (distance, (bytes, expires_ms)) in messages {
+            for (distance, (priority, bytes, expires_ms)) in messages {
                 offset += distance;
-                parked.push(7, offset, Arrival { key_hash: 7, priority: 0, bytes, expires_ms });
-                wanted.push((offset, bytes, expires_ms));
+                parked.push(7, offset, Arrival { key_hash: 7, priority, bytes, expires_ms });
+                wanted.push((offset, priority, bytes, expires_ms));
             }
             for message in wanted {
                 prop_assert_eq!(parked.first_offset(), Some(message.0));
                 let (offset, arrival) = parked.pop(7).unwrap();
-                prop_assert_eq!((offset, arrival.bytes, arrival.expires_ms), message);
+                prop_assert_eq!((offset, arrival.priority, arrival.bytes, arrival.expires_ms), message);
             }
             prop_assert_eq!((parked.len(), parked.bytes, parked.first_offset()), (0, 0, None));
         }

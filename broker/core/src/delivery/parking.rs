@@ -1,16 +1,21 @@
 //! Decides which messages are parked outside the window, and when they return.
 //!
 //! Messages are parked in *lines*, each of which is delivered in order: the lanes of
-//! [`Mode::KeyShared`], or the ranks of a policy with priorities. The head of each line stays in the
-//! window, so the next message to deliver is always there.
+//! [`Mode::KeyShared`], message groups, or the ranks of a policy with priorities. The head of each
+//! line stays in the window, so the next message to deliver is always there.
 
-use super::{Arrival, Delivery, EXHAUSTED_MAX, Mode, PRIORITY_AHEAD, PRIORITY_MAX};
+use super::{Arrival, Delivery, EXHAUSTED_MAX, Mode, PRIORITY_AHEAD};
+use std::collections::BTreeSet;
 
 impl Delivery {
     /// Parks a message if its line is long, and otherwise adds it to the window.
     pub(super) fn park_or_admit(&mut self, offset: u64, arrival: Arrival) {
         let (line, ready_max) = match self.policy.mode {
             Mode::KeyShared => (self.policy.lane(offset, arrival.key_hash), self.policy.ready_max),
+            Mode::Shared if self.policy.groups && arrival.key_hash != 0 => (
+                self.policy.lane(offset, arrival.key_hash),
+                self.policy.ready_max.min(PRIORITY_AHEAD),
+            ),
             Mode::Shared if self.policy.priorities => (
                 self.policy.rank(arrival.priority).into(),
                 self.policy.ready_max.min(PRIORITY_AHEAD),
@@ -28,8 +33,14 @@ impl Delivery {
         }
     }
 
-    fn ready_in(&self, line: u64) -> u64 {
-        if self.is_shared() { self.pool.ready_of(line as u8) } else { self.lanes.ready(line) }
+    pub(super) fn ready_in(&self, line: u64) -> u64 {
+        if self.policy.is_group(line) {
+            self.pool.groups.ready_in(line)
+        } else if self.is_shared() {
+            self.pool.ready_of(line as u8)
+        } else {
+            self.lanes.ready(line)
+        }
     }
 
     /// Returns true if [`Self::unpark`] has something to do.
@@ -47,20 +58,24 @@ impl Delivery {
         }
     }
 
-    /// Moves at most `count` of the oldest messages that `is_wanted` selects by rank and offset into
+    /// Moves at most `count` of the oldest messages that `is_wanted` selects by line and offset into
     /// the window. Returns false if there is none.
     pub(super) fn unpark_oldest(
         &mut self,
         count: u64,
-        is_wanted: impl Fn(&Self, u8, u64) -> bool,
+        is_wanted: impl Fn(&Self, u64, u64) -> bool,
     ) -> bool {
         let before = self.parked.len();
-        for _ in 0..count.min(self.window_capacity()) {
-            let heads = (0..=PRIORITY_MAX)
-                .filter_map(|rank| Some((self.parked.first_of(rank.into())?, rank)));
-            let oldest = heads.filter(|(offset, rank)| is_wanted(self, *rank, *offset)).min();
-            let Some((_, rank)) = oldest else { break };
-            self.unpark_first(rank.into());
+        let mut heads = BTreeSet::from_iter(self.parked.heads());
+        let mut remaining = count.min(self.window_capacity());
+        while remaining > 0
+            && let Some((offset, line)) = heads.pop_first()
+        {
+            if is_wanted(self, line, offset) {
+                self.unpark_first(line);
+                heads.extend(self.parked.first_of(line).map(|next| (next, line)));
+                remaining -= 1;
+            }
         }
         self.parked.len() < before
     }
@@ -73,8 +88,8 @@ impl Delivery {
             return true;
         }
 
-        if self.is_shared() {
-            arrival.priority = PRIORITY_MAX - line as u8;
+        if self.is_shared() && !self.policy.is_group(line) {
+            arrival.key_hash = 0; // the line is a rank
         }
         self.admit(offset, arrival);
         if self.window.get(offset).is_some() {

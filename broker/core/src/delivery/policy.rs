@@ -2,7 +2,7 @@
 //! delivery attempts and backoff.
 
 use crate::hash::mix;
-use crate::machine::metadata::state::SubscriptionSpec;
+use crate::machine::metadata::state::{Queue, SubscriptionSpec};
 use weir_limits::{ACK_DEADLINE, BACKOFF_MAX, IN_FLIGHT};
 
 pub use crate::machine::metadata::state::Mode;
@@ -29,6 +29,8 @@ pub struct Policy {
     /// In [`Mode::Shared`], delivers ready messages by priority, and every [`OLDEST_EVERY`]-th time
     /// the oldest one.
     pub priorities: bool,
+    /// Only in [`Mode::Shared`]: the messages of each key form a group, see `groups.rs`.
+    pub groups: bool,
     /// In [`Mode::KeyShared`], whether the messages without a key stay in order.
     pub orders_keyless: bool,
     /// In [`Mode::KeyShared`], number of ready messages from which further ones are read only for
@@ -59,6 +61,9 @@ pub const EXHAUSTED_MAX: usize = 200_000;
 /// such message.
 pub(super) const WINDOW_MIN: u64 = 200_000;
 
+/// Distinguishes the lane of a message group from offsets and ranks.
+const GROUP_BIT: u64 = 1 << 63;
+
 impl Default for Policy {
     fn default() -> Self {
         Self {
@@ -70,6 +75,7 @@ impl Default for Policy {
             deliveries_max: 0,
             leased_by_consumer_max: u64::MAX,
             priorities: false,
+            groups: false,
             orders_keyless: true,
             ready_max: 20_000,
             paused: false,
@@ -80,13 +86,27 @@ impl Default for Policy {
 impl Policy {
     /// Returns true if both policies divide messages and consumers in the same way.
     pub fn has_lanes_of(&self, other: &Self) -> bool {
-        self.mode == other.mode && self.orders_keyless == other.orders_keyless
+        self.mode == other.mode
+            && self.orders_keyless == other.orders_keyless
+            && self.groups == other.groups
+    }
+
+    /// Adds what follows from the queue to which the subscription belongs.
+    #[must_use]
+    pub fn for_queue(self, queue: Option<&Queue>) -> Self {
+        Self { groups: self.mode == Mode::Shared && queue.is_some_and(Queue::is_of_jms), ..self }
+    }
+
+    /// Returns true if a lane, or a line of parked messages, is a message group.
+    pub(super) fn is_group(&self, lane: u64) -> bool {
+        self.groups && lane & GROUP_BIT != 0
     }
 
     /// Lane of a message. Without an order, each message has a lane of its own.
     pub(super) fn lane(&self, offset: u64, key_hash: u64) -> u64 {
         match self.mode {
             Mode::Exclusive | Mode::Failover => 0,
+            Mode::Shared if self.groups && key_hash != 0 => key_hash | GROUP_BIT,
             Mode::Shared => offset,
             Mode::KeyShared if key_hash == 0 && !self.orders_keyless => mix(offset),
             Mode::KeyShared => key_hash,
@@ -150,7 +170,7 @@ impl SubscriptionSpec {
 /// Properties of a message that decide about its delivery.
 #[derive(Clone, Copy, Debug)]
 pub struct Arrival {
-    /// Identifies its key in [`Mode::KeyShared`]; 0 if it has none.
+    /// Identifies its key in [`Mode::KeyShared`], or its group; 0 if it has none.
     pub key_hash: u64,
     /// 0 to [`PRIORITY_MAX`]; ignored unless the policy has priorities.
     pub priority: u8,

@@ -1,70 +1,13 @@
 //! Pool of the ready messages in [`Mode::Shared`](super::Mode::Shared). They are delivered by
 //! priority and then by age. A consumer with a selector has a pool of its own, with the ready
-//! messages that it wants.
+//! messages that it wants. Of each message group, only the next message competes with the others.
 
 use super::consumers::ConsumerId;
-use super::policy::{OLDEST_EVERY, PRIORITY_MAX};
+use super::groups::{Audience, Groups, Owner};
+use super::ranking::Ranking;
+use super::window::{Slot, State};
 use roaring::RoaringTreemap;
-use std::collections::{BTreeMap, BTreeSet};
-
-/// Messages in the order of their delivery.
-#[derive(Debug)]
-struct Ranking {
-    /// Rank and offset of each message.
-    by_rank: BTreeSet<(u8, u64)>,
-    /// Rank of each message by its offset. Only maintained if the policy has priorities.
-    by_age: Option<BTreeMap<u64, u8>>,
-    /// Number of the messages of each rank.
-    counts: [u64; PRIORITY_MAX as usize + 1],
-    /// Number of the chosen messages, without those that were not sent.
-    chosen: u64,
-}
-
-impl Ranking {
-    fn new(priorities: bool) -> Self {
-        Self {
-            by_rank: BTreeSet::new(),
-            by_age: priorities.then(BTreeMap::new),
-            counts: Default::default(),
-            chosen: 0,
-        }
-    }
-
-    fn set_priorities(&mut self, priorities: bool) {
-        let by_age = || self.by_rank.iter().map(|(rank, offset)| (*offset, *rank)).collect();
-        self.by_age = priorities.then(by_age);
-    }
-
-    fn insert(&mut self, rank: u8, offset: u64) {
-        self.counts[usize::from(rank)] += u64::from(self.by_rank.insert((rank, offset)));
-        if let Some(by_age) = &mut self.by_age {
-            by_age.insert(offset, rank);
-        }
-    }
-
-    fn remove(&mut self, rank: u8, offset: u64) {
-        self.counts[usize::from(rank)] -= u64::from(self.by_rank.remove(&(rank, offset)));
-        if let Some(by_age) = &mut self.by_age {
-            by_age.remove(&offset);
-        }
-    }
-
-    /// Returns [`Self::peek`], and counts the delivery.
-    fn choose(&mut self) -> Option<(u8, u64)> {
-        let next = self.peek();
-        self.chosen += 1;
-        next
-    }
-
-    /// Rank and offset of the message that is delivered next.
-    fn peek(&self) -> Option<(u8, u64)> {
-        let by_age =
-            self.by_age.as_ref().filter(|_| (self.chosen + 1).is_multiple_of(OLDEST_EVERY));
-        let oldest =
-            by_age.and_then(BTreeMap::first_key_value).map(|(offset, rank)| (*rank, *offset));
-        oldest.or_else(|| self.by_rank.first().copied())
-    }
-}
+use std::collections::BTreeMap;
 
 /// What is known about the selector of one consumer.
 #[derive(Debug)]
@@ -88,28 +31,25 @@ impl Choice {
         }
     }
 
-    /// Number of the ready messages that it selects.
-    pub(super) fn ready(&self) -> u64 {
-        self.ready.by_rank.len() as u64
-    }
-
-    /// Adds a selected message, with its rank if it is ready.
+    /// Adds a selected message, with its rank if it is ready and in no group.
     pub(super) fn want(&mut self, offset: u64, ready_rank: Option<u8>) {
         self.wanted.insert(offset);
         ready_rank.into_iter().for_each(|rank| self.ready.insert(rank, offset));
     }
 }
 
-/// See the module.
+/// The ready messages, and which consumers may receive them.
 #[derive(Debug)]
 pub(super) struct Pool {
+    /// The messages without a group.
     all: Ranking,
+    pub(super) groups: Groups,
     pub(super) choices: BTreeMap<ConsumerId, Choice>,
 }
 
 impl Pool {
     pub(super) fn new(priorities: bool) -> Self {
-        Self { all: Ranking::new(priorities), choices: BTreeMap::new() }
+        Self { all: Ranking::new(priorities), groups: Groups::default(), choices: BTreeMap::new() }
     }
 
     pub(super) fn set_priorities(&mut self, priorities: bool) {
@@ -119,7 +59,21 @@ impl Pool {
 
     /// Gives a consumer a choice in which nothing is judged.
     pub(super) fn begin_choice(&mut self, id: ConsumerId) {
-        self.choices.insert(id, Choice::new(self.all.by_age.is_some()));
+        self.end_choice(id);
+        self.choices.insert(id, Choice::new(self.all.has_priorities()));
+    }
+
+    pub(super) fn end_choice(&mut self, id: ConsumerId) {
+        if self.choices.remove(&id).is_some() {
+            self.groups.forget_selector(id);
+        }
+    }
+
+    /// Passes the next state of a grouped message to its group. A lease comes with its `owner`.
+    pub(super) fn regroup(&mut self, slot: Slot, state: State, owner: Option<Owner>) {
+        let selecting =
+            self.choices.iter().filter(|(_, choice)| choice.wanted.contains(slot.offset));
+        self.groups.set_state(slot, state, owner, selecting.map(|(id, _)| *id));
     }
 
     pub(super) fn insert(&mut self, rank: u8, offset: u64) {
@@ -149,23 +103,59 @@ impl Pool {
         }
     }
 
-    /// Number of the ready messages of a rank.
+    /// Number of the ready messages of a rank that are in no group.
     pub(super) fn ready_of(&self, rank: u8) -> u64 {
         self.all.counts[usize::from(rank)]
     }
 
-    /// Offset of the message that a consumer receives next.
-    pub(super) fn peek(&self, id: ConsumerId) -> Option<u64> {
-        let own = self.choices.get(&id).map(|choice| &choice.ready);
-        own.unwrap_or(&self.all).peek().map(|(_, offset)| offset)
+    /// Number of the messages among which the next one for a consumer is chosen.
+    pub(super) fn candidates(&self, id: ConsumerId) -> u64 {
+        let ungrouped = self.ranking_of(id).len();
+        if !self.groups.has_offers() {
+            return ungrouped;
+        }
+        ungrouped + self.offers_to(id).map(Ranking::len).sum::<u64>()
     }
 
-    /// Removes the message that a consumer receives next, and returns its offset.
+    /// Offset of the message that a consumer receives next.
+    pub(super) fn peek(&self, id: ConsumerId) -> Option<u64> {
+        self.next_for(id).map(|(_, offset)| offset)
+    }
+
+    /// Removes the message that a consumer receives next, and returns its offset. A grouped message
+    /// stays until its lease begins.
     pub(super) fn take(&mut self, id: ConsumerId) -> Option<u64> {
+        let (rank, offset) = self.next_for(id)?;
         let own = self.choices.get_mut(&id).map(|choice| &mut choice.ready);
-        let (rank, offset) = own.unwrap_or(&mut self.all).choose()?;
+        own.unwrap_or(&mut self.all).chosen += 1;
         self.remove(rank, offset);
         Some(offset)
+    }
+
+    fn next_for(&self, id: ConsumerId) -> Option<(u8, u64)> {
+        let ranking = self.ranking_of(id);
+        let takes_oldest = ranking.is_turn_of_oldest();
+        let ungrouped = ranking.first(takes_oldest);
+        if !self.groups.has_offers() {
+            return ungrouped;
+        }
+
+        let grouped = self.offers_to(id).filter_map(|offers| offers.first(takes_oldest));
+        let firsts = grouped.chain(ungrouped);
+        if takes_oldest { firsts.min_by_key(|(_, offset)| *offset) } else { firsts.min() }
+    }
+
+    fn ranking_of(&self, id: ConsumerId) -> &Ranking {
+        self.choices.get(&id).map_or(&self.all, |choice| &choice.ready)
+    }
+
+    fn offers_to(&self, id: ConsumerId) -> impl Iterator<Item = &Ranking> {
+        let offers = if self.choices.contains_key(&id) {
+            [self.groups.offers_to(Audience::Selector(id)), None]
+        } else {
+            [Audience::Anyone, Audience::Owner(id)].map(|audience| self.groups.offers_to(audience))
+        };
+        offers.into_iter().flatten()
     }
 
     /// Does not count a message that was taken for a consumer, but not sent, as a delivery.

@@ -3,9 +3,9 @@
 
 use super::consumers::{ConsumerId, ExclusiveConflict, Precedence, Sharing};
 use super::window::{Slot, State};
-use super::{Delivery, Mode, PRIORITY_AHEAD};
+use super::{Delivery, Mode, PRIORITY_AHEAD, disjoint};
 use crate::machine::partition::cursor::OffsetRange;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The outcome of a purge.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,8 +38,16 @@ impl Delivery {
 
     /// Ends the deliveries to a consumer, and its precedence. It keeps its leases.
     pub fn cancel(&mut self, id: ConsumerId) {
+        self.release_groups(id);
         self.consumers.cancel(id);
         self.lanes.reassign(&mut self.consumers);
+    }
+
+    /// Frees the message groups of a consumer that is about to be cancelled or removed.
+    pub(super) fn release_groups(&mut self, id: ConsumerId) {
+        if self.policy.groups && self.is_subscribed(id) {
+            self.pool.groups.release(id);
+        }
     }
 
     /// Attaches a consumer as a cancelled one, which no other consumer excludes.
@@ -99,13 +107,28 @@ impl Delivery {
     }
 
     /// Moves parked messages into the window for the expected reclaims. Consumers hold the oldest
-    /// messages of each rank.
-    pub fn unpark_for_reclaims(&mut self) {
-        if self.is_shared() {
-            self.unpark_oldest(u64::MAX, |delivery, rank, offset| {
-                offset < delivery.reclaim_end && delivery.pool.ready_of(rank) < PRIORITY_AHEAD
-            });
+    /// messages of each rank. A group returns only up to its last `held` message, because stalled
+    /// groups would fill the window.
+    pub fn unpark_for_reclaims(&mut self, held: impl IntoIterator<Item = OffsetRange>) {
+        if !self.is_shared() {
+            return;
         }
+
+        let held = disjoint(held.into_iter().map(|range| (range, ())).collect());
+        let is_held = |offset: &u64| {
+            let at = held.partition_point(|(range, ())| range.end <= *offset);
+            held.get(at).is_some_and(|(range, ())| range.start <= *offset)
+        };
+        let mut group_ends = BTreeMap::new();
+        for (_, line) in self.parked.heads().filter(|(_, line)| self.policy.is_group(*line)) {
+            let offsets = self.parked.offsets(line).take_while(|offset| *offset < self.reclaim_end);
+            group_ends.insert(line, offsets.filter(is_held).last().map_or(0, |last| last + 1));
+        }
+
+        self.unpark_oldest(u64::MAX, |delivery, line, offset| match group_ends.get(&line) {
+            Some(end) => offset < *end,
+            None => offset < delivery.reclaim_end && delivery.ready_in(line) < PRIORITY_AHEAD,
+        });
     }
 
     /// Returns true if nothing changes as time passes.
@@ -163,6 +186,10 @@ impl Delivery {
         else {
             return false;
         };
+        if self.pool.groups.is_held_by_other(slot.lane, id) {
+            return false;
+        }
+
         self.pool.remove(slot.rank, offset);
         self.credit(id, 1);
         self.lease(id, offset, now_ms);

@@ -14,6 +14,9 @@ use thiserror::Error;
 pub const SELECTIVE_MAX: usize = 1_000;
 /// Limit of the ready messages that are selected ahead for one consumer.
 const SELECTED_AHEAD: u64 = 1_000;
+/// Part of the window that selectors do not fill with parked groups, in messages. No other consumer
+/// can remove the messages that the owner of a group skips.
+const WINDOW_RESERVE: u64 = 10_000;
 
 /// Refusal of a consumer's selector.
 #[derive(Debug, Error, Clone, Copy, PartialEq, Eq)]
@@ -41,7 +44,7 @@ impl Delivery {
 
     /// The message whose verdict a consumer needs now.
     pub fn unjudged(&self, id: ConsumerId) -> Option<u64> {
-        let choice = self.pool.choices.get(&id).filter(|choice| self.needs_more(id, choice))?;
+        let choice = self.pool.choices.get(&id).filter(|_| self.needs_more(id))?;
         self.first_unjudged(choice)
     }
 
@@ -52,26 +55,53 @@ impl Delivery {
             choice.unjudged_from = offset + 1;
         }
         if let Some(slot) = self.window.get(offset).filter(|_| is_wanted) {
-            choice.want(offset, (slot.state == State::Ready).then_some(slot.rank));
+            let ready_rank = (slot.state == State::Ready).then_some(slot.rank);
+            let is_grouped = self.policy.is_group(slot.lane);
+            choice.want(offset, ready_rank.filter(|_| !is_grouped));
+            if is_grouped && ready_rank.is_some() {
+                self.pool.regroup(*slot, State::Ready, None);
+            }
         }
     }
 
     /// Number of messages to feed for consumers that have judged the whole window.
     pub(super) fn wants_for_selectors(&self) -> u64 {
-        let is_waiting = |(id, choice): (&ConsumerId, &Choice)| {
-            self.needs_more(*id, choice) && self.first_unjudged(choice).is_none()
-        };
-        if self.pool.choices.iter().any(is_waiting) { SELECTED_AHEAD } else { 0 }
+        if self.waiting_selectors().next().is_some() { SELECTED_AHEAD } else { 0 }
+    }
+
+    /// The consumers that have judged the whole window, and need more.
+    fn waiting_selectors(&self) -> impl Iterator<Item = ConsumerId> {
+        self.pool.choices.iter().filter_map(|(id, choice)| {
+            (self.needs_more(*id) && self.first_unjudged(choice).is_none()).then_some(*id)
+        })
     }
 
     /// Returns true if a consumer has judged the whole window, and parked messages can follow.
     pub(super) fn has_parked_for_selectors(&self) -> bool {
-        self.parked.len() > 0 && self.window_capacity() > 0 && self.wants_for_selectors() > 0
+        if self.parked.len() == 0 || self.window_capacity() == 0 {
+            return false;
+        }
+        self.waiting_selectors().any(|id| {
+            self.parked.heads().any(|(offset, line)| self.may_unpark_for(id, line, offset))
+        })
     }
 
-    /// Gives such consumers further messages to judge. Returns false if there are none.
+    /// Gives such consumers further messages to judge. Returns false if there are none. The messages
+    /// of a stalled group stay parked, because they would fill the window.
     pub fn unpark_for_selectors(&mut self) -> bool {
-        self.has_parked_for_selectors() && self.unpark_oldest(SELECTED_AHEAD, |_, _, _| true)
+        if !self.has_parked_for_selectors() {
+            return false;
+        }
+
+        let waiting = Vec::from_iter(self.waiting_selectors());
+        self.unpark_oldest(SELECTED_AHEAD, |delivery, line, offset| {
+            waiting.iter().any(|id| delivery.may_unpark_for(*id, line, offset))
+        })
+    }
+
+    fn may_unpark_for(&self, id: ConsumerId, line: u64, offset: u64) -> bool {
+        let has_space = !self.policy.is_group(line) || self.window_capacity() > WINDOW_RESERVE;
+        has_space && self.pool.groups.would_offer(line, offset, id)
     }
 
     /// Forgets all verdicts, because the messages are fed again.
@@ -81,12 +111,12 @@ impl Delivery {
         }
     }
 
-    fn needs_more(&self, id: ConsumerId, choice: &Choice) -> bool {
+    fn needs_more(&self, id: ConsumerId) -> bool {
         let wanted = match self.capacity_of(id).saturating_add(self.could_grow(id).into()) {
             1.. if self.policy.priorities => SELECTED_AHEAD,
             capacity => capacity.min(SELECTED_AHEAD),
         };
-        choice.ready() < wanted && !self.is_rereading()
+        self.pool.candidates(id) < wanted && !self.is_rereading()
     }
 
     fn first_unjudged(&self, choice: &Choice) -> Option<u64> {

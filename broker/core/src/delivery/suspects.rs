@@ -24,7 +24,9 @@ impl Delivery {
 
         let slots = self.window.all().map(|at| self.window.at(at));
         let started = Vec::from_iter(slots.filter(|slot| is_held(slot) && slot.is_started));
-        let is_shared_loss = started.iter().any(|slot| slot.lane != started[0].lane);
+        // Only the ordered modes blame the first message of a lane alone.
+        let is_shared_loss =
+            started.iter().skip(1).any(|slot| self.is_shared() || slot.lane != started[0].lane);
         if self.policy.deliveries_max == 0 || !is_shared_loss {
             return self.end_unanswered(is_held, delay_ms, 0);
         }

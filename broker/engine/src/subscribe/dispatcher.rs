@@ -401,7 +401,8 @@ impl Dispatcher {
 
     /// Continues with another spec. Returns false if its mode needs another dispatcher.
     async fn change(&mut self, spec: SubscriptionSpec) -> Result<bool, Error> {
-        let policy = Policy { ready_max: self.scope.policy.ready_max, ..spec.policy() };
+        let policy = Policy { ready_max: self.scope.policy.ready_max, ..spec.policy() }
+            .for_queue(self.scope.queue.as_deref());
         if !policy.has_lanes_of(&self.scope.policy) {
             return Ok(false);
         }

@@ -2,6 +2,7 @@
 
 mod change;
 mod floating;
+mod groups;
 mod intervention;
 mod limits;
 mod model;

@@ -97,6 +97,24 @@ impl Model {
         }
     }
 
+    fn same_group(&self, a: u64, b: u64) -> bool {
+        let key = self.keys[a as usize];
+        self.policy.groups && key != 0 && key == self.keys[b as usize]
+    }
+
+    /// Returns true if two consumers hold messages of one group.
+    fn has_split_group(&self) -> bool {
+        self.leased.iter().any(|(a, (holder, _))| {
+            self.leased.iter().any(|(b, (other, _))| holder != other && self.same_group(*a, *b))
+        })
+    }
+
+    fn is_available(&self, offset: u64) -> bool {
+        !self.acked.contains(&offset)
+            && !self.leased.contains_key(&offset)
+            && !self.reserved.contains(&offset)
+    }
+
     /// Ends the lease of a message, and those of later messages in its lane.
     fn end_lease(&mut self, offset: u64) {
         if self.leased.contains_key(&offset) {
@@ -118,6 +136,8 @@ impl Model {
             let holder = self.leased.get(&earlier).map(|(holder, _)| *holder);
             prop_assert_eq!(holder, Some(consumer), "{} is delivered before {}", offset, earlier);
         }
+        let overtaken = (0..offset).find(|o| self.same_group(*o, offset) && self.is_available(*o));
+        prop_assert_eq!(overtaken, None, "{} overtakes a message of its group", offset);
         let later = self.leased.keys().any(|o| *o > offset && self.same_lane(*o, offset));
         prop_assert!(!later, "{offset} is delivered after a later message of its lane");
         self.leased.insert(offset, (consumer, now + self.policy.ack_deadline_ms));
@@ -239,12 +259,7 @@ impl Model {
             Op::Purge(unread) => {
                 self.keys.extend((0..unread).map(|_| 0));
                 let end = self.keys.len() as u64;
-                let is_available = |o: &u64| {
-                    !self.acked.contains(o)
-                        && !self.leased.contains_key(o)
-                        && !self.reserved.contains(o)
-                };
-                let available = Vec::from_iter((0..end).filter(is_available));
+                let available = Vec::from_iter((0..end).filter(|o| self.is_available(*o)));
                 prop_assert_eq!(d.available(end), available.len() as u64);
                 let Purged { messages, acked } = d.purge(end);
                 let logged = acked.iter().flat_map(|range| range.start..range.end);
@@ -302,6 +317,7 @@ fn check_against_model(policy: Policy, ops: &[Op]) -> Result<(), TestCaseError> 
     for op in ops {
         model.apply(&mut d, op, &mut now)?;
         prop_assert_eq!(d.leased(), model.leased.len() as u64);
+        prop_assert!(!model.has_split_group());
         let position = (0..).find(|offset| !model.acked.contains(offset)).unwrap();
         prop_assert_eq!(d.cursor().position(), position.min(model.keys.len() as u64));
     }
@@ -342,6 +358,16 @@ proptest! {
         let mode = [Mode::Exclusive, Mode::Failover, Mode::Shared, Mode::KeyShared][mode];
         let priorities = priorities && mode == Mode::Shared;
         let policy = Policy { priorities, leased_by_consumer_max, ready_max, ..plain(mode) };
+        check_against_model(policy, &ops)?;
+    }
+
+    #[test]
+    fn message_groups_agree_with_the_model(
+        ops in proptest::collection::vec(op(), 0..120),
+        priorities: bool,
+        ready_max in prop_oneof![Just(20_000u64), 1u64..5],
+    ) {
+        let policy = Policy { groups: true, priorities, ready_max, ..plain(Mode::Shared) };
         check_against_model(policy, &ops)?;
     }
 

@@ -50,7 +50,7 @@ proptest! {
     fn parked_messages_are_reclaimed(priorities in prop::collection::vec(0u8..10, 100)) {
         let mut d = backlog(3, &priorities);
         d.expect_reclaims(90);
-        d.unpark_for_reclaims();
+        d.unpark_for_reclaims([range(70, 90)]);
         d.reclaim_all(1, range(70, 90), 0);
         prop_assert_eq!(d.leased_by(1), 20);
     }

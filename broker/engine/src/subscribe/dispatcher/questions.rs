@@ -86,7 +86,7 @@ impl Questions {
             if delivery.next() < self.reclaims_end().min(end) && delivery.wants() > 0 {
                 return true;
             }
-            delivery.unpark_for_reclaims();
+            delivery.unpark_for_reclaims(self.reclaims.values().flatten().copied());
             for (id, ranges) in std::mem::take(&mut self.reclaims) {
                 ranges
                     .into_iter()

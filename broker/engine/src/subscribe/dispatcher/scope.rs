@@ -91,9 +91,9 @@ impl Scope {
         let selection = Selection::compile(engine, filters, group, &name, &topic, &spec).await?;
         let (term, (cursor, reserved)) =
             positions::cursor_with_reservations(engine, group, subscription).await?;
-        let policy = Policy { ready_max, ..spec.policy() };
         let meta = engine.view.metadata();
         let queue = meta.subscription_by_id(subscription).and_then(|found| found.queue.clone());
+        let policy = Policy { ready_max, ..spec.policy() }.for_queue(queue.as_deref());
         let delivered_before = if queue.is_some() {
             let partition = engine.led_partition(group).await?;
             partition.tail.deliveries().resume(subscription.0, term, &cursor)

@@ -21,8 +21,10 @@ transaction.state.log.replication.factor=3
 min.insync.replicas=2
 group.initial.rebalance.delay.ms=0";
 /// Internal topics survive a broker and have few partitions, and compaction begins soon.
+/// Transactions may last an hour, as in Weir, because Flink's sink asks for that timeout.
 const TEST_SETTINGS: &str = "default.replication.factor=3
 offsets.topic.num.partitions=6
+transaction.max.timeout.ms=3600000
 log.cleaner.backoff.ms=500
 log.cleaner.dedupe.buffer.size=16777216
 inter.broker.listener.name=PLAINTEXT

@@ -2,6 +2,7 @@
 //! "Kafka's applications" in tests/clients/README.md describes their programs.
 
 mod connect;
+mod flink;
 mod mirror;
 mod registry;
 mod streams;

@@ -41,7 +41,7 @@ pub struct Policy {
 }
 
 /// Highest priority of a message; the lowest is 0.
-pub const PRIORITY_MAX: u8 = 9;
+pub const PRIORITY_MAX: u8 = 10;
 
 /// With priorities, every `OLDEST_EVERY`-th delivery takes the oldest ready message. The n-th
 /// oldest one is therefore among the next n × `OLDEST_EVERY` deliveries, regardless of the number

@@ -104,11 +104,11 @@ fn urgent_messages_are_delivered_first_and_the_leases_of_a_consumer_are_limited(
     d.attach(1, "a").unwrap();
     d.credit(1, 10);
     assert_eq!(d.wants(), PRIORITY_AHEAD, "messages to choose from are fed in advance");
-    [0, 5, 9, 200, 5].into_iter().for_each(|priority| d.feed(0, priority));
+    [0, 9, 10, 200, 9].into_iter().for_each(|priority| d.feed(0, priority));
     assert_eq!(
         offsets(&d.grants(0, 100), 1),
         [2, 3],
-        "9 is the highest priority; the older of two is first"
+        "10 is the highest priority; the older of two is first"
     );
     assert!(d.grants(0, 100).is_empty() && d.wants() == 0);
     d.ack(range(2, 4));

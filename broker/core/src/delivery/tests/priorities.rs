@@ -23,7 +23,7 @@ fn an_urgent_message_is_first_behind_any_backlog_which_stays_outside_the_window(
 
 proptest! {
     #[test]
-    fn parking_changes_no_order(priorities in prop::collection::vec(0u8..10, 0..200)) {
+    fn parking_changes_no_order(priorities in prop::collection::vec(0..=PRIORITY_MAX, 0..200)) {
         let order = |ready_max| backlog(ready_max, &priorities).grants(0, 1_000);
         prop_assert_eq!(order(3), order(20_000));
     }

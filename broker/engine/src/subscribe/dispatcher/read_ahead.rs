@@ -25,6 +25,8 @@ use weir_records::{self as records, Compression, Record};
 
 /// Header with the priority of a message, one digit.
 const PRIORITY: &str = "weir-priority";
+/// Header with a priority of AMQP above 9. [`PRIORITY`] is then 9.
+const AMQP_PRIORITY: &str = "weir-amqp-priority";
 /// Time limit of filtering on a separate thread before another subscription has its turn.
 const LONG_TURN: Duration = Duration::from_millis(5);
 /// Limit of bytes that are read ahead in one turn.
@@ -517,7 +519,7 @@ impl ReadAhead {
             }
             let key = record.and_then(|r| r.key.as_ref());
             let urgency = match record.filter(|_| scope.policy.priorities) {
-                Some(record) => priority(record).min(scope.priority_max()),
+                Some(record) => priority_up_to(record, scope.priority_max()),
                 None => 0,
             };
             delivery.feed_with(Arrival {
@@ -628,9 +630,39 @@ pub fn priority(record: &Record) -> u8 {
     }
 }
 
+/// As [`priority`], but at most `max`. Above 9, the priority that AMQP has stored counts too.
+fn priority_up_to(record: &Record, max: u8) -> u8 {
+    let digit = priority(record);
+    if digit < 9 || max <= 9 {
+        return digit.min(max);
+    }
+
+    let text = record.header(AMQP_PRIORITY).and_then(|value| str::from_utf8(value).ok());
+    text.and_then(|text| text.parse().ok()).unwrap_or(digit).clamp(digit, max)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_priority_above_9_needs_both_headers_and_a_queue_that_allows_it() {
+        for (digit, amqp, max, expected) in [
+            ("9", "10", 10, 10),
+            ("9", "200", 10, 10),
+            ("9", "10", 9, 9),
+            ("9", "10", 5, 5),
+            ("3", "10", 10, 3),
+            ("9", "2", 10, 9),
+            ("9", "high", 10, 9),
+            ("10", "10", 10, 0),
+        ] {
+            let mut record = Record::default();
+            record.set_header(PRIORITY, digit);
+            record.set_header(AMQP_PRIORITY, amqp);
+            assert_eq!(priority_up_to(&record, max), expected, "{digit} and {amqp}, up to {max}");
+        }
+    }
 
     #[test]
     fn only_messages_that_are_near_each_other_are_read_together() {

@@ -212,10 +212,10 @@ impl Scope {
         self.queue.as_ref().is_some_and(|queue| queue.auto_delete)
     }
 
-    /// Higher priorities count as this one.
+    /// Higher priorities count as this one. Only a queue can declare more than `weir-priority` holds.
     pub(super) fn priority_max(&self) -> u8 {
         let declared = self.queue.as_ref().and_then(|queue| queue.priority_max.try_into().ok());
-        declared.filter(|max| *max > 0).unwrap_or(u8::MAX)
+        declared.filter(|max| *max > 0).unwrap_or(9)
     }
 
     /// Postpones the expiry of the subscription.

@@ -262,7 +262,7 @@ impl Generator {
         let counts_bytes = self.arrangement.subscriptions_of(node).any(|id| {
             matches!(self.arrangement.subscriptions[id].bound, Some(Bound::RefuseBytes(_)))
         });
-        let delay = self.feature_ms("delay", &[500, 3_000]).filter(|_| !is_transaction);
+        let delay = self.feature_ms("delay", &[500, 3_000]).filter(|_| is_amqp || !is_transaction);
         let template = Envelope {
             cc: self.maybe(40, &COLORS).filter(|_| is_amqp),
             exchange_delay: delay.filter(|_| is_amqp),

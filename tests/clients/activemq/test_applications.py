@@ -38,6 +38,7 @@ def node():
         pytest.param("sharedSubscriptions", marks=pytest.mark.differs("ActiveMQ has none")),
         "prioritiesDelaysAndLifetimes",
         "closingBeforeTheCommit",
+        "delaysInTransactions",
     ],
 )
 def test_qpid_jms(run, java, feature):

@@ -1,10 +1,12 @@
 //! Form of the messages in a log of scheduled messages. Headers hold the delivery time, the owner
 //! and, after a message was rewritten at the end of its log, its first offset.
 
-use base64::prelude::*;
+use crate::engine::Engine;
+use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine as _};
 use bytes::Bytes;
+use weir_core::features::LEVEL_REACH;
 use weir_records::{self as records, Compression, HEADERS_MAX, Record, Stamp};
-use weir_security::Principal;
+use weir_security::{Principal, Session};
 
 /// Header with the delivery time, in ms since the epoch.
 const DELIVER_AT: &str = "weir-deliver-at";
@@ -17,6 +19,8 @@ const OWNER: &str = "weir-scheduled-by";
 const DELAY: &str = "x-delay";
 /// Headers that a message can have in its log beside its own and [`OWNER`].
 const HEADERS_ADDED: u64 = 2;
+/// Bound for the size of the headers with the delivery time and the owner, in bytes.
+pub const HEADERS_BYTES_MAX: usize = 128;
 
 /// A message that was read from its log.
 pub(super) struct Message {
@@ -86,25 +90,40 @@ fn number(record: &Record, header: &str) -> Option<u64> {
     std::str::from_utf8(record.header(header)?).ok()?.parse().ok()
 }
 
-/// Encodes messages, each with its delivery time in ms since the epoch. A message is refused if its
-/// headers would exceed their limit with the one that is added when it is rewritten.
+/// Returns the owner of the messages that a session schedules.
+pub(crate) fn owner_for(engine: &Engine, session: &Session) -> Option<Bytes> {
+    // an older broker would pass the owner on to consumers
+    engine.has_owner(session, LEVEL_REACH).then(|| owner_of(&session.principal))
+}
+
+/// Gives a message the form that it has in its log. It is refused if its headers would exceed their
+/// limit with the one that is added when it is rewritten.
+pub(crate) fn to_stored(
+    mut record: Record,
+    due_ms: u64,
+    owner: Option<&Bytes>,
+) -> Result<Record, String> {
+    remove_private_headers(&mut record);
+    if let Some(owner) = owner {
+        record.set_header(OWNER, owner.clone());
+    }
+    record.set_header(DELIVER_AT, due_ms.to_string());
+
+    if record.headers.len() as u64 >= HEADERS_MAX {
+        let most = HEADERS_MAX - HEADERS_ADDED - u64::from(owner.is_some());
+        return Err(format!("a scheduled message can have at most {most} headers"));
+    }
+    Ok(record)
+}
+
+/// Encodes messages, each with its delivery time in ms since the epoch.
 pub(super) fn encode(
     list: Vec<(Record, u64)>,
     owner: Option<Bytes>,
     stamp: Option<Stamp>,
 ) -> Result<Bytes, String> {
-    let stored = |(mut record, due_ms): (Record, u64)| {
-        remove_private_headers(&mut record);
-        owner.iter().for_each(|owner| record.set_header(OWNER, owner.clone()));
-        record.set_header(DELIVER_AT, due_ms.to_string());
-        record
-    };
-    let list: Vec<Record> = list.into_iter().map(stored).collect();
-    if list.iter().any(|record| record.headers.len() as u64 >= HEADERS_MAX) {
-        let most = HEADERS_MAX - HEADERS_ADDED - u64::from(owner.is_some());
-        return Err(format!("a scheduled message can have at most {most} headers"));
-    }
-    records::encode(&list, Compression::None, stamp)
+    let stored = list.into_iter().map(|(record, due_ms)| to_stored(record, due_ms, owner.as_ref()));
+    records::encode(&stored.collect::<Result<Vec<_>, _>>()?, Compression::None, stamp)
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ mod publish;
 mod requests;
 
 pub use log::OVERHEAD_BYTES;
-pub use message::{due_of, requested_delay_ms};
+pub use message::{HEADERS_BYTES_MAX, due_of, requested_delay_ms};
 pub use requests::Schedules;
 
 use crate::engine::{Engine, Found};
@@ -235,6 +235,10 @@ impl Scheduler {
                     records::decode_as(&data, |_, record| (due_of(&record), first_offset(&record)))
                 };
                 match self.engine.unpacker.run_decoding(&batch.data, decode).await {
+                    // A restore has left out its transaction. The position must pass the gap.
+                    Ok(list) if list.is_empty() && self.cursor.next_unacked(start) < end => {
+                        skipped.push(OffsetRange { start, end });
+                    }
                     Ok(list) => {
                         for ((due_ms, first), offset) in list.into_iter().zip(batch.base_offset..) {
                             let taken =

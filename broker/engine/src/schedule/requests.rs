@@ -11,7 +11,6 @@ use backon::{ConstantBuilder, Retryable as _};
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, oneshot};
-use weir_core::features::LEVEL_REACH;
 use weir_core::ids::{RaftGroupId, SubscriptionId, TopicId};
 use weir_core::machine::metadata::names;
 use weir_records::{self as records, Record, Stamp};
@@ -110,11 +109,7 @@ impl Schedules {
         let usage = Usage::Publish(bytes, Some(topic));
         self.engine.quotas.admit(Charge::call(session, usage)).await?;
         let name = log::prepare(&self.engine, topic, topic_id).await?;
-        // an older broker would pass the owner on to consumers
-        let owner = self
-            .engine
-            .has_owner(session, LEVEL_REACH)
-            .then(|| message::owner_of(&session.principal));
+        let owner = message::owner_for(&self.engine, session);
         let encode = move || message::encode(list, owner, stamp);
         let batch = self.engine.unpacker.run_encoding(bytes, encode).await;
         let batch = batch.map_err(|e| Error::new(ErrorKind::InvalidRecords, e))?;

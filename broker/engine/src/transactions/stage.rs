@@ -7,6 +7,7 @@ use crate::error::{Error, ErrorKind};
 use crate::memory::Reservation;
 use crate::publish::{Appender, Encoding, TopicRoute};
 use crate::quota::{Charge, Usage};
+use crate::schedule::{self, HEADERS_BYTES_MAX, OVERHEAD_BYTES};
 use std::collections::BTreeMap;
 use weir_core::effects::Refusal;
 use weir_core::hash::mix;
@@ -27,11 +28,16 @@ pub struct StagedPublish {
     pub partition: Option<u32>,
     /// At least one record.
     pub records: Vec<Record>,
+    /// Delivery time of each record, in ms since the epoch; empty unless the records are scheduled.
+    pub due_ms: Vec<u64>,
 }
 
-/// The records for one partition.
+/// The records for one partition, or for its log of scheduled messages.
 struct Destined {
     topic: String,
+    topic_id: u64,
+    partition: u32,
+    is_scheduled: bool,
     batch_bytes_max: usize,
     /// Position in the request of its first record.
     position: usize,
@@ -52,15 +58,26 @@ impl Transactions {
         publishes: Vec<StagedPublish>,
     ) -> Result<(Vec<Step>, Reservation), Error> {
         let all = publishes.iter().flat_map(|publish| &publish.records);
-        let bytes: usize = all.map(records::encoded_bytes_max).sum();
+        let scheduled: usize = publishes.iter().map(|publish| publish.due_ms.len()).sum();
+        let bytes =
+            all.map(records::encoded_bytes_max).sum::<usize>() + scheduled * HEADERS_BYTES_MAX;
         if bytes > STAGED_BYTES_MAX {
             return Err(over_limit(STAGED_BYTES_MAX, "bytes of messages"));
         }
-        let destined = self.divide(session, publishes)?;
+
+        let mut destined = self.divide(session, publishes)?;
         for (_, Destined { topic, records, .. }) in &destined {
             let usage = Usage::Publish(records::batch_bytes_max(records), Some(topic));
             self.engine.quotas.admit(Charge::bytes(&session.principal, usage)).await?;
         }
+
+        for (group, to) in destined.iter_mut().filter(|(_, to)| to.is_scheduled) {
+            let log =
+                Box::pin(schedule::log::prepare(&self.engine, &to.topic, to.topic_id)).await?;
+            *group = self.engine.find_partition(&log, to.partition)?.group.0;
+            to.batch_bytes_max += OVERHEAD_BYTES as usize;
+        }
+
         let memory = self.engine.budget.publishes.take(bytes).await;
         let encode = move || {
             let mut steps = Vec::new();
@@ -79,7 +96,7 @@ impl Transactions {
         let meta = self.engine.view.metadata();
         let mut appender = Appender::of_call(&self.engine, Encoding::Own);
         let mut destined = BTreeMap::new();
-        for StagedPublish { topic, topic_id, partition, records } in publishes {
+        for StagedPublish { topic, topic_id, partition, records, due_ms } in publishes {
             appender.authorize(session, &topic)?;
             let found = meta.topics.get(&topic).ok_or_else(|| self.engine.unknown_topic(&topic))?;
             let route = TopicRoute::of(found);
@@ -95,6 +112,13 @@ impl Transactions {
                 return Err(Error::new(ErrorKind::Empty, "messages must not be empty"));
             }
 
+            let is_scheduled = !due_ms.is_empty();
+            let records = if is_scheduled {
+                self.to_scheduled(session, &topic, route.batch_bytes_max, records, due_ms)?
+            } else {
+                records
+            };
+
             let count = route.partitions;
             let any = || (mix(self.engine.view.now().mono_ms) % u64::from(count)) as u32;
             let mut first = None;
@@ -105,8 +129,11 @@ impl Transactions {
 
                 let group = found.groups[number as usize];
                 let position = destined.len();
-                let to = destined.entry(group).or_insert_with(|| Destined {
+                let to = destined.entry((group, is_scheduled)).or_insert_with(|| Destined {
                     topic: topic.clone(),
+                    topic_id: found.id,
+                    partition: number,
+                    is_scheduled,
                     batch_bytes_max: route.batch_bytes_max,
                     position,
                     records: Vec::new(),
@@ -117,9 +144,34 @@ impl Transactions {
                 return Err(over_limit(PARTICIPANTS_MAX, "partitions"));
             }
         }
-        let mut destined = Vec::from_iter(destined);
+        let mut destined = Vec::from_iter(destined.into_iter().map(|((group, _), to)| (group, to)));
         destined.sort_by_key(|(_, to)| to.position);
         Ok(destined)
+    }
+
+    /// Gives records the form of scheduled messages. Their topic's limit applies now, because a
+    /// scheduler publishes them whatever the limit is then.
+    fn to_scheduled(
+        &self,
+        session: &Session,
+        topic: &str,
+        batch_bytes_max: usize,
+        records: Vec<Record>,
+        due_ms: Vec<u64>,
+    ) -> Result<Vec<Record>, Error> {
+        if records.len() != due_ms.len() {
+            let text = "only some messages have a delivery time; publish the others separately";
+            return Err(Error::new(ErrorKind::InvalidMessages, text));
+        }
+
+        let owner = schedule::message::owner_for(&self.engine, session);
+        let to_stored = |(record, due_ms): (Record, u64)| {
+            let bytes = records::batch_bytes_max(std::slice::from_ref(&record));
+            check_bytes(topic, bytes, batch_bytes_max)?;
+            schedule::message::to_stored(record, due_ms, owner.as_ref())
+                .map_err(|why| Error::new(ErrorKind::InvalidRecords, why))
+        };
+        records.into_iter().zip(due_ms).map(to_stored).collect()
     }
 }
 

@@ -122,7 +122,7 @@ impl GrpcContext {
             // another broker may have created it a moment ago
             self.once_known(|| self.topic_route(session, Action::Publish, &topic)).await?;
             let records = messages.into_iter().map(record).collect();
-            staged.push(StagedPublish { topic, topic_id, partition, records });
+            staged.push(StagedPublish { topic, topic_id, partition, records, due_ms: Vec::new() });
         }
         Ok(staged)
     }

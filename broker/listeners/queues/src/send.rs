@@ -108,10 +108,7 @@ impl QueueClient {
         }
 
         let copies = match (transaction, due_ms) {
-            (Some(_), Some(_)) => {
-                Err(Error::new(ErrorKind::Invalid, "a transaction cannot have a delayed message"))
-            }
-            (Some(open), None) => open.publish(self, &to, record).map(|()| Copies::default()),
+            (Some(open), _) => open.publish(self, &to, record, due_ms).map(|()| Copies::default()),
             (None, Some(at_ms)) => Box::pin(self.publisher.schedule(to, record, at_ms)).await,
             (None, None) => self.publisher.publish(to, record).await,
         };

@@ -10,6 +10,7 @@ use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::{CallerKey, Reservation};
 use weir_engine::model::OffsetRange;
 use weir_engine::queues::{PermittedCommit, Target};
+use weir_engine::schedule::HEADERS_BYTES_MAX;
 use weir_engine::subscribe::SubscriptionPartition;
 use weir_engine::transactions::{
     NativeCommit, PARTICIPANTS_MAX, STAGED_BYTES_MAX, StagedAck, StagedPublish,
@@ -28,11 +29,18 @@ struct Settled {
     how: Settlement,
 }
 
+/// A message that waits for its commit.
+struct Message {
+    record: Record,
+    /// Delivery time of a delayed message, in ms since the epoch.
+    due_ms: Option<u64>,
+}
+
 /// An open transaction.
 #[derive(Default)]
 pub struct Transaction {
     /// Consecutive messages with the same destination are together.
-    messages: Vec<(Arc<Destination>, Vec<Record>)>,
+    messages: Vec<(Arc<Destination>, Vec<Message>)>,
     settled: Vec<Settled>,
     /// with the addresses of their inboxes
     replies: Vec<(String, Record)>,
@@ -71,14 +79,20 @@ impl Transaction {
         Ok(())
     }
 
-    /// Adds a copy of a message for each topic.
+    /// Adds a copy of a message for each topic. With `due_ms`, the commit schedules the copies.
     pub fn publish(
         &mut self,
         by: &QueueClient,
         to: &Arc<Destination>,
         record: &Record,
+        due_ms: Option<u64>,
     ) -> Result<(), Error> {
-        let bytes = to.check(record)?;
+        let mut bytes = to.check(record)?;
+        if let Some(due_ms) = due_ms {
+            weir_rpc::bounds::deliver_at(due_ms, weir_records::now_ms())?;
+            bytes += HEADERS_BYTES_MAX;
+        }
+
         let targets = &to.route().targets;
         let lasting = targets.iter().filter(|target| !by.queues().is_temporary(target.route.id));
         let counted = lasting.count().max(1);
@@ -87,9 +101,10 @@ impl Transaction {
         self.route_bytes += if is_same { 0 } else { to.bytes() };
         self.hold(by, bytes * counted)?;
 
+        let message = Message { record: record.clone(), due_ms };
         match self.messages.last_mut() {
-            Some((_, records)) if is_same => records.push(record.clone()),
-            _ => self.messages.push((to.clone(), vec![record.clone()])),
+            Some((_, messages)) if is_same => messages.push(message),
+            _ => self.messages.push((to.clone(), vec![message])),
         }
         Ok(())
     }
@@ -209,7 +224,7 @@ impl Transaction {
 
         let mut postponed = BTreeSet::new();
         if self.bytes + self.temporary_bytes > STAGED_BYTES_MAX
-            || targets.len() + acks.len() > PARTICIPANTS_MAX
+            || self.log_count() + acks.len() > PARTICIPANTS_MAX
         {
             let ids = targets.iter().map(|target| target.route.id);
             postponed.extend(ids.filter(|id| by.queues().is_temporary(*id)));
@@ -263,25 +278,40 @@ impl Transaction {
             .collect()
     }
 
+    /// Number of the logs for its messages. A topic has a second log for delayed messages.
+    fn log_count(&self) -> usize {
+        let mut logs = BTreeSet::new();
+        for (to, messages) in &self.messages {
+            let kinds =
+                BTreeSet::from_iter(messages.iter().map(|message| message.due_ms.is_some()));
+            for is_delayed in kinds {
+                logs.extend(to.route().targets.iter().map(|target| (target.route.id, is_delayed)));
+            }
+        }
+        logs.len()
+    }
+
     /// The copies for each partition, except those for postponed or deleted topics.
     fn publishes(&self, by: &QueueClient, postponed: &BTreeSet<u64>) -> Vec<StagedPublish> {
         let is_staged = |target: &&Target| {
             !postponed.contains(&target.route.id) && by.broker().has_topic(target.route.id)
         };
         let mut publishes = BTreeMap::new();
-        for (to, records) in &self.messages {
+        for (to, messages) in &self.messages {
             for target in to.route().targets.iter().filter(is_staged) {
                 let topic_id = target.route.id;
-                for record in records {
+                for Message { record, due_ms } in messages {
                     let partition = Some(by.publisher.partition(target, record.key.as_deref()));
                     let empty = || StagedPublish {
                         topic: target.topic().to_owned(),
                         topic_id,
                         partition,
-                        records: Vec::new(),
+                        ..Default::default()
                     };
-                    let staged = publishes.entry((topic_id, partition)).or_insert_with(empty);
+                    let log = (topic_id, partition, due_ms.is_some());
+                    let staged = publishes.entry(log).or_insert_with(empty);
                     staged.records.push(to.copy_for(target, record).into_owned());
+                    staged.due_ms.extend(*due_ms);
                 }
             }
         }
@@ -295,13 +325,16 @@ impl Transaction {
     ) -> Result<(), Error> {
         // A queue that fails must not keep the later messages from the others.
         let mut outcome = Ok(());
-        for (to, records) in &self.messages {
+        for (to, messages) in &self.messages {
             let to = to.only(|target| postponed.contains(&target.route.id));
-            for together in records.chunks(POSTPONED_IN_FLIGHT) {
+            for together in messages.chunks(POSTPONED_IN_FLIGHT) {
                 let mut pending = Vec::new();
-                for record in together {
-                    pending
-                        .push(by.publisher.publish(to.clone(), record).await?.stored_elsewhere());
+                for Message { record, due_ms } in together {
+                    let copies = match *due_ms {
+                        Some(at_ms) => by.publisher.schedule(to.clone(), record, at_ms).await?,
+                        None => by.publisher.publish(to.clone(), record).await?,
+                    };
+                    pending.push(copies.stored_elsewhere());
                 }
                 for copies in pending {
                     match copies.wait(&by.gateway).await {

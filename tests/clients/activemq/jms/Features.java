@@ -127,6 +127,25 @@ public class Features {
     }
   }
 
+  static void delaysInTransactions() {
+    try (var context = connect("", JMSContext.SESSION_TRANSACTED); var other = connect("")) {
+      var jobs = context.createQueue(NAME + ".failing");
+      var retries = context.createQueue(NAME + ".retries");
+      send(other, jobs, "1", "2");
+      context.createProducer().setDeliveryDelay(100).send(retries, "rolled back");
+      context.rollback();
+
+      try (var consumer = context.createConsumer(jobs)) {
+        expect(consumer, "1");
+        context.createProducer().setDeliveryDelay(3_600_000).send(retries, "late");
+        context.createProducer().setDeliveryDelay(500).send(retries, "soon");
+        context.commit();
+      }
+      expect(other.createConsumer(retries), "soon");
+      expect(other.createConsumer(jobs), "2");
+    }
+  }
+
   static void durableSubscriptions() {
     try (var context = connect("?jms.clientID=" + NAME); var other = connect("")) {
       var topic = context.createTopic(NAME + ".news");

@@ -2,6 +2,7 @@
 
 mod copies;
 mod dead_letters;
+mod delays;
 mod deletion;
 mod priorities;
 mod proofs;

@@ -90,7 +90,7 @@ impl Channel {
 
     /// Returns `None` if no queue receives the message.
     async fn send(&mut self, client: &mut Client, publish: &mut Publish) -> Result<Option<Copies>> {
-        let transaction = self.transaction.as_mut().map(|open| &mut open.staged);
+        let mut transaction = self.transaction.as_mut().map(|open| &mut open.staged);
         let message = &mut publish.message;
         let body = Bytes::from(std::mem::take(&mut publish.body));
         let now_ms = weir_records::now_ms();
@@ -121,16 +121,17 @@ impl Channel {
                 .await?);
         }
 
-        // Only some of its queues are behind a delayed exchange. A transaction refuses those.
+        // Only some of its queues are behind a delayed exchange.
         let later = to.only(|target| target.delays);
-        let scheduled =
-            client.send_routed(later, &message.record, due_ms, transaction, &notices).await?;
+        let scheduled = client
+            .send_routed(later, &message.record, due_ms, transaction.as_deref_mut(), &notices)
+            .await?;
         if scheduled.as_ref().is_some_and(Copies::has_failed) {
             return Ok(scheduled);
         }
         message.start_lifetime(now_ms);
         let now = to.only(|target| !target.delays);
-        Ok(client.send_routed(now, &message.record, None, None, &notices).await?)
+        Ok(client.send_routed(now, &message.record, None, transaction, &notices).await?)
     }
 
     /// Returns a message that no queue receives.

@@ -1,6 +1,7 @@
 //! Lists, redrives and skips chosen dead letters. They are read without leases, and then named by
 //! their offsets, so the other dead letters are not touched.
 
+use crate::dead_letter_queue;
 use crate::delivery::{self, Place};
 use crate::messages::{Cause, Cursor, Event, Gap, Message};
 use crate::pending::Pending;
@@ -84,7 +85,8 @@ pub struct DeadLetters {
     subscription: v1::Subscription,
     cluster_id: String,
     selection: Selection,
-    /// The positions of redrives, one for each present or former dead-letter topic.
+    /// The positions of redrives, one for each present or former dead-letter topic. A dead-letter
+    /// queue is its own position.
     positions: Vec<v1::Subscription>,
     /// The last is read first.
     readers: Vec<Pending>,
@@ -102,12 +104,27 @@ impl DeadLetters {
             Vec::from_iter(all.filter(|other| other.redrive_of == subscription.id).cloned());
         positions.sort_by_key(|position| position.id);
 
+        if let Some(exchange) = dead_letter_queue::exchange_of(&subscription) {
+            match dead_letter_queue::find(client, &subscription.name, exchange).await {
+                Ok(queue) if position_in(&positions, &queue.name).is_none() => {
+                    positions.push(queue)
+                }
+                Err(error) if positions.is_empty() => return Err(error),
+                _ => {} // its former dead-letter topics can still be redriven
+            }
+        }
+
         let mut topics =
             Vec::from_iter(positions.iter().flat_map(|position| position.topics.clone()));
         let present = subscription.spec.clone().unwrap_or_default().dead_letter_topic;
         if !present.is_empty() && !topics.contains(&present) {
             topics.push(present);
         }
+        anyhow::ensure!(
+            !topics.is_empty() || subscription.queue.is_none(),
+            "queue {name} has no dead-letter topic or exchange; if it holds dead letters, name the \
+             queue from which they came"
+        );
         anyhow::ensure!(!topics.is_empty(), "subscription {name} has no dead-letter topic");
 
         let mut partition = None;
@@ -145,10 +162,18 @@ impl DeadLetters {
         name: &str,
         selection: &Selection,
     ) -> anyhow::Result<Self> {
-        for position in redrive::open(client, name).await? {
-            redrive::progress(client, &position).await?; // waits until its leaders know it
+        if !is_queue_without_topic(client, name) {
+            for position in redrive::open(client, name).await? {
+                redrive::progress(client, &position).await?; // waits until its leaders know it
+            }
         }
         Self::open(client, name, selection).await
+    }
+
+    /// Full name of the queue from which a redrive or a skip removes the dead letters.
+    pub fn queue(&self) -> Option<&str> {
+        let queue = self.positions.iter().find(|position| position.redrive_of == 0)?;
+        Some(&queue.name)
     }
 
     /// Returns the next dead letter, oldest first in each partition.
@@ -157,6 +182,8 @@ impl DeadLetters {
             match reader.next().await? {
                 Some(Event::Message(letter)) if self.selects(&letter) => return Ok(Some(letter)),
                 Some(Event::Message(_)) => {}
+                // A queue deletes what is acknowledged, also ahead of this reader.
+                Some(Event::Gap(Gap { cause: Cause::Deleted, .. })) if self.queue().is_some() => {}
                 Some(Event::Gap(gap)) => self.gaps.push(gap),
                 None => drop(self.readers.pop()),
             }
@@ -184,6 +211,11 @@ impl DeadLetters {
     }
 }
 
+/// Returns true for a queue without a dead-letter topic, which needs no new position for redrives.
+fn is_queue_without_topic(client: &Client, name: &str) -> bool {
+    client.cluster().subscription(name).and_then(dead_letter_queue::without_topic).is_some()
+}
+
 fn position_in<'a>(
     positions: &'a [v1::Subscription],
     topic: &String,
@@ -206,7 +238,8 @@ pub async fn redrive(
     selection: &Selection,
     max: u64,
 ) -> anyhow::Result<Redriven> {
-    if matches!(selection, Selection::All) {
+    let is_all = matches!(selection, Selection::All);
+    if is_all && !is_queue_without_topic(client, name) {
         return redrive::redrive(client, name, max).await;
     }
 
@@ -231,7 +264,7 @@ pub async fn redrive(
     }
 
     done.left.extend(letters.gaps.iter().map(Gap::to_string));
-    anyhow::ensure!(done.count > 0 || !done.left.is_empty(), none_selected(name));
+    anyhow::ensure!(is_all || done.count > 0 || !done.left.is_empty(), none_selected(name));
     Ok(done)
 }
 
@@ -244,7 +277,7 @@ pub struct Skipped {
 }
 
 /// Marks at most `max` of the selected dead letters, so that no redrive returns them. They stay in
-/// their topic.
+/// a dead-letter topic, but not in a dead-letter queue.
 pub async fn skip(
     client: &Client,
     name: &str,

@@ -121,7 +121,7 @@ pub async fn skip(client: &Client, messages: &[v1::MessageRequest]) -> Result<u6
     Ok(response.await?.skipped)
 }
 
-/// Returns a dead letter to its topic. The subscription is the position of a redrive.
+/// Returns a dead letter to its topic. The subscription is the position of a redrive, or a queue.
 pub(crate) async fn redrive(client: &Client, letter: &v1::MessageRequest) -> Result<(), Error> {
     at_leader(client, letter, |mut leader| async move { leader.redrive(letter.clone()).await })
         .await

@@ -2,6 +2,7 @@
 
 pub mod change;
 pub mod clients;
+pub mod dead_letter_queue;
 pub mod dead_letters;
 pub mod delivery;
 pub mod exchanges;

@@ -99,6 +99,19 @@ pub fn of(record: &Record) -> Vec<Death> {
     text.unwrap_or_default().lines().take(DEATHS_MAX).filter_map(Death::parse).collect()
 }
 
+/// Gives a dead letter the exchange and the routing key with which it first entered its last queue.
+pub(super) fn restore_route(record: &mut Record) {
+    let Some(Death { queue, exchange, key, .. }) = of(record).into_iter().next() else { return };
+    record.headers.retain(|(name, _)| name != EXCHANGE && name != ROUTING_KEY);
+
+    if !exchange.is_empty() || key != queue {
+        record.set_header(ROUTING_KEY, key);
+    }
+    if !exchange.is_empty() {
+        record.set_header(EXCHANGE, exchange);
+    }
+}
+
 /// Returns the header after one more move.
 pub(super) fn with(mut history: Vec<Death>, mut latest: Death) -> String {
     latest.is_first = history.is_empty();

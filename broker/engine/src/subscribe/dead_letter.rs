@@ -3,6 +3,7 @@
 //! Headers that start with `weir-dead-` describe its origin.
 
 use super::dead_history::{self, BCC, CC, Death, EXCHANGE, EXPIRATION, HISTORY, ROUTING_KEY};
+use super::selector::Selector;
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
 use crate::publish::forward::{self, Limit, Pending, Published};
@@ -10,6 +11,7 @@ use crate::schedule::log::prepare;
 use crate::schedule::message::{requested_delay_ms, set_due};
 use bytes::Bytes;
 use parking_lot::Mutex;
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use weir_core::batch::{BatchHeader, ProducerStamp};
@@ -17,8 +19,8 @@ use weir_core::delivery::Cause;
 use weir_core::ids::{RaftGroupId, SubscriptionId, TopicId};
 use weir_core::machine::channel;
 use weir_core::machine::metadata::names;
-use weir_core::machine::metadata::routing::Routed;
-use weir_core::machine::metadata::state::{DeadLetterExchange, Subscription, Topic};
+use weir_core::machine::metadata::routing::{Routed, Way};
+use weir_core::machine::metadata::state::{DeadLetterExchange, MetadataState, Subscription, Topic};
 use weir_core::machine::partition::cursor::Failed;
 use weir_core::machine::partition::origins::Origin;
 use weir_core::pattern::name::{encode, namespace, short_text};
@@ -50,7 +52,7 @@ pub(super) struct Target {
     topic: String,
     /// 0 for none
     delay_ms: u64,
-    /// see [`Way::is_optional`](weir_core::machine::metadata::routing::Way::is_optional)
+    /// see [`Way::is_optional`]
     is_optional: bool,
 }
 
@@ -271,6 +273,28 @@ pub(super) fn for_exchange(
     letter
 }
 
+/// The text of a header; empty if it is missing.
+fn text_of<'a>(record: &'a Record, header: &str) -> Cow<'a, str> {
+    String::from_utf8_lossy(record.header(header).map_or(&[][..], |text| &text[..]))
+}
+
+/// Returns the topics to which the dead-letter exchange of a queue routes a dead letter.
+fn routed_topics<'a>(
+    meta: &'a MetadataState,
+    queue: &str,
+    exchange: &str,
+    record: &Record,
+) -> Vec<(&'a Topic, Way)> {
+    let key = text_of(record, ROUTING_KEY);
+    let copies = [CC, BCC].map(|header| dead_history::keys_in(record, header)).concat();
+    let keys = Vec::from_iter([&*key].into_iter().chain(copies.iter().map(String::as_str)));
+    let headers = record.headers.iter();
+    let headers = Vec::from_iter(headers.map(|(n, v)| (&**n, v.as_deref().unwrap_or_default())));
+
+    let message = Routed { keys: &keys, headers: &headers };
+    meta.route(namespace(queue), exchange, message)
+}
+
 /// Returns the targets of a dead letter: those of its exchange, or else the dead-letter topic.
 pub(super) fn route(
     engine: &Engine,
@@ -283,13 +307,7 @@ pub(super) fn route(
     };
 
     let record = &letter.record;
-    let text =
-        |name| String::from_utf8_lossy(record.header(name).map_or(&[][..], |text| &text[..]));
-    let key = text(ROUTING_KEY);
-    let copies = [CC, BCC].map(|header| dead_history::keys_in(record, header)).concat();
-    let keys = Vec::from_iter([&*key].into_iter().chain(copies.iter().map(String::as_str)));
-    let headers = record.headers.iter();
-    let headers = Vec::from_iter(headers.map(|(n, v)| (&**n, v.as_deref().unwrap_or_default())));
+    let key = text_of(record, ROUTING_KEY);
     let delay_ms = requested_delay_ms(record).unwrap_or(0).min(DELAY_MS_MAX);
 
     let meta = engine.view.metadata();
@@ -302,11 +320,10 @@ pub(super) fn route(
         }
     }
 
-    let message = Routed { keys: &keys, headers: &headers };
-    let topics = meta.route(namespace(&source.subscription_name), exchange, message).into_iter();
+    let topics = routed_topics(&meta, &source.subscription_name, exchange, record).into_iter();
 
     // It would displace a message of a full queue, only to be dropped there.
-    let path = text(PATH);
+    let path = text_of(record, PATH);
     let has_left = |topic: &Topic| {
         let is_in_path = |id: SubscriptionId| path.split(',').any(|step| step == id.0.to_string());
         let mut readers = meta.subscriptions_of(TopicId(topic.id));
@@ -329,6 +346,37 @@ pub fn of_batch(source: &Source, batch: &LogBatch) -> DeadLetter {
     DeadLetter { record, compression: Compression::None, is_circling: false }
 }
 
+/// Returns true if a queue's dead-letter exchange leads a dead letter to a topic.
+fn is_routed_by(meta: &MetadataState, queue: &Subscription, letter: &Record, to: &Topic) -> bool {
+    let declared = queue.queue.as_ref().and_then(|declared| declared.dead_letters.as_ref());
+    let Some(DeadLetterExchange { exchange, key }) = declared else { return false };
+
+    let topics = routed_topics(meta, &queue.name, exchange, letter);
+    key.as_ref().is_none_or(|key| *key == text_of(letter, ROUTING_KEY))
+        && topics.iter().any(|(topic, _)| topic.id == to.id)
+}
+
+/// Refuses a message that a queue may drop, because its dead-letter queue keeps no copy. The record
+/// has the headers with which it will be stored.
+fn check_kept_by(queue: &Subscription, record: &Record) -> Result<(), Error> {
+    let Subscription { name, spec, .. } = queue;
+    let selector = Selector::parse(&spec.selector)?;
+    let why = if queue.owner().is_some() {
+        "is temporary"
+    } else if !spec.filter.trim().is_empty() {
+        "has a filter, which may exclude the message"
+    } else if !routing::is_routed_to(record, &spec.topic, name.as_bytes(), &spec.routing_keys) {
+        "has routing keys that exclude the message"
+    } else if selector.is_some_and(|selector| !selector.selects(record)) {
+        "has a selector that excludes the message"
+    } else {
+        return Ok(());
+    };
+
+    let text = format!("queue {name} {why}; consume the dead letter instead");
+    Err(Error::new(ErrorKind::Invalid, text))
+}
+
 /// Publishes a dead letter to its original topic again, without the headers of this module, for the
 /// subscription whose deliveries failed. `origin` is the position of the dead letter. Returns
 /// `None` if it was published before, or belongs to an earlier subscription of that name.
@@ -336,6 +384,7 @@ pub fn of_batch(source: &Source, batch: &LogBatch) -> DeadLetter {
 /// Any client can publish a message with these headers. The named subscription must therefore use
 /// this topic for its dead letters, or have used it, and read the named topic. So nothing is
 /// written to topics to which clients cannot publish, and no limit of another topic is bypassed.
+/// A queue uses the topics to which its dead-letter exchange routes the message.
 pub async fn give_back(
     engine: &Engine,
     session: &Session,
@@ -377,24 +426,28 @@ pub async fn give_back(
     };
     engine.authorize(session, Action::Publish, Resource::Topic(&topic))?;
     let meta = engine.view.metadata();
-    let is_its = |s: &Subscription| {
-        // a former dead-letter topic has the position of its redrives
-        let takes = meta.topic_of(group).is_some_and(|here| {
-            here.name == s.spec.dead_letter_topic
-                || meta.subscriptions.contains_key(&names::redrive(s.id, here.id))
-        });
-        takes && meta.topics.get(&topic).is_some_and(|t| s.spec.reads(t))
-    };
-    if !meta.subscriptions.get(&subscription).is_some_and(is_its) {
+    let foreign = || {
         let text = "not a dead letter of this topic: the subscription in its headers has another \
                     dead-letter topic, or does not read the topic in its headers";
-        return Err(Error::new(ErrorKind::NotADeadLetter, text));
-    }
-    let owner = Owner {
-        cluster_id: &meta.cluster_id,
-        topic_id: meta.topic_of(group).map_or(0, |here| here.id),
-        subscription_id: meta.subscriptions[&subscription].id,
+        Error::new(ErrorKind::NotADeadLetter, text)
     };
+    let reads = |s: &&Subscription| meta.topics.get(&topic).is_some_and(|t| s.spec.reads(t));
+    let failed = meta.subscriptions.get(&subscription).filter(reads).ok_or_else(foreign)?;
+    let here = meta.topic_of(group).ok_or_else(foreign)?;
+
+    // a former dead-letter topic has the position of its redrives
+    let is_dead_letter_topic = here.name == failed.spec.dead_letter_topic
+        || meta.subscriptions.contains_key(&names::redrive(failed.id, here.id));
+    if !is_dead_letter_topic {
+        if !is_routed_by(&meta, failed, &record, here) {
+            return Err(foreign());
+        }
+        engine.authorize(session, Action::Seek, Resource::Subscription(&subscription))?;
+        dead_history::restore_route(&mut record);
+    }
+
+    let owner =
+        Owner { cluster_id: &meta.cluster_id, topic_id: here.id, subscription_id: failed.id };
     if owner.disowns(&record) {
         return Ok(None);
     }
@@ -404,6 +457,10 @@ pub async fn give_back(
     }
     record.headers.retain(|(name, _)| !name.starts_with(PREFIX));
     routing::reserve(&mut record, &topic, subscription);
+    if !is_dead_letter_topic {
+        check_kept_by(failed, &record)?;
+    }
+
     forward::publish(
         engine,
         &topic,

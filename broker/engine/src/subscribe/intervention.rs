@@ -39,19 +39,32 @@ impl Subscriptions {
         act.end(self.call_dispatcher(&place, skip).await)
     }
 
-    /// Returns one dead letter to its topic, and acknowledges it in the position of a redrive.
+    /// Returns one dead letter to its topic, and acknowledges it in the position of a redrive or
+    /// in the queue that holds it.
     pub async fn redrive(&self, place: &Permitted, offset: u64) -> Result<AckOutcome, Error> {
         let resolved = self.resolve(place)?;
         let meta = self.engine.view.metadata();
-        if meta.subscription_by_id(resolved.subscription).is_none_or(|found| found.redrive_of == 0)
-        {
-            let text =
-                format!("{} is not the position of a redrive; use OpenRedrive", resolved.name);
+        let found = meta.subscription_by_id(resolved.subscription);
+        let is_queue = resolved.name == resolved.topic;
+        if !is_queue && found.is_none_or(|found| found.redrive_of == 0) {
+            let text = format!(
+                "{} is neither a queue nor the position of a redrive; use OpenRedrive",
+                resolved.name
+            );
             return Err(Error::new(ErrorKind::Invalid, text));
         }
 
         self.check_published(resolved.group, offset).await?;
-        self.acknowledge_with_publish(place.session(), place, offset, ToPublish::Redrive).await
+        let session = place.session();
+        let returning = self.acknowledge_with_publish(session, place, offset, ToPublish::Redrive);
+        if !is_queue {
+            return returning.await; // OpenRedrive has written the line in the audit log
+        }
+
+        let partition = place.names().partition;
+        let resource = format!("{} partition {partition} offset {offset}", resolved.name);
+        let act = self.engine.metrics.audit.act(session, "Redrive", &resource);
+        act.end(returning.await)
     }
 
     /// Refuses the offset of a message that consumers cannot see yet.

@@ -16,6 +16,7 @@ use axum::http::StatusCode;
 use maud::{Markup, html};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
+use weir_admin::dead_letter_queue::exchange_of;
 use weir_admin::dead_letters::{self, Selection, belongs_to, reason};
 use weir_admin::messages::{
     Cause, Cursor, Direction, Filter, Gap, Limits, Message, Position, Query,
@@ -181,6 +182,13 @@ pub(crate) async fn of_subscription(visit: &Visit) -> Result<Page, Failure> {
     let name = &subscription.name;
     let sources = sources(&visit.view().survey).remove(&subscription.id).unwrap_or_default();
     let result = match dead_letter_topic(subscription) {
+        "" if sources.is_empty() && exchange_of(subscription).is_some() => Ok(html! {
+            section.card { p.empty {
+                "This queue passes its dead letters to an exchange. List them with "
+                code { "weir subscription dead-letters" } ", and return them with "
+                code { "weir subscription redrive" } "."
+            } }
+        }),
         "" if sources.is_empty() => Ok(html! {
             section.card { p.empty {
                 "This subscription keeps no dead letters. Set " code { "deadLetter.topic" } " and "

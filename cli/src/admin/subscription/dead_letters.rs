@@ -150,11 +150,12 @@ pub(super) async fn skip(
 
     let mut skipped = 0;
     if count > 0 {
-        let letters = counted(count, "dead letter");
-        flags.confirm.require(
-            format_args!("This skips {letters} of {name}, which no redrive will return."),
-            output,
-        )?;
+        let selected = counted(count, "dead letter");
+        let effect = match letters.queue() {
+            Some(queue) => format!("deletes {selected} of {name} from queue {queue}"),
+            None => format!("skips {selected} of {name}, which no redrive will return"),
+        };
+        flags.confirm.require(format_args!("This {effect}."), output)?;
         let confirmed = Selection::Before(Box::new(selection), until);
         skipped = dead_letters::skip(client, &name, &confirmed, count).await?.count;
     }

@@ -6,6 +6,7 @@ use crate::subscribe::dispatcher::Update;
 use crate::subscribe::response::Content;
 use crate::subscribe::{Receives, Settle, Settlement, SubscriptionPartition};
 use weir_core::delivery::Outstanding;
+use weir_core::machine::metadata::security::RuleAction;
 use weir_core::machine::metadata::state::{BacklogQuota, Binding, ExchangeSpec};
 
 impl Rig {
@@ -14,6 +15,18 @@ impl Rig {
         let view = &self.broker.engine.view;
         let log = view.partition(view.metadata().group_of(&full(queue), 0).unwrap()).unwrap();
         records::decode(&log.read(0, 1).await.unwrap()[0].data).unwrap().remove(0)
+    }
+
+    /// Returns the dead letter at an offset of a queue to the queue from which it came.
+    async fn redrive(&self, queue: &str, offset: u64) -> Result<(), ErrorKind> {
+        self.redrive_as(&Session::default(), queue, offset).await
+    }
+
+    async fn redrive_as(&self, by: &Session, queue: &str, offset: u64) -> Result<(), ErrorKind> {
+        let subscriptions = &self.broker.subscriptions;
+        let place = SubscriptionPartition { subscription: full(queue), ..Default::default() };
+        let place = subscriptions.permit(by, place).map_err(|error| error.kind)?;
+        subscriptions.redrive(&place, offset).await.map(drop).map_err(|error| error.kind)
     }
 
     /// Settles the messages that a queue delivers now, and returns their number.
@@ -253,4 +266,110 @@ fn dead_letters_of_one_moment_keep_their_order_after_a_message_between_them_was_
         }
         assert_eq!(moved, ["b", "a", "c"]);
     });
+}
+
+fn reject_to_dlq(spec: &mut QueueSpec) {
+    let key = Some("DLQ".to_owned());
+    spec.queue.dead_letters = Some(DeadLetterExchange { exchange: String::new(), key });
+}
+
+/// A message with the headers of a dead letter of queue `q`.
+fn letter_with_key(key: &'static str) -> Record {
+    let mut letter = Record::default();
+    letter.set_header("weir-dead-subscription", full("q"));
+    letter.set_header("weir-dead-topic", full("q"));
+    letter.set_header(ROUTING_KEY, key);
+    letter
+}
+
+#[test]
+fn a_redrive_moves_one_dead_letter_out_of_its_queue_once() {
+    run(1, async |rig| {
+        rig.declare("DLQ", |_| ()).await;
+        rig.declare("q", reject_to_dlq).await;
+        let letters = [Record::default(), letter_with_key("DLQ"), letter_with_key("DLQ")];
+        rig.publish("DLQ", &letters).await.unwrap();
+
+        assert_eq!(rig.redrive("DLQ", 0).await, Err(ErrorKind::NotADeadLetter));
+        for _ in 0..2 {
+            rig.redrive("DLQ", 2).await.unwrap();
+        }
+        assert_eq!(rig.settle_all("q", &Settlement::Ack).await, 1);
+        assert_eq!(rig.settle_all("DLQ", &Settlement::Ack).await, 2);
+    });
+}
+
+#[test]
+fn a_redrive_leaves_what_a_queue_has_not_sent_there_or_would_drop() {
+    for (holder, key, selector, refusal) in [
+        ("other", "DLQ", "", ErrorKind::NotADeadLetter),
+        ("other", "other", "", ErrorKind::NotADeadLetter),
+        ("DLQ", "DLQ", "color = 'red'", ErrorKind::Invalid),
+    ] {
+        run(1, async |rig| {
+            let adjust = |spec: &mut QueueSpec| {
+                reject_to_dlq(spec);
+                spec.subscription.selector = selector.to_owned();
+            };
+            rig.declare(holder, |_| ()).await;
+            rig.declare("q", adjust).await;
+            rig.publish(holder, &[letter_with_key(key)]).await.unwrap();
+
+            assert_eq!(rig.redrive(holder, 0).await, Err(refusal));
+            assert_eq!(rig.taken("q"), Some(0));
+            assert_eq!(rig.settle_all(holder, &Settlement::Ack).await, 1);
+        });
+    }
+}
+
+#[test]
+fn a_redrive_leaves_what_a_filter_or_routing_keys_may_drop() {
+    for (filter, pattern, outcome) in [
+        ("key == 'a'", "#", Err(ErrorKind::Invalid)),
+        ("", "DLQ", Err(ErrorKind::Invalid)),
+        ("", "eu.*", Ok(())),
+    ] {
+        run(1, async |rig| {
+            let adjust = |spec: &mut QueueSpec| {
+                reject_to_dlq(spec);
+                spec.subscription.filter = filter.to_owned();
+                spec.subscription.routing_keys = vec![pattern.to_owned()];
+            };
+            rig.declare("DLQ", |_| ()).await;
+            rig.declare("q", adjust).await;
+
+            let mut letter = letter_with_key("DLQ");
+            letter.set_header(dead_history::HISTORY, "q\trejected\t1\t0\ttrue\tx\teu.a\t\n");
+            rig.publish("DLQ", &[letter]).await.unwrap();
+
+            assert_eq!(rig.redrive("DLQ", 0).await, outcome);
+            let returned = usize::from(outcome.is_ok());
+            assert_eq!(rig.settle_all("q", &Settlement::Ack).await, returned);
+            assert_eq!(rig.settle_all("DLQ", &Settlement::Ack).await, 1 - returned);
+        });
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_redrive_from_a_queue_needs_each_of_its_grants() {
+    let engine = testing::start_enforcing().await;
+    let broker = Broker::new(engine.clone());
+    let rig = Rig { ownership: broker.queues.open().unwrap(), broker };
+    rig.declare("DLQ", |_| ()).await;
+    rig.declare("q", reject_to_dlq).await;
+    rig.publish("DLQ", &[letter_with_key("DLQ")]).await.unwrap();
+
+    let client = testing::client();
+    let needed =
+        [(RuleAction::Consume, "DLQ"), (RuleAction::Publish, "q"), (RuleAction::Seek, "q")];
+    for missing in needed {
+        let others = Vec::from_iter(needed.into_iter().filter(|grant| *grant != missing));
+        engine.grant(&others).await;
+        assert_eq!(rig.redrive_as(&client, "DLQ", 0).await, Err(ErrorKind::Denied), "{missing:?}");
+        assert_eq!(rig.taken("q"), Some(0));
+    }
+
+    engine.grant(&needed).await;
+    rig.redrive_as(&client, "DLQ", 0).await.unwrap();
+    assert_eq!(rig.taken("q"), Some(1));
 }

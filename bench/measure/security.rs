@@ -90,6 +90,7 @@ pub(crate) fn policies() -> anyhow::Result<Table> {
         actions: rule.actions,
         topics: rule.topics,
         subscriptions: rule.subscriptions,
+        transactional_id_prefixes: rule.transactional_id_prefixes,
     };
     in_parallel(async {
         let client = SecurityClient::new(channel(0));

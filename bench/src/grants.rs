@@ -18,7 +18,7 @@ pub fn policies(count: usize) -> Vec<Policy> {
         subjects: vec![format!("system:serviceaccount:shop:service-{n}")],
         actions: vec![RuleAction::Publish.into()],
         topics: vec![format!("orders-{n}.*")],
-        subscriptions: Vec::new(),
+        ..Default::default()
     };
     let rules = |n| (10 * n..10 * n + 10).map(rule).collect();
     (0..count).map(|n| Policy::new(format!("team-{}/policy-{n}", n % 100), rules(n))).collect()

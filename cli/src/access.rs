@@ -75,6 +75,10 @@ pub(crate) struct Permission {
     /// With Describe and Manage: the object is a subscription.
     #[arg(long, requires = "object")]
     subscription: bool,
+    /// With Publish and Describe: the object is a transactional id. A requested policy allows all
+    /// ids that begin with it.
+    #[arg(long, requires = "object", conflicts_with = "subscription")]
+    transactional_id: bool,
 }
 
 fn action(text: &str) -> Result<Action, &'static str> {
@@ -92,13 +96,18 @@ impl Permission {
         let full =
             |n: &String| if n.contains('/') { n.clone() } else { format!("{namespace}/{n}") };
         let object = self.object.as_ref().map(full).map(kind);
-        v1::Permission { action: self.action.into(), object }
+        v1::Permission {
+            action: self.action.into(),
+            object,
+            is_transactional_id: self.transactional_id,
+        }
     }
 
     /// Returns the arguments from which it was parsed.
     pub(crate) fn arguments(self) -> impl Iterator<Item = String> {
         let flag = self.subscription.then(|| "--subscription".to_owned());
-        [Some(format!("{:?}", self.action)), self.object, flag].into_iter().flatten()
+        let id_flag = self.transactional_id.then(|| "--transactional-id".to_owned());
+        [Some(format!("{:?}", self.action)), self.object, flag, id_flag].into_iter().flatten()
     }
 }
 
@@ -164,7 +173,16 @@ async fn suggest(
     let mut wanted = policies::Wanted::default();
     let mut others = std::collections::BTreeSet::new();
     for denial in answers.into_iter().flat_map(|answer| answer.denials) {
-        others.extend(wanted.add(denial.principal, denial.permission.unwrap_or_default()).err());
+        let mut permission = denial.permission.unwrap_or_default();
+        // Callers choose their ids, and as a prefix, a short id would allow those of others.
+        if std::mem::take(&mut permission.is_transactional_id) {
+            others.insert(format!(
+                "the transactional ids of {} are listed as topics; consider replacing them with \
+                 transactionalIdPrefixes",
+                denial.principal
+            ));
+        }
+        others.extend(wanted.add(denial.principal, permission).err());
     }
     others.iter().for_each(|other| output.note(other));
     let printed = print(&wanted.into_policies("suggested", cluster), output);

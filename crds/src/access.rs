@@ -1,5 +1,6 @@
 //! AccessPolicy and StreamUser: the grants and the passwords that a namespace declares.
 
+use crate::common::NAME_PATTERN;
 use crate::subject::SubjectRef;
 use crate::{ClusterRef, DURATION_PATTERN, VALUE_CHARS_MAX};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -17,8 +18,9 @@ const SAME_CLUSTER: &str = "has(self.clusterRef) == has(oldSelf.clusterRef) && \
     (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)";
 
 // The API server and the reader of manifests refuse with the same texts.
-pub(crate) const NO_OBJECTS: &str = "a rule needs topics or subscriptions";
-pub(crate) const NO_TOPICS: &str = "Publish and Read need topics";
+pub(crate) const NO_OBJECTS: &str = "a rule needs topics, subscriptions or transactionalIdPrefixes";
+pub(crate) const NO_TOPICS: &str =
+    "Publish and Read need topics; for Publish, transactionalIdPrefixes also suffice";
 pub(crate) const NO_SUBSCRIPTIONS: &str = "Consume and Seek need subscriptions";
 
 /// Grants on the topics and subscriptions of the policy's namespace.
@@ -62,12 +64,13 @@ pub struct AccessPolicySpec {
     pub cluster_ref: Option<ClusterRef>,
 }
 
-/// Allows some callers some actions on some topics or subscriptions.
+/// Allows some callers some actions on some topics, subscriptions or transactional ids.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(deny_unknown_fields)]
-#[x_kube(validation = Rule::new("has(self.topics) || has(self.subscriptions)").message(NO_OBJECTS))]
-#[x_kube(validation = Rule::new("has(self.topics) || \
-    !('Publish' in self.allow || 'Read' in self.allow)").message(NO_TOPICS))]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[x_kube(validation = Rule::new("has(self.topics) || has(self.subscriptions) || \
+    has(self.transactionalIdPrefixes)").message(NO_OBJECTS))]
+#[x_kube(validation = Rule::new("has(self.topics) || !('Read' in self.allow) && \
+    (has(self.transactionalIdPrefixes) || !('Publish' in self.allow))").message(NO_TOPICS))]
 #[x_kube(validation = Rule::new("has(self.subscriptions) || \
     !('Consume' in self.allow || 'Seek' in self.allow)").message(NO_SUBSCRIPTIONS))]
 pub struct AccessRule {
@@ -89,6 +92,12 @@ pub struct AccessRule {
     #[schemars(length(min = 1, max = ITEMS_MAX))]
     #[schemars(inner(length(min = 1, max = 255), regex(pattern = NAMES_PATTERN)))]
     pub subscriptions: Vec<String>,
+    /// Beginnings of transactional ids, such as `billing-`, without wildcards. `Publish` lets a
+    /// producer use these ids. They grant nothing on topics. Needs feature level 11.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(min = 1, max = ITEMS_MAX))]
+    #[schemars(inner(length(min = 1, max = 255), regex(pattern = NAME_PATTERN)))]
+    pub transactional_id_prefixes: Vec<String>,
 }
 
 /// An action that a policy can allow.

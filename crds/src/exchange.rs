@@ -6,8 +6,8 @@ use crate::wire::{Invalid, invalid, object_name};
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
-use weir_proto::limits::{MATCH, MATCH_MODES};
+use std::collections::{BTreeMap, BTreeSet};
+use weir_proto::limits::{MATCH, MATCH_MODES, binding_weight, check_hash_source};
 use weir_proto::v1;
 
 /// Bindings of one resource.
@@ -29,6 +29,8 @@ pub enum ExchangeType {
     Topic,
     /// Those whose arguments match the headers.
     Headers,
+    /// One, chosen by a hash of the routing key. The key of a binding is its weight.
+    ConsistentHash,
 }
 
 /// A destination of an exchange, and the messages that it receives.
@@ -45,7 +47,8 @@ pub struct Binding {
     #[schemars(length(min = 1, max = 255), regex(pattern = NAME_PATTERN))]
     pub exchange: Option<String>,
     /// For the type `direct`, a routing key. For `topic`, a pattern such as `eu.*.paid`: `*` matches
-    /// one word between dots, `#` any number of words. Default: the empty key.
+    /// one word between dots, `#` any number of words. For `consistentHash`, a weight such as `"1"`.
+    /// Default: the empty key.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     #[schemars(length(max = 255))]
     pub key: String,
@@ -98,9 +101,19 @@ pub struct ExchangeSpec {
     pub exchange_name: Option<String>,
     /// Which bindings receive a message. `direct` (the default): those with its routing key.
     /// `fanout`: all. `topic`: those whose pattern matches its routing key. `headers`: those whose
-    /// arguments match its headers. Cannot change.
+    /// arguments match its headers. `consistentHash`: one, chosen by a hash of its routing key.
+    /// Cannot change.
     #[serde(default, rename = "type")]
     pub kind: ExchangeType,
+    /// For the type `consistentHash`, the header that is hashed instead of the routing key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 255))]
+    pub hash_header: Option<String>,
+    /// For the type `consistentHash`, the property that is hashed instead of the routing key:
+    /// `message_id`, `correlation_id` or `timestamp`. Excludes `hashHeader`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(regex(pattern = "^(message_id|correlation_id|timestamp)$"))]
+    pub hash_property: Option<String>,
     /// Name of the exchange of this namespace that receives the messages which match no binding. It
     /// need not exist. Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -137,6 +150,17 @@ pub fn sort_bindings(bindings: &mut Vec<v1::Binding>) {
     bindings.dedup();
 }
 
+fn check_weights(bindings: &[v1::Binding]) -> Result<(), String> {
+    let mut destinations = BTreeSet::new();
+    for v1::Binding { key, destination, to_exchange, .. } in bindings {
+        binding_weight(key).map_err(|why| format!("{destination}: {why}"))?;
+        if !destinations.insert((destination, to_exchange)) {
+            return Err(format!("{destination} is listed twice; give it one weight"));
+        }
+    }
+    Ok(())
+}
+
 impl Exchange {
     /// Validates every field and converts the resource for the brokers, without its owner.
     pub fn validate(&self) -> Result<v1::ApplyExchangeRequest, Invalid> {
@@ -162,7 +186,19 @@ impl Exchange {
             ExchangeType::Fanout => v1::ExchangeType::Fanout,
             ExchangeType::Topic => v1::ExchangeType::Topic,
             ExchangeType::Headers => v1::ExchangeType::Headers,
+            ExchangeType::ConsistentHash => v1::ExchangeType::ConsistentHash,
         };
+
+        let is_hashing = spec.kind == ExchangeType::ConsistentHash;
+        let hash_header = spec.hash_header.clone().unwrap_or_default();
+        let hash_property = spec.hash_property.clone().unwrap_or_default();
+        let field = if hash_header.is_empty() { "spec.hashProperty" } else { "spec.hashHeader" };
+        check_hash_source(is_hashing, &hash_header, &hash_property)
+            .map_err(|why| invalid(field, why))?;
+        if is_hashing {
+            check_weights(&bindings).map_err(|why| invalid("spec.bindings", why))?;
+        }
+
         let alternate = match spec.alternate {
             Some(_) => object_name(&self.metadata, "spec.alternate", &spec.alternate)?,
             None => String::new(),
@@ -175,6 +211,8 @@ impl Exchange {
             delays: spec.delays,
             auto_delete: false,
             transient: false,
+            hash_header,
+            hash_property,
         };
         Ok(v1::ApplyExchangeRequest { name, spec: Some(spec), bindings, ..Default::default() })
     }
@@ -200,5 +238,33 @@ impl Exchange {
             to_exchange,
             arguments: arguments.into_iter().map(argument).collect(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn validate(fields: &str) -> Result<v1::ApplyExchangeRequest, Invalid> {
+        let spec = serde_yaml_ng::from_str(&format!("{{type: consistentHash, {fields}}}"));
+        let mut exchange = Exchange::new("x", spec.unwrap());
+        exchange.metadata.namespace = Some("shop".into());
+        exchange.validate()
+    }
+
+    #[test]
+    fn a_consistent_hash_exchange_has_one_hash_source_and_one_weight_for_each_destination() {
+        let valid = "hashHeader: h, bindings: [{topic: a, key: '1'}, {exchange: a, key: '2'}]";
+        assert_eq!(validate(valid).unwrap().spec.unwrap().hash_header, "h");
+
+        for (fields, expected) in [
+            ("hashHeader: h, hashProperty: timestamp", "either a header or a property"),
+            ("hashProperty: app_id", "cannot be hashed"),
+            ("bindings: [{topic: a}]", "is not a weight"),
+            ("bindings: [{topic: a, key: '1'}, {topic: a, key: '2'}]", "listed twice"),
+        ] {
+            let refusal = validate(fields).unwrap_err().message;
+            assert!(refusal.contains(expected), "{refusal}");
+        }
     }
 }

@@ -42,18 +42,21 @@ impl AccessPolicy {
 
 fn rule(rule: &AccessRule, namespace: &str) -> Result<v1::AccessRule, String> {
     use RuleAction::*;
-    let AccessRule { from, allow, topics, subscriptions } = rule;
+    let AccessRule { from, allow, topics, subscriptions, transactional_id_prefixes: prefixes } =
+        rule;
+    let needs_topics = allow.contains(&Read) || allow.contains(&Publish) && prefixes.is_empty();
     let allows = |some: [RuleAction; 2]| some.iter().any(|action| allow.contains(action));
     let defects = [
         (from.is_empty() || allow.is_empty(), "from and allow must not be empty"),
-        (topics.is_empty() && allows([Publish, Read]), access::NO_TOPICS),
+        (topics.is_empty() && needs_topics, access::NO_TOPICS),
         (subscriptions.is_empty() && allows([Consume, Seek]), access::NO_SUBSCRIPTIONS),
-        (topics.is_empty() && subscriptions.is_empty(), access::NO_OBJECTS),
+        (topics.is_empty() && subscriptions.is_empty() && prefixes.is_empty(), access::NO_OBJECTS),
     ];
     if let Some((_, why)) = defects.into_iter().find(|(is_present, _)| *is_present) {
         return Err(why.to_owned());
     }
-    if from.len().max(topics.len()).max(subscriptions.len()) > access::ITEMS_MAX {
+    if from.len().max(topics.len()).max(subscriptions.len()).max(prefixes.len()) > access::ITEMS_MAX
+    {
         return Err(format!("a list has more than {} items; split the rule", access::ITEMS_MAX));
     }
     if let Some(name) = topics.iter().chain(subscriptions).find(|n| !names::is_object_or_pattern(n))
@@ -62,6 +65,8 @@ fn rule(rule: &AccessRule, namespace: &str) -> Result<v1::AccessRule, String> {
             "{name:?} is not a name without a namespace, or a pattern such as orders.* or orders.#"
         ));
     }
+    prefixes.iter().try_for_each(|prefix| names::check_id_prefix(prefix))?;
+
     let actions = allow.iter().map(|action| match action {
         Publish => v1::Action::Publish,
         Read => v1::Action::Read,
@@ -76,6 +81,7 @@ fn rule(rule: &AccessRule, namespace: &str) -> Result<v1::AccessRule, String> {
         actions: actions.map(i32::from).collect(),
         topics: topics.clone(),
         subscriptions: subscriptions.clone(),
+        transactional_id_prefixes: prefixes.clone(),
     })
 }
 
@@ -124,6 +130,8 @@ mod tests {
         for (rest, error) in [
             ("allow: [Publish], subscriptions: [a]", access::NO_TOPICS),
             ("allow: [Seek], topics: [a]", access::NO_SUBSCRIPTIONS),
+            ("allow: [Read], transactionalIdPrefixes: [a]", access::NO_TOPICS),
+            ("allow: [Publish], transactionalIdPrefixes: ['a*']", "is not a prefix"),
             ("allow: [Describe]", access::NO_OBJECTS),
             ("allow: [], topics: [a]", "must not be empty"),
             ("allow: [Administer], topics: [a]", "unknown variant"),

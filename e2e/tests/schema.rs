@@ -103,7 +103,7 @@ async fn security(server: &ApiServer) -> anyhow::Result<()> {
     for (valid, part, changed, message) in [
         (policy, "allow: [Publish]", "allow: [Seek]", "Consume and Seek need subscriptions"),
         (policy, "[Consume, Seek]", "[Read]", "Publish and Read need topics"),
-        (policy, "subscriptions: [mail]", "", "a rule needs topics or subscriptions"),
+        (policy, "subscriptions: [mail]", "", "a rule needs topics, subscriptions or"),
         (policy, "[Publish]", "[Administer]", "Unsupported value"),
         (policy, "[orders]", "[bank/orders]", "spec.rules[0].topics[0]"),
         (policy, "[orders]", "[]", "at least 1 items"),

@@ -7,7 +7,8 @@ use crate::locate::Blocked;
 use tonic::Status;
 use tonic::transport::Channel;
 use weir_crds::{
-    ClusterRef, DeletionPolicy, Exchange, ExchangeStatus, StreamCluster, sort_bindings,
+    ClusterRef, DeletionPolicy, Exchange, ExchangeStatus, ExchangeType, StreamCluster,
+    sort_bindings,
 };
 use weir_proto::v1::exchanges_client::ExchangesClient;
 use weir_proto::{levels, v1};
@@ -19,7 +20,8 @@ impl Declared for Exchange {
     const FINALIZER: &'static str = "weir.dev/exchange";
 
     fn level_needed(&self) -> u32 {
-        levels::QUEUES
+        let is_hashing = self.spec.kind == ExchangeType::ConsistentHash;
+        if is_hashing { levels::SAFEGUARDS } else { levels::QUEUES }
     }
 
     fn object_name(&self) -> Option<String> {

@@ -7,8 +7,8 @@ use crate::reason::{Blocked, Reason};
 use tonic::transport::Channel;
 use weir_crds::access::{AccessPolicy, AccessPolicyStatus};
 use weir_crds::{ClusterRef, StreamCluster};
-use weir_proto::v1;
 use weir_proto::v1::security_client::SecurityClient;
+use weir_proto::{levels, v1};
 use weir_security::pattern::matches;
 
 /// Warnings that a status lists.
@@ -19,6 +19,12 @@ impl Declared for AccessPolicy {
 
     const FINALIZER: &'static str = "weir.dev/access-policy";
     const GIVES_ACCESS: bool = true;
+
+    fn level_needed(&self) -> u32 {
+        let mut rules = self.spec.rules.iter();
+        let has_prefixes = rules.any(|rule| !rule.transactional_id_prefixes.is_empty());
+        if has_prefixes { levels::SAFEGUARDS } else { levels::SECURITY }
+    }
 
     fn cluster_ref(&self) -> Option<&ClusterRef> {
         self.spec.cluster_ref.as_ref()

@@ -93,6 +93,7 @@ impl Engine {
             actions: vec![action.into()],
             topics: vec![name.to_owned()],
             subscriptions: vec![name.to_owned()],
+            ..Default::default()
         };
         let policy = Policy::new("default/p", grants.iter().map(rule).collect());
         self.propose(CommandKind::ApplyPolicy(policy)).await.unwrap();

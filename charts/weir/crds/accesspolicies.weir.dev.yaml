@@ -63,7 +63,7 @@ spec:
               rules:
                 description: Up to 100 rules. Their order has no meaning, and no rule denies.
                 items:
-                  description: Allows some callers some actions on some topics or subscriptions.
+                  description: Allows some callers some actions on some topics, subscriptions or transactional ids.
                   properties:
                     allow:
                       description: |-
@@ -153,15 +153,27 @@ spec:
                       maxItems: 64
                       minItems: 1
                       type: array
+                    transactionalIdPrefixes:
+                      description: |-
+                        Beginnings of transactional ids, such as `billing-`, without wildcards. `Publish` lets a
+                        producer use these ids. They grant nothing on topics. Needs feature level 11.
+                      items:
+                        maxLength: 255
+                        minLength: 1
+                        pattern: ^([^/%*#@]|%[0-9A-F]{2})+$
+                        type: string
+                      maxItems: 64
+                      minItems: 1
+                      type: array
                   required:
                   - allow
                   - from
                   type: object
                   x-kubernetes-validations:
-                  - message: a rule needs topics or subscriptions
-                    rule: has(self.topics) || has(self.subscriptions)
-                  - message: Publish and Read need topics
-                    rule: has(self.topics) || !('Publish' in self.allow || 'Read' in self.allow)
+                  - message: a rule needs topics, subscriptions or transactionalIdPrefixes
+                    rule: has(self.topics) || has(self.subscriptions) || has(self.transactionalIdPrefixes)
+                  - message: Publish and Read need topics; for Publish, transactionalIdPrefixes also suffice
+                    rule: has(self.topics) || !('Read' in self.allow) && (has(self.transactionalIdPrefixes) || !('Publish' in self.allow))
                   - message: Consume and Seek need subscriptions
                     rule: has(self.subscriptions) || !('Consume' in self.allow || 'Seek' in self.allow)
                 maxItems: 100

@@ -73,7 +73,8 @@ spec:
                     key:
                       description: |-
                         For the type `direct`, a routing key. For `topic`, a pattern such as `eu.*.paid`: `*` matches
-                        one word between dots, `#` any number of words. Default: the empty key.
+                        one word between dots, `#` any number of words. For `consistentHash`, a weight such as `"1"`.
+                        Default: the empty key.
                       maxLength: 255
                       type: string
                     topic:
@@ -130,6 +131,19 @@ spec:
                 nullable: true
                 pattern: ^([^/%*#@]|%[0-9A-F]{2})+$
                 type: string
+              hashHeader:
+                description: For the type `consistentHash`, the header that is hashed instead of the routing key.
+                maxLength: 255
+                minLength: 1
+                nullable: true
+                type: string
+              hashProperty:
+                description: |-
+                  For the type `consistentHash`, the property that is hashed instead of the routing key:
+                  `message_id`, `correlation_id` or `timestamp`. Excludes `hashHeader`.
+                nullable: true
+                pattern: ^(message_id|correlation_id|timestamp)$
+                type: string
               internal:
                 description: Accept messages only from other exchanges, and not from clients.
                 type: boolean
@@ -138,12 +152,14 @@ spec:
                 description: |-
                   Which bindings receive a message. `direct` (the default): those with its routing key.
                   `fanout`: all. `topic`: those whose pattern matches its routing key. `headers`: those whose
-                  arguments match its headers. Cannot change.
+                  arguments match its headers. `consistentHash`: one, chosen by a hash of its routing key.
+                  Cannot change.
                 enum:
                 - direct
                 - fanout
                 - topic
                 - headers
+                - consistentHash
                 type: string
             type: object
             x-kubernetes-validations:

@@ -9,11 +9,12 @@ use weir_proto::v1::{self, publisher_client::PublisherClient};
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The types of exchanges, as they are written in manifests.
-pub const TYPES: [(&str, v1::ExchangeType); 4] = [
+pub const TYPES: [(&str, v1::ExchangeType); 5] = [
     ("direct", v1::ExchangeType::Direct),
     ("fanout", v1::ExchangeType::Fanout),
     ("topic", v1::ExchangeType::Topic),
     ("headers", v1::ExchangeType::Headers),
+    ("consistentHash", v1::ExchangeType::ConsistentHash),
 ];
 
 /// Returns the type of an exchange as one of [`TYPES`].

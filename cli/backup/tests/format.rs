@@ -1,10 +1,11 @@
-//! The bytes of a backup. `format-1.backup` was written once, and every version must read it.
+//! The bytes of a backup. Each `format-N.backup` was written once, and every version must read it.
 
 use proptest::prelude::*;
 use weir_backup::format::*;
 use weir_proto::v1;
 
 const FORMAT_1: &[u8] = include_bytes!("format-1.backup");
+const FORMAT_3: &[u8] = include_bytes!("format-3.backup");
 
 type Items = Vec<(Item, Vec<u8>)>;
 
@@ -135,6 +136,22 @@ fn only_a_backup_with_something_that_the_first_format_lacks_has_the_second() {
         let (found, _) = read(&file).unwrap();
         assert_eq!(Catalog { header: first.header.clone(), ..found }, catalog);
     }
+}
+
+#[test]
+fn a_backup_with_a_consistent_hash_exchange_has_the_third_format() {
+    let (mut catalog, items) = read(FORMAT_1).unwrap();
+    let spec = v1::ExchangeSpec {
+        r#type: v1::ExchangeType::ConsistentHash.into(),
+        hash_header: "customer".into(),
+        ..Default::default()
+    };
+    catalog.exchanges.push(Exchange { name: "default/x".into(), spec, is_applied: false });
+
+    let file = write(&catalog, &items);
+    assert_eq!(file[8..12], [0, 0, 0, 3]);
+    assert_eq!(read(FORMAT_3).unwrap().0.exchanges, catalog.exchanges);
+    assert_eq!(read(&file).unwrap().0.exchanges, catalog.exchanges);
 }
 
 #[test]

@@ -32,6 +32,16 @@ impl Wanted {
                      or a subscription, or use authorization.administrators"
                 ));
             }
+            (Action::Read | Action::Consume | Action::Seek, _)
+                if permission.is_transactional_id =>
+            {
+                return Err(format!(
+                    "{action:?} does not apply to a transactional id; use Publish"
+                ));
+            }
+            (_, Some(Object::Topic(name))) if permission.is_transactional_id => {
+                ("transactionalIdPrefixes", name)
+            }
             (_, Some(Object::Topic(name))) => ("topics", name),
             (_, Some(Object::Subscription(name))) => ("subscriptions", name),
         };
@@ -88,7 +98,8 @@ pub(super) fn yaml(policy: &Value) -> String {
     lines.extend([Some("spec:".into()), field(spec, "  ", "clusterRef"), Some("  rules:".into())]);
     for rule in spec["rules"].as_array().into_iter().flatten() {
         lines.push(field(rule, "  - ", "from"));
-        lines.extend(["allow", "topics", "subscriptions"].map(|name| field(rule, "    ", name)));
+        let names = ["allow", "topics", "subscriptions", "transactionalIdPrefixes"];
+        lines.extend(names.map(|name| field(rule, "    ", name)));
     }
     lines.into_iter().flatten().collect::<Vec<_>>().join("\n")
 }
@@ -98,11 +109,32 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_requested_transactional_id_becomes_a_prefix_and_no_topic() {
+        let permission = v1::Permission {
+            action: Action::Publish.into(),
+            object: Some(Object::Topic("shop/billing-".into())),
+            is_transactional_id: true,
+        };
+        let mut wanted = Wanted::default();
+        wanted.add("user:a/b".into(), permission).unwrap();
+        let text = yaml(&wanted.into_policies("p", ("weir".into(), "default".into()))[0]);
+
+        let mut declared = Default::default();
+        let mut errors = Vec::new();
+        weir_crds::manifest::read_text("p".as_ref(), &text, &mut declared, &mut errors);
+        assert_eq!(errors, []);
+        let rule = &declared.policies[0].rules[0];
+        assert_eq!(rule.transactional_id_prefixes, ["billing-"]);
+        assert!(rule.topics.is_empty());
+    }
+
+    #[test]
     fn many_requests_become_valid_policies_that_allow_nothing_else() {
         let mut wanted = Wanted::default();
         let read = |name: &str| v1::Permission {
             action: Action::Read.into(),
             object: Some(Object::Topic(format!("shop/{name}"))),
+            is_transactional_id: false,
         };
         let principals = ["user:a/b", "system:serviceaccount:a:b", "oidc:corp:\"x\": y"];
         let requests: BTreeSet<_> =

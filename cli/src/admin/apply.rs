@@ -238,6 +238,20 @@ pub(crate) async fn apply_policy(
     is_dry_run: bool,
     output: Output,
 ) -> Result<&'static str, Error> {
+    // an older broker would store the rule without its prefixes
+    let level = weir_proto::levels::SAFEGUARDS;
+    let has_prefixes = policy.rules.iter().any(|rule| !rule.transactional_id_prefixes.is_empty());
+    if has_prefixes && client.cluster().metadata.feature_level < level {
+        return Err(Error::Refused {
+            code: tonic::Code::FailedPrecondition,
+            reason: "FEATURE_NOT_ENABLED".to_owned(),
+            message: format!(
+                "transactionalIdPrefixes needs feature level {level}; upgrade all brokers, and \
+                 finalize the upgrade"
+            ),
+        });
+    }
+
     let mut security = v1::security_client::SecurityClient::new(client.any_broker().await?);
     let stored = found(security.get_policy(v1::GetRequest { name: policy.name.clone() }).await)?;
     if !is_dry_run {

@@ -18,6 +18,7 @@ use weir_admin::exchanges::{TYPES, type_of};
 use weir_admin::reports::exchanges::{BindingChange, ExchangeDescription, ExchangeList};
 use weir_admin::versions::or_too_old;
 use weir_client::{Client, Error};
+use weir_proto::limits::HASH_PROPERTIES;
 use weir_proto::v1;
 
 /// Argument for an exchange.
@@ -45,6 +46,12 @@ pub(crate) struct Create {
     /// Delay each message by the milliseconds in its header x-delay.
     #[arg(long)]
     delays: bool,
+    /// For the type consistentHash: hash this header instead of the routing key.
+    #[arg(long, value_name = "NAME", conflicts_with = "hash_property")]
+    hash_header: Option<String>,
+    /// For the type consistentHash: hash this property instead of the routing key.
+    #[arg(long, value_name = "PROPERTY", value_parser = PossibleValuesParser::new(HASH_PROPERTIES))]
+    hash_property: Option<String>,
 }
 
 /// A binding, which all these arguments identify.
@@ -58,7 +65,7 @@ pub(crate) struct Binding {
     /// The destination is another exchange.
     #[arg(long)]
     to_exchange: bool,
-    /// Routing key, or a pattern for the type topic.
+    /// Routing key, a pattern for the type topic, or a weight for the type consistentHash.
     #[arg(long, allow_hyphen_values = true)]
     key: Option<String>,
     /// For the type headers: a header to match; without a value, any value matches. With
@@ -191,7 +198,7 @@ async fn describe(client: &Client, name: String, output: Output) -> anyhow::Resu
 }
 
 async fn create(client: &Client, args: Create, output: Output) -> anyhow::Result<()> {
-    let Create { exchange, kind, alternate, internal, delays } = args;
+    let Create { exchange, kind, alternate, internal, delays, hash_header, hash_property } = args;
     let name = client.full_name(&exchange.name);
     match client.exchange(&name).await {
         Ok(_) => {
@@ -207,6 +214,8 @@ async fn create(client: &Client, args: Create, output: Output) -> anyhow::Result
         alternate: alternate.unwrap_or_default(),
         internal,
         delays,
+        hash_header: hash_header.unwrap_or_default(),
+        hash_property: hash_property.unwrap_or_default(),
         ..Default::default()
     };
     let request =
@@ -224,6 +233,11 @@ fn unused_flag(exchange: &v1::Exchange, binding: &v1::Binding) -> Option<&'stati
     }
 }
 
+async fn is_bound(client: &Client, binding: &v1::Binding) -> Result<bool, Error> {
+    let all = client.bindings(std::slice::from_ref(&binding.source)).await.map_err(or_too_old)?;
+    Ok(all.iter().any(|found| found.binding.as_ref() == Some(binding)))
+}
+
 async fn set_binding(
     client: &Client,
     binding: v1::Binding,
@@ -234,15 +248,21 @@ async fn set_binding(
     let mut admin = client.exchange_admin().await?;
     if is_wanted {
         await_version(client, admin.bind(binding.clone()).await).await?;
-        if let Ok(exchange) = client.exchange(source).await
-            && let Some(flag) = unused_flag(&exchange, &binding)
-        {
-            output.note(format_args!("{flag} has no effect with the type {}", type_of(&exchange)));
+        if let Ok(exchange) = client.exchange(source).await {
+            let kind = type_of(&exchange);
+            // brokers accept a second weight, and ignore it
+            if kind == "consistentHash" && !is_bound(client, &binding).await? {
+                let message =
+                    format!("{} already has a weight; unbind it first", binding.destination);
+                return Err(refused(Code::FailedPrecondition, "CONFLICT", message));
+            }
+            if let Some(flag) = unused_flag(&exchange, &binding) {
+                output.note(format_args!("{flag} has no effect with the type {kind}"));
+            }
         }
     } else {
         // brokers accept a binding that does not exist, which would hide a mistyped key
-        let all = client.bindings(std::slice::from_ref(source)).await.map_err(or_too_old)?;
-        if all.iter().all(|found| found.binding.as_ref() != Some(&binding)) {
+        if !is_bound(client, &binding).await? {
             let message = format!("{source} has no such binding; see `weir exchange describe`");
             return Err(refused(Code::NotFound, "NOT_FOUND", message));
         }

@@ -98,6 +98,8 @@ impl Resource {
             let own = &mut resource["spec"];
             own["type"] = type_of(exchange).into();
             own["alternate"] = short(&spec.alternate).into();
+            own["hashHeader"] = json!(Some(&spec.hash_header).filter(|name| !name.is_empty()));
+            own["hashProperty"] = json!(Some(&spec.hash_property).filter(|name| !name.is_empty()));
             own["internal"] = spec.internal.into();
             own["delays"] = spec.delays.into();
             own["bindings"] = bindings.iter().map(listed).collect();

@@ -577,8 +577,11 @@ type AccessRule struct {
 	Topics []string `protobuf:"bytes,3,rep,name=topics,proto3" json:"topics,omitempty"`
 	// Names or patterns, as for topics.
 	Subscriptions []string `protobuf:"bytes,4,rep,name=subscriptions,proto3" json:"subscriptions,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Beginnings of transactional ids, without a namespace or wildcards. They grant nothing on
+	// topics or producer groups. Needs feature level 11.
+	TransactionalIdPrefixes []string `protobuf:"bytes,5,rep,name=transactional_id_prefixes,json=transactionalIdPrefixes,proto3" json:"transactional_id_prefixes,omitempty"`
+	unknownFields           protoimpl.UnknownFields
+	sizeCache               protoimpl.SizeCache
 }
 
 func (x *AccessRule) Reset() {
@@ -635,6 +638,13 @@ func (x *AccessRule) GetTopics() []string {
 func (x *AccessRule) GetSubscriptions() []string {
 	if x != nil {
 		return x.Subscriptions
+	}
+	return nil
+}
+
+func (x *AccessRule) GetTransactionalIdPrefixes() []string {
+	if x != nil {
+		return x.TransactionalIdPrefixes
 	}
 	return nil
 }
@@ -1641,9 +1651,12 @@ type Permission struct {
 	//
 	//	*Permission_Topic
 	//	*Permission_Subscription
-	Object        isPermission_Object `protobuf_oneof:"object"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Object isPermission_Object `protobuf_oneof:"object"`
+	// True if `topic` names a transactional id. The grants of a topic with that name apply to it,
+	// and so do `transactional_id_prefixes`.
+	IsTransactionalId bool `protobuf:"varint,4,opt,name=is_transactional_id,json=isTransactionalId,proto3" json:"is_transactional_id,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Permission) Reset() {
@@ -1706,6 +1719,13 @@ func (x *Permission) GetSubscription() string {
 		}
 	}
 	return ""
+}
+
+func (x *Permission) GetIsTransactionalId() bool {
+	if x != nil {
+		return x.IsTransactionalId
+	}
+	return false
 }
 
 type isPermission_Object interface {
@@ -2145,13 +2165,14 @@ const file_weir_v1_security_proto_rawDesc = "" +
 	"\towner_uid\x18\x03 \x01(\tR\bownerUid\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x04 \x01(\x04R\n" +
-	"generation\"\x91\x01\n" +
+	"generation\"\xcd\x01\n" +
 	"\n" +
 	"AccessRule\x12\x1a\n" +
 	"\bsubjects\x18\x01 \x03(\tR\bsubjects\x12)\n" +
 	"\aactions\x18\x02 \x03(\x0e2\x0f.weir.v1.ActionR\aactions\x12\x16\n" +
 	"\x06topics\x18\x03 \x03(\tR\x06topics\x12$\n" +
-	"\rsubscriptions\x18\x04 \x03(\tR\rsubscriptions\"\x99\x01\n" +
+	"\rsubscriptions\x18\x04 \x03(\tR\rsubscriptions\x12:\n" +
+	"\x19transactional_id_prefixes\x18\x05 \x03(\tR\x17transactionalIdPrefixes\"\x99\x01\n" +
 	"\x10ApplyUserRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
 	"\tverifiers\x18\x02 \x03(\v2\x16.weir.v1.ScramVerifierR\tverifiers\x12\x1b\n" +
@@ -2237,12 +2258,13 @@ const file_weir_v1_security_proto_rawDesc = "" +
 	"\x11LoadedCertificate\x12 \n" +
 	"\vfingerprint\x18\x01 \x01(\tR\vfingerprint\x12 \n" +
 	"\fnot_after_ms\x18\x02 \x01(\x04R\n" +
-	"notAfterMs\"}\n" +
+	"notAfterMs\"\xad\x01\n" +
 	"\n" +
 	"Permission\x12'\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x0f.weir.v1.ActionR\x06action\x12\x16\n" +
 	"\x05topic\x18\x02 \x01(\tH\x00R\x05topic\x12$\n" +
-	"\fsubscription\x18\x03 \x01(\tH\x00R\fsubscriptionB\b\n" +
+	"\fsubscription\x18\x03 \x01(\tH\x00R\fsubscription\x12.\n" +
+	"\x13is_transactional_id\x18\x04 \x01(\bR\x11isTransactionalIdB\b\n" +
 	"\x06object\"\x7f\n" +
 	"\x12CheckAccessRequest\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x16\n" +

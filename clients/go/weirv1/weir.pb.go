@@ -239,6 +239,9 @@ const (
 	ExchangeType_EXCHANGE_TYPE_TOPIC ExchangeType = 2
 	// Those whose arguments match the headers.
 	ExchangeType_EXCHANGE_TYPE_HEADERS ExchangeType = 3
+	// One, chosen by a hash of the routing key. The key of a binding is its weight, a positive
+	// integer. Needs feature level 11.
+	ExchangeType_EXCHANGE_TYPE_CONSISTENT_HASH ExchangeType = 4
 )
 
 // Enum value maps for ExchangeType.
@@ -248,12 +251,14 @@ var (
 		1: "EXCHANGE_TYPE_FANOUT",
 		2: "EXCHANGE_TYPE_TOPIC",
 		3: "EXCHANGE_TYPE_HEADERS",
+		4: "EXCHANGE_TYPE_CONSISTENT_HASH",
 	}
 	ExchangeType_value = map[string]int32{
-		"EXCHANGE_TYPE_DIRECT":  0,
-		"EXCHANGE_TYPE_FANOUT":  1,
-		"EXCHANGE_TYPE_TOPIC":   2,
-		"EXCHANGE_TYPE_HEADERS": 3,
+		"EXCHANGE_TYPE_DIRECT":          0,
+		"EXCHANGE_TYPE_FANOUT":          1,
+		"EXCHANGE_TYPE_TOPIC":           2,
+		"EXCHANGE_TYPE_HEADERS":         3,
+		"EXCHANGE_TYPE_CONSISTENT_HASH": 4,
 	}
 )
 
@@ -10713,7 +10718,11 @@ type ExchangeSpec struct {
 	// It is deleted with the last binding from it. ApplyExchange refuses this.
 	AutoDelete bool `protobuf:"varint,5,opt,name=auto_delete,json=autoDelete,proto3" json:"auto_delete,omitempty"`
 	// A client has declared it as not durable. It is stored nevertheless.
-	Transient     bool `protobuf:"varint,6,opt,name=transient,proto3" json:"transient,omitempty"`
+	Transient bool `protobuf:"varint,6,opt,name=transient,proto3" json:"transient,omitempty"`
+	// For the type CONSISTENT_HASH: the header that is hashed instead of the routing key.
+	HashHeader string `protobuf:"bytes,7,opt,name=hash_header,json=hashHeader,proto3" json:"hash_header,omitempty"`
+	// As hash_header, which it excludes, for a property: `message_id`, `correlation_id` or `timestamp`.
+	HashProperty  string `protobuf:"bytes,8,opt,name=hash_property,json=hashProperty,proto3" json:"hash_property,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10788,6 +10797,20 @@ func (x *ExchangeSpec) GetTransient() bool {
 		return x.Transient
 	}
 	return false
+}
+
+func (x *ExchangeSpec) GetHashHeader() string {
+	if x != nil {
+		return x.HashHeader
+	}
+	return ""
+}
+
+func (x *ExchangeSpec) GetHashProperty() string {
+	if x != nil {
+		return x.HashProperty
+	}
+	return ""
 }
 
 type Exchange struct {
@@ -14892,7 +14915,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x12SetLogLevelRequest\x12\x16\n" +
 	"\x06filter\x18\x01 \x01(\tR\x06filter\")\n" +
 	"\rApplyResponse\x12\x18\n" +
-	"\aversion\x18\x01 \x01(\x04R\aversion\"\xca\x01\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\"\x90\x02\n" +
 	"\fExchangeSpec\x12)\n" +
 	"\x04type\x18\x01 \x01(\x0e2\x15.weir.v1.ExchangeTypeR\x04type\x12\x1a\n" +
 	"\binternal\x18\x02 \x01(\bR\binternal\x12\x1c\n" +
@@ -14900,7 +14923,10 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x06delays\x18\x04 \x01(\bR\x06delays\x12\x1f\n" +
 	"\vauto_delete\x18\x05 \x01(\bR\n" +
 	"autoDelete\x12\x1c\n" +
-	"\ttransient\x18\x06 \x01(\bR\ttransient\"\xc0\x01\n" +
+	"\ttransient\x18\x06 \x01(\bR\ttransient\x12\x1f\n" +
+	"\vhash_header\x18\a \x01(\tR\n" +
+	"hashHeader\x12#\n" +
+	"\rhash_property\x18\b \x01(\tR\fhashProperty\"\xc0\x01\n" +
 	"\bExchange\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12)\n" +
 	"\x04spec\x18\x02 \x01(\v2\x15.weir.v1.ExchangeSpecR\x04spec\x12\x1b\n" +
@@ -15170,12 +15196,13 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x06SHARED\x10\x02\x12\x0e\n" +
 	"\n" +
 	"KEY_SHARED\x10\x03\x12\t\n" +
-	"\x05GROUP\x10\x04*v\n" +
+	"\x05GROUP\x10\x04*\x99\x01\n" +
 	"\fExchangeType\x12\x18\n" +
 	"\x14EXCHANGE_TYPE_DIRECT\x10\x00\x12\x18\n" +
 	"\x14EXCHANGE_TYPE_FANOUT\x10\x01\x12\x17\n" +
 	"\x13EXCHANGE_TYPE_TOPIC\x10\x02\x12\x19\n" +
-	"\x15EXCHANGE_TYPE_HEADERS\x10\x03*V\n" +
+	"\x15EXCHANGE_TYPE_HEADERS\x10\x03\x12!\n" +
+	"\x1dEXCHANGE_TYPE_CONSISTENT_HASH\x10\x04*V\n" +
 	"\tDiskState\x12\x1a\n" +
 	"\x16DISK_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14DISK_STATE_AVAILABLE\x10\x01\x12\x13\n" +

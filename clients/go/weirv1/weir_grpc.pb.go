@@ -787,7 +787,7 @@ type SubscriberClient interface {
 	// being published, the call fails with the reason CONFLICT and skips none.
 	Skip(ctx context.Context, in *SkipRequest, opts ...grpc.CallOption) (*SkipResponse, error)
 	// As AcknowledgeWithPublish with `give_back`, for a dead letter that need not be delivered first.
-	// The subscription is a position from OpenRedrive.
+	// The subscription is a position from OpenRedrive, or the queue that holds the dead letter.
 	Redrive(ctx context.Context, in *MessageRequest, opts ...grpc.CallOption) (*AcknowledgeWithPublishResponse, error)
 }
 
@@ -1030,7 +1030,7 @@ type SubscriberServer interface {
 	// being published, the call fails with the reason CONFLICT and skips none.
 	Skip(context.Context, *SkipRequest) (*SkipResponse, error)
 	// As AcknowledgeWithPublish with `give_back`, for a dead letter that need not be delivered first.
-	// The subscription is a position from OpenRedrive.
+	// The subscription is a position from OpenRedrive, or the queue that holds the dead letter.
 	Redrive(context.Context, *MessageRequest) (*AcknowledgeWithPublishResponse, error)
 	mustEmbedUnimplementedSubscriberServer()
 }

@@ -90,7 +90,8 @@ impl Client {
     pub(crate) async fn check_access(&self, action: v1::Action, on: Object) -> Result<(), Error> {
         let Some(address) = self.any_address() else { return Ok(()) };
         let mut access = v1::access_client::AccessClient::new(self.channel(&address)?);
-        let permission = Some(v1::Permission { action: action.into(), object: Some(on) });
+        let permission =
+            Some(v1::Permission { action: action.into(), object: Some(on), ..Default::default() });
         let check = access.check(v1::CheckAccessRequest { permission, ..Default::default() });
         match response_of(check, CHECK_WITHIN).await.map_err(Error::from) {
             Ok(answer) if !answer.refusal.is_empty() => Err(Error::denied(answer.refusal)),

@@ -258,6 +258,39 @@ pub const MATCH: &str = "x-match";
 /// Its values. Without it, all arguments must match.
 pub const MATCH_MODES: [&str; 4] = ["all", "any", "all-with-x", "any-with-x"];
 
+/// The properties of a message that a consistent-hash exchange can hash.
+pub const HASH_PROPERTIES: [&str; 3] = ["message_id", "correlation_id", "timestamp"];
+/// Longest name of a hashed header, in bytes.
+const HASH_HEADER_BYTES_MAX: usize = 255;
+
+/// Checks what an exchange hashes instead of the routing key. An empty text is not set.
+pub fn check_hash_source(is_hashing: bool, header: &str, property: &str) -> Result<(), String> {
+    match (header, property) {
+        ("", "") => Ok(()),
+        _ if !is_hashing => {
+            Err("only an exchange of the type consistentHash hashes a header or a property".into())
+        }
+        (_, "") if header.len() <= HASH_HEADER_BYTES_MAX => Ok(()),
+        (_, "") => Err(format!("the name of a header may have {HASH_HEADER_BYTES_MAX} bytes")),
+        ("", _) if HASH_PROPERTIES.contains(&property) => Ok(()),
+        ("", _) => Err(format!(
+            "the property '{property:.60}' cannot be hashed; use one of {}",
+            HASH_PROPERTIES.join(", ")
+        )),
+        _ => Err("an exchange hashes either a header or a property; remove one of them".into()),
+    }
+}
+
+/// Reads the key of a binding from a consistent-hash exchange.
+pub fn binding_weight(key: &str) -> Result<u32, String> {
+    key.parse().ok().filter(|weight| *weight > 0).ok_or_else(|| {
+        format!(
+            "the binding key '{key:.60}' is not a weight; use an integer from 1 to {}",
+            u32::MAX
+        )
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -45,6 +45,18 @@ pub fn is_object_or_pattern(text: &str) -> bool {
     (!is_pattern(text) || is_well_formed(text)) && check_object(&crate::instance(text)).is_ok()
 }
 
+/// Validates a prefix of transactional ids in a grant. It follows the rules for names, so it is not
+/// empty and does not end within an escape.
+pub fn check_id_prefix(prefix: &str) -> Result<(), String> {
+    check_object(prefix).map_err(|_| {
+        format!(
+            "'{}' is not a prefix of transactional ids; write their beginning, such as billing-, \
+             without a namespace or wildcards",
+            name::shown(prefix)
+        )
+    })
+}
+
 /// Validates the name of a topic or a subscription, and returns it with its namespace. The error
 /// describes the syntax of names.
 pub fn full_name(name: &str) -> Result<String, String> {

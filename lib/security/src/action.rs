@@ -55,6 +55,8 @@ pub enum Resource<'a> {
     Topic(&'a str),
     /// A subscription.
     Subscription(&'a str),
+    /// A transactional id. The grants of a topic with the same name also apply to it.
+    TransactionalId(&'a str),
     /// Inboxes for replies: requesters consume them, and responders publish to them.
     Inboxes,
     /// The temporary queues of a namespace whose names a broker generates.
@@ -64,16 +66,18 @@ pub enum Resource<'a> {
 }
 
 impl<'a> Resource<'a> {
-    /// Full name of a topic or a subscription.
+    /// Full name of a topic, a subscription or a transactional id.
     #[inline]
     pub fn name(self) -> Option<&'a str> {
         match self {
-            Self::Topic(name) | Self::Subscription(name) => Some(name),
+            Self::Topic(name) | Self::Subscription(name) | Self::TransactionalId(name) => {
+                Some(name)
+            }
             Self::Cluster | Self::Inboxes | Self::TemporaryQueues(_) | Self::Metrics => None,
         }
     }
 
-    /// Namespace of a topic or a subscription, and its name there.
+    /// Namespace of a named resource, and its name there.
     #[inline]
     pub fn split(self) -> Option<(&'a str, &'a str)> {
         let name = self.name()?;
@@ -89,6 +93,7 @@ impl Display for Resource<'_> {
             Self::Cluster => f.write_str("the cluster"),
             Self::Topic(name) => write!(f, "topic {name}"),
             Self::Subscription(name) => write!(f, "subscription {name}"),
+            Self::TransactionalId(name) => write!(f, "transactional id {name}"),
             Self::Inboxes => f.write_str("inboxes"),
             Self::TemporaryQueues(namespace) => {
                 write!(f, "temporary queues in namespace {namespace}")

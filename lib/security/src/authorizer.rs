@@ -58,9 +58,10 @@ impl Authorizer {
             return Some(Grant::Implied);
         }
         let grant = match (action, on) {
-            (_, Resource::Topic(_) | Resource::Subscription(_)) => self
-                .in_own_namespace(by, action, on)
-                .or_else(|| self.policies.decide(by, action, on).map(Grant::Rule)),
+            (_, Resource::Topic(_) | Resource::Subscription(_) | Resource::TransactionalId(_)) => {
+                self.in_own_namespace(by, action, on)
+                    .or_else(|| self.policies.decide(by, action, on).map(Grant::Rule))
+            }
             // the address of an inbox cannot be guessed, so knowing it is the right to reply
             (Action::Publish, Resource::Inboxes) => Some(Grant::Implied),
             // the port of the metrics decides whether it admits callers without a credential
@@ -167,6 +168,7 @@ mod tests {
         for (name, action, on, grant) in [
             (account, Publish, Topic("a/t"), same),
             (account, Describe, Subscription("a/s"), same),
+            (account, Publish, Resource::TransactionalId("a/id"), same),
             (account, Consume, Inboxes, same),
             (account, Consume, TemporaryQueues("a"), same),
             (account, Consume, TemporaryQueues("b"), None),

@@ -24,12 +24,15 @@ pub struct Rule {
     pub topics: Vec<String>,
     /// Names or patterns of subscriptions, without a namespace.
     pub subscriptions: Vec<String>,
+    /// Beginnings of transactional ids, without a namespace.
+    pub transactional_id_prefixes: Vec<String>,
 }
 
 impl Rule {
     /// Its part of [`NAMES_MAX`].
     fn cost(&self) -> u32 {
-        let names = self.topics.iter().chain(&self.subscriptions);
+        let names =
+            self.topics.iter().chain(&self.subscriptions).chain(&self.transactional_id_prefixes);
         names.map(|name| if is_pattern(name) { PATTERN_NAMES } else { 1 }).sum::<u32>().max(1)
     }
 }
@@ -68,6 +71,7 @@ struct Compiled {
     actions: u8,
     topics: Span,
     subscriptions: Span,
+    id_prefixes: Span,
 }
 
 /// The rules of a subject.
@@ -128,8 +132,17 @@ impl PolicyIndex {
                 rule.subjects.iter().for_each(|subject| index.add_subject(subject, cost, first));
                 let topics = index.add_patterns(&rule.topics);
                 let subscriptions = index.add_patterns(&rule.subscriptions);
-                let rule =
-                    Compiled { policy, namespace, number, cost, actions, topics, subscriptions };
+                let id_prefixes = index.add_patterns(&rule.transactional_id_prefixes);
+                let rule = Compiled {
+                    policy,
+                    namespace,
+                    number,
+                    cost,
+                    actions,
+                    topics,
+                    subscriptions,
+                    id_prefixes,
+                };
                 index.rules.push(rule);
             }
         }
@@ -234,8 +247,15 @@ impl PolicyIndex {
     fn find(&self, granted: &Granted, action: Action, on: Resource<'_>) -> Option<RuleName<'_>> {
         let (namespace, name) = on.split()?;
         for rule in self.within(granted, namespace) {
-            let of = if let Resource::Topic(_) = on { rule.topics } else { rule.subscriptions };
-            if rule.actions & bit(action) != 0 && self.patterns(of).any(|own| covers(own, name)) {
+            let of =
+                if let Resource::Subscription(_) = on { rule.subscriptions } else { rule.topics };
+            let has_prefix = || {
+                matches!(on, Resource::TransactionalId(_))
+                    && self.patterns(rule.id_prefixes).any(|prefix| name.starts_with(prefix))
+            };
+            if rule.actions & bit(action) != 0
+                && (self.patterns(of).any(|own| covers(own, name)) || has_prefix())
+            {
                 return Some(RuleName { policy: self.text(rule.policy), number: rule.number });
             }
         }
@@ -310,15 +330,12 @@ mod tests {
     fn policies() -> impl Strategy<Value = Vec<Policy>> {
         let texts = |of: Vec<&'static str>| vec(select(of).prop_map(str::to_owned), 0..3);
         let names = || texts(vec!["x", "x.*", "*", "#"]);
+        let prefixes = texts(vec!["x", "x.", "y", "zz"]);
         let actions = vec(select(&Action::ALL[..]), 0..3);
-        let rule = (texts([PRINCIPALS, SETS].concat()), actions, names(), names()).prop_map(
-            |(subjects, actions, topics, subscriptions)| Rule {
-                subjects,
-                actions,
-                topics,
-                subscriptions,
-            },
-        );
+        let rule = (texts([PRINCIPALS, SETS].concat()), actions, names(), names(), prefixes)
+            .prop_map(|(subjects, actions, topics, subscriptions, transactional_id_prefixes)| {
+                Rule { subjects, actions, topics, subscriptions, transactional_id_prefixes }
+            });
         vec((select(NAMESPACES), vec(rule, 0..5)), 0..8).prop_map(|all| {
             let named = |((namespace, rules), n)| (format!("{namespace}/p{n}"), rules);
             all.into_iter().zip(0..).map(named).collect()
@@ -338,11 +355,18 @@ mod tests {
         let mut found = Vec::new();
         for (policy, rules) in policies.iter().filter(|p| p.0.starts_with(&format!("{namespace}/")))
         {
-            for (number, Rule { subjects, actions, topics, subscriptions }) in (1..).zip(rules) {
-                let names = if let Resource::Topic(_) = on { topics } else { subscriptions };
+            for (number, rule) in (1..).zip(rules) {
+                let Rule { subjects, actions, topics, subscriptions, .. } = rule;
+                let lists = |names: &[String]| names.iter().any(|pattern| covers(pattern, name));
+                let mut prefixes = rule.transactional_id_prefixes.iter();
+                let is_named = match on {
+                    Resource::Topic(_) => lists(topics),
+                    Resource::Subscription(_) => lists(subscriptions),
+                    _ => lists(topics) || prefixes.any(|start| name.starts_with(start)),
+                };
                 let implies = |a: &Action| action == *a || action == Action::Describe;
                 if actions.iter().filter(|a| **a != Action::Administer).any(implies)
-                    && names.iter().any(|pattern| covers(pattern, name))
+                    && is_named
                     && subjects
                         .iter()
                         .any(|s| Subject::try_from(s.clone()).unwrap().contains(principal))
@@ -355,7 +379,7 @@ mod tests {
     }
 
     proptest! {
-        /// Each of the 256 sets of policies decides 504 requests.
+        /// Each of the 256 sets of policies decides 756 requests.
         #[test]
         fn decisions_equal_a_naive_evaluation_in_any_order_of_rules(policies in policies()) {
             let mut other: Vec<_> = policies.iter().chain(&policies).rev().cloned().collect();
@@ -364,7 +388,10 @@ mod tests {
             let short = ["x", "x.y", "z"];
             let names = NAMESPACES.iter().flat_map(|n| short.map(|x| format!("{n}/{x}")));
             let names: Vec<String> = names.collect();
-            for on in names.iter().flat_map(|n| [Resource::Topic(n), Resource::Subscription(n)]) {
+            let resources = names.iter().flat_map(|n| {
+                [Resource::Topic(n), Resource::Subscription(n), Resource::TransactionalId(n)]
+            });
+            for on in resources {
                 for by in PRINCIPALS.iter().map(|name| Principal::parse(name).unwrap()) {
                     for action in Action::ALL {
                         let rules = naive(&policies, (&by, action, on));
@@ -373,6 +400,9 @@ mod tests {
                         prop_assert_eq!(other.decide(&by, action, on).is_some(), decided.is_some());
                         let is_listed = index.who_can(action, on).iter().any(|s| s.0.contains(&by));
                         prop_assert_eq!(is_listed, decided.is_some());
+                    }
+                    if let Resource::TransactionalId(_) = on {
+                        continue; // the metadata lists no ids
                     }
                     let (namespace, name) = on.split().unwrap();
                     let kind = (matches!(on, Resource::Topic(_)), namespace);

@@ -15,7 +15,7 @@ use weir_crds::StreamCluster;
 use weir_crds::access::{AccessPolicy, StreamUser};
 use weir_operator::context::Context;
 use weir_operator::{declared, orphans};
-use weir_proto::v1;
+use weir_proto::{levels, v1};
 use weir_security::scram::{Hash, Verifier};
 
 const POLICY: &str = "/apis/weir.dev/v1alpha1/namespaces/shop/accesspolicies/erp";
@@ -204,6 +204,24 @@ async fn a_low_feature_level_is_reported_and_does_not_block_a_deletion() {
         shop.settle(path).await;
         assert_eq!(shop.server.get(path), None);
     }
+}
+
+#[tokio::test]
+async fn prefixes_wait_for_their_feature_level_while_the_previous_policy_stays_in_force() {
+    let shop = Shop::new().await;
+    shop.brokers.state().feature_level = levels::QUEUES;
+    shop.settle(POLICY).await;
+    let stored = || shop.brokers.state().security.policies["shop/erp"].rules[0].clone();
+
+    let rule = json!({"from": [{"user": "erp"}], "allow": ["Publish"],
+        "transactionalIdPrefixes": ["erp-"]});
+    shop.server.change_spec(POLICY, "rules", json!([rule]));
+    assert!(shop.settle(POLICY).await.starts_with("FeatureLevelTooLow: "));
+    assert_eq!(stored().topics, ["orders.#"]);
+
+    shop.brokers.state().feature_level = levels::SAFEGUARDS;
+    shop.settle(POLICY).await;
+    assert_eq!(stored().transactional_id_prefixes, ["erp-"]);
 }
 
 #[tokio::test]

@@ -197,6 +197,18 @@ async fn exchanges_and_the_topics_of_queues_wait_for_their_feature_level_and_can
 }
 
 #[tokio::test]
+async fn a_consistent_hash_exchange_waits_for_its_feature_level() {
+    let shop = Shop::at_level(levels::QUEUES).await;
+    shop.server.change_spec(EXCHANGE, "type", json!("consistentHash"));
+    shop.server.change_spec(EXCHANGE, "bindings", json!([{"topic": "orders", "key": "1"}]));
+    shop.settle(TOPIC).await;
+    assert_eq!(shop.settle(EXCHANGE).await.unwrap(), "FeatureLevelTooLow");
+
+    shop.brokers.state().feature_level = levels::SAFEGUARDS;
+    assert_eq!(shop.settle(EXCHANGE).await.unwrap(), "Serving");
+}
+
+#[tokio::test]
 async fn the_operator_is_ready_and_can_retire_although_it_cannot_list_exchanges() {
     for code in [403, 404] {
         let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {}});

@@ -2210,6 +2210,12 @@ pub struct ExchangeSpec {
     /// A client has declared it as not durable. It is stored nevertheless.
     #[prost(bool, tag = "6")]
     pub transient: bool,
+    /// For the type CONSISTENT_HASH: the header that is hashed instead of the routing key.
+    #[prost(string, tag = "7")]
+    pub hash_header: ::prost::alloc::string::String,
+    /// As hash_header, which it excludes, for a property: `message_id`, `correlation_id` or `timestamp`.
+    #[prost(string, tag = "8")]
+    pub hash_property: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Exchange {
@@ -2934,6 +2940,9 @@ pub enum ExchangeType {
     Topic = 2,
     /// Those whose arguments match the headers.
     Headers = 3,
+    /// One, chosen by a hash of the routing key. The key of a binding is its weight, a positive
+    /// integer. Needs feature level 11.
+    ConsistentHash = 4,
 }
 impl ExchangeType {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -2946,6 +2955,7 @@ impl ExchangeType {
             Self::Fanout => "EXCHANGE_TYPE_FANOUT",
             Self::Topic => "EXCHANGE_TYPE_TOPIC",
             Self::Headers => "EXCHANGE_TYPE_HEADERS",
+            Self::ConsistentHash => "EXCHANGE_TYPE_CONSISTENT_HASH",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2955,6 +2965,7 @@ impl ExchangeType {
             "EXCHANGE_TYPE_FANOUT" => Some(Self::Fanout),
             "EXCHANGE_TYPE_TOPIC" => Some(Self::Topic),
             "EXCHANGE_TYPE_HEADERS" => Some(Self::Headers),
+            "EXCHANGE_TYPE_CONSISTENT_HASH" => Some(Self::ConsistentHash),
             _ => None,
         }
     }
@@ -4951,7 +4962,7 @@ pub mod subscriber_client {
             self.inner.unary(req, path, codec).await
         }
         /// As AcknowledgeWithPublish with `give_back`, for a dead letter that need not be delivered first.
-        /// The subscription is a position from OpenRedrive.
+        /// The subscription is a position from OpenRedrive, or the queue that holds the dead letter.
         pub async fn redrive(
             &mut self,
             request: impl tonic::IntoRequest<super::MessageRequest>,
@@ -5127,7 +5138,7 @@ pub mod subscriber_server {
             request: tonic::Request<super::SkipRequest>,
         ) -> std::result::Result<tonic::Response<super::SkipResponse>, tonic::Status>;
         /// As AcknowledgeWithPublish with `give_back`, for a dead letter that need not be delivered first.
-        /// The subscription is a position from OpenRedrive.
+        /// The subscription is a position from OpenRedrive, or the queue that holds the dead letter.
         async fn redrive(
             &self,
             request: tonic::Request<super::MessageRequest>,
@@ -10900,6 +10911,12 @@ pub struct AccessRule {
     /// Names or patterns, as for topics.
     #[prost(string, repeated, tag = "4")]
     pub subscriptions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Beginnings of transactional ids, without a namespace or wildcards. They grant nothing on
+    /// topics or producer groups. Needs feature level 11.
+    #[prost(string, repeated, tag = "5")]
+    pub transactional_id_prefixes: ::prost::alloc::vec::Vec<
+        ::prost::alloc::string::String,
+    >,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ApplyUserRequest {
@@ -11107,6 +11124,10 @@ pub struct LoadedCertificate {
 pub struct Permission {
     #[prost(enumeration = "Action", tag = "1")]
     pub action: i32,
+    /// True if `topic` names a transactional id. The grants of a topic with that name apply to it,
+    /// and so do `transactional_id_prefixes`.
+    #[prost(bool, tag = "4")]
+    pub is_transactional_id: bool,
     /// Absent for the cluster.
     #[prost(oneof = "permission::Object", tags = "2, 3")]
     pub object: ::core::option::Option<permission::Object>,

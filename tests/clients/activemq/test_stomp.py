@@ -389,6 +389,28 @@ def test_an_escaped_slash_stands_for_a_slash(broker, connect, jobs):
         other.channel().queue_declare(jobs.removeprefix("/queue/") + "/a", passive=True)
 
 
+@pytest.mark.differs("the port for AMQP is that of ActiveMQ")
+def test_an_exchange_behind_a_topic_routes_by_headers(broker, connect):
+    client = connect()
+    name = unique()
+    queues = {f"/queue/{name}-{suffix}" for suffix in "ab"}
+    for address in queues:
+        client.subscribe(address)
+    client.send(f"/topic/{name}", "before the binding")
+
+    with pika.BlockingConnection(pika.ConnectionParameters("127.0.0.1", port_of(broker["amqp"]))) as other:
+        channel = other.channel()
+        channel.exchange_declare(name, "x-consistent-hash", arguments={"hash-header": "customer"})
+        channel.exchange_bind(name, "amq.topic", name)
+        for address in queues:
+            channel.queue_bind(address.removeprefix("/queue/"), name, "1")
+
+        for customer in range(40):
+            client.send(f"/topic/{name}", "order", customer=str(customer))
+        assert {client.next().headers["subscription"] for _ in range(40)} == queues
+        channel.exchange_delete(name)
+
+
 def test_the_queue_of_a_subscriber_takes_arguments(connect, jobs):
     client, topic = connect(), f"/topic/{unique()}"
     client.subscribe(jobs)

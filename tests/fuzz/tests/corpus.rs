@@ -388,8 +388,13 @@ fn records_with_changed_bytes_reach_every_reader() {
 fn security_requests() -> Vec<Vec<u8>> {
     let (name, one) = (|| "shop/erp".to_owned(), |text: &str| vec![text.to_owned()]);
     let (subjects, topics) = (one("user:shop/erp"), one("orders.*"));
-    let rules =
-        vec![v1::AccessRule { subjects, actions: vec![1], topics, subscriptions: one("#") }];
+    let rules = vec![v1::AccessRule {
+        subjects,
+        actions: vec![1],
+        topics,
+        subscriptions: one("#"),
+        ..Default::default()
+    }];
     let verifiers = vec![v1::ScramVerifier {
         mechanism: "SCRAM-SHA-256".into(),
         salt: vec![1; 16].into(),

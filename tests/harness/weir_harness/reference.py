@@ -27,7 +27,8 @@ def activemq(folder: Path) -> Iterator[dict[str, int]]:
 def rabbitmq(folder: Path, nodes: int = 1, has_stomp: bool = False) -> Iterator[dict[str, int]]:
     """The ports are those of the first node."""
     home = conda_prefix("rabbitmq-server")
-    (folder / "plugins").write_text("[rabbitmq_stomp]." if has_stomp else "[].")
+    stomp = ", rabbitmq_stomp" if has_stomp else ""
+    (folder / "plugins").write_text(f"[rabbitmq_consistent_hash_exchange{stomp}].")
     [epmd] = free_ports(1)
     command = [home / "lib/erlang/bin/epmd", "-address", "127.0.0.1", "-port", epmd]
     with running(command, folder / "epmd.log"), contextlib.ExitStack() as cluster:

@@ -76,6 +76,7 @@ pub(crate) fn rules(policy: &Policy) -> impl Iterator<Item = Rule> {
         subjects: rule.subjects,
         topics: rule.topics,
         subscriptions: rule.subscriptions,
+        transactional_id_prefixes: rule.transactional_id_prefixes,
     };
     std::iter::once(policy).flat_map(Policy::rules).map(rule)
 }

@@ -32,7 +32,7 @@ impl Proof {
 
     fn covers(&self, action: Action, resource: Resource<'_>) -> bool {
         use Action::{Administer, Consume, Describe, Manage, Publish, Read, Seek};
-        use Resource::{Cluster, Subscription, Topic};
+        use Resource::{Cluster, Subscription, Topic, TransactionalId};
 
         match (self, action, resource) {
             (_, Manage | Administer, _) => false,
@@ -45,9 +45,10 @@ impl Proof {
             (Self::Attach { queue, may_purge: true }, Seek, Subscription(name)) => name == queue,
             (Self::Browse { topic }, Read, Topic(name)) => name == topic,
 
-            (Self::Commit { transactional_id, topics, .. }, Publish, Topic(name)) => {
-                name == transactional_id || topics.contains(name)
+            (Self::Commit { transactional_id, .. }, Publish, TransactionalId(name)) => {
+                name == transactional_id
             }
+            (Self::Commit { topics, .. }, Publish, Topic(name)) => topics.contains(name),
             (Self::Commit { queues, .. }, Consume, Subscription(name)) => queues.contains(name),
             (Self::Commit { .. }, Describe, Cluster) => true, // every transaction requires this
 

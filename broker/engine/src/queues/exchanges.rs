@@ -103,6 +103,10 @@ impl Queues {
             |action, name: &str| self.engine.authorize(session, action, Resource::Topic(name));
         authorize(Action::Read, &selected_by(source, key))?;
         let meta = self.engine.view.metadata();
+        // each of its bindings takes messages away from the others
+        if meta.routes.is_hashing(source) {
+            authorize(Action::Manage, source)?;
+        }
         if *to_exchange {
             authorize(Action::Manage, destination)?;
             return self.authorize_forwarding(session, source, destination, None);

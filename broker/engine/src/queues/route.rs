@@ -6,6 +6,7 @@ use crate::error::{Error, ErrorKind};
 use crate::publish::TopicRoute;
 use std::sync::atomic::Ordering;
 use weir_core::ids::{RaftGroupId, TopicId};
+use weir_core::machine::metadata::hashing::is_routed_property;
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::routing::{Routed, Way};
 use weir_core::machine::metadata::state::Topic;
@@ -128,6 +129,19 @@ impl Queues {
         // the delay of an unroutable message is checked, too
         route.delays |= spec.is_some_and(|spec| spec.delays);
         Ok(route)
+    }
+
+    /// Returns true if the keys of a message decide its route, so that the route can be reused.
+    pub fn is_routed_by_keys(&self, message: Routed<'_>) -> bool {
+        message.headers.is_empty()
+            || message.headers.iter().all(|(name, _)| is_routed_property(name))
+                && !self.engine.view.metadata().routes.hashes_properties()
+    }
+
+    /// Returns true if an exchange has a binding to another exchange. It visits all its bindings.
+    pub fn has_exchange_bindings(&self, exchange: &str) -> bool {
+        let meta = self.engine.view.metadata();
+        meta.routes.bindings_from(exchange, "").any(|binding| binding.to_exchange)
     }
 
     /// Counts a message that [`Self::route`] has found no topic for.

@@ -13,7 +13,7 @@ use weir_core::ids::RaftGroupId;
 use weir_core::machine::channel::Step;
 use weir_core::machine::coordinator::transactions::records::Grantee;
 use weir_core::machine::coordinator::transactions::requests::{
-    TransactionError, TransactionSummary, scope_of,
+    TransactionError, TransactionSummary,
 };
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::node::Node;
@@ -144,7 +144,7 @@ impl Transactions {
             let checked = self.engine.access.check(&session, action, resource);
             checked.is_err_and(|error| error.kind == ErrorKind::Denied)
         };
-        let of_name = (Action::Publish, Resource::Topic(scope_of(&open.name)));
+        let of_name = (Action::Publish, super::resource_of(&open.name));
         let of_participants = open.steps.iter().filter_map(|step| needed_for(meta, step));
         let (action, resource) = of_participants.chain([of_name]).find(is_denied)?;
         Some(MissingGrant { principal: session.principal, action, resource })

@@ -75,10 +75,22 @@ impl TransactionName {
         scope_of(&self.0)
     }
 
+    /// The object of the grants for this transactional id or half message.
+    pub fn resource(&self) -> Resource<'_> {
+        resource_of(&self.0)
+    }
+
     /// Id of the half message, if it names one.
     pub fn half_id(&self) -> Option<&str> {
         self.0.get(self.scope().len() + 1..)
     }
+}
+
+/// A half message is granted as the topic with the name of its producer group. Prefixes must not
+/// reach it, because the producer groups of RocketMQ's clients are their topics.
+fn resource_of(name: &str) -> Resource<'_> {
+    let scope = scope_of(name);
+    if scope == name { Resource::TransactionalId(name) } else { Resource::Topic(scope) }
 }
 
 impl std::fmt::Display for TransactionName {
@@ -108,7 +120,7 @@ impl Transactions {
         action: Action,
         name: &TransactionName,
     ) -> Result<(), Error> {
-        self.engine.authorize(session, action, Resource::Topic(name.scope()))?;
+        self.engine.authorize(session, action, name.resource())?;
         // The name is not declared, so the grant of a namespace without objects must not suffice.
         self.engine.authorize(session, Action::Describe, Resource::Cluster)?;
         check_not_internal(name.scope())?;
@@ -156,5 +168,17 @@ impl Transactions {
     ) -> Result<TransactionAnswer, Error> {
         let coordinator = self.coordinator(name).await?;
         self.send(Errand::new(coordinator, name.0.clone(), call)).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn prefixes_of_transactional_ids_do_not_reach_half_messages() {
+        let name = TransactionName::new("a/billing");
+        assert_eq!(name.resource(), Resource::TransactionalId("a/billing"));
+        assert_eq!(name.half("1").unwrap().resource(), Resource::Topic("a/billing"));
     }
 }

@@ -205,7 +205,9 @@ impl Transactions {
     ) -> BoxFuture<'a, Result<Vec<Question>, Error>> {
         Box::pin(async move {
             let deadline = Instant::now() + wait;
-            self.admit(session, Action::Publish, group).await?;
+            // all half messages of a group need the same grant
+            let any_half = group.half("any")?;
+            self.admit(session, Action::Publish, &any_half).await?;
             loop {
                 let due = match self.engine.view.metadata().coordinator_of(group.scope()) {
                     Some(_) => self.ask(group, TransactionCall::TakeChecks(())).await?.summaries,
@@ -216,7 +218,7 @@ impl Transactions {
                     return Ok(futures::future::join_all(questions).await);
                 }
                 tokio::time::sleep_until(deadline.min(Instant::now() + CHECKS_POLLED_EVERY)).await;
-                self.authorize(session, Action::Publish, group)?;
+                self.authorize(session, Action::Publish, &any_half)?;
             }
         })
     }

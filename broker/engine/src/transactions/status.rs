@@ -125,7 +125,7 @@ impl Transactions {
                 all.truncate(LISTED_MAX);
                 let Some(last) = all.last() else { return Ok(Vec::new()) };
                 after = last.name.clone();
-                all.retain(|one| self.shows(session, Resource::Topic(scope_of(&one.name))));
+                all.retain(|one| self.shows(session, super::resource_of(&one.name)));
                 if !all.is_empty() {
                     return Ok(all.into_iter().map(|one| self.info(session, one)).collect());
                 }

@@ -35,6 +35,13 @@ fn permission(session: &Session, of: v1::Permission) -> Result<(Action, Object),
     let missing = || Error::new(ErrorKind::InvalidSpec, "the permission has no action; set one");
     let names = Names(&session.namespace);
     let object = match &of.object {
+        Some(v1::permission::Object::Topic(name)) if of.is_transactional_id => {
+            Object::TransactionalId(names.any(name)?)
+        }
+        _ if of.is_transactional_id => {
+            let text = "the permission names no transactional id; set it as the topic";
+            return Err(Error::new(ErrorKind::InvalidSpec, text));
+        }
         None => Object::Cluster,
         Some(v1::permission::Object::Topic(name)) => Object::Topic(names.any(name)?),
         Some(v1::permission::Object::Subscription(name)) => Object::Subscription(names.any(name)?),
@@ -62,12 +69,16 @@ fn principal(session: &Session, request: &v1::CheckAccessRequest) -> Result<Prin
 }
 
 fn denial(denial: Denial) -> v1::Denial {
+    let is_transactional_id = matches!(denial.object, Object::TransactionalId(_));
     let object = match denial.object {
         Object::Cluster => None,
-        Object::Topic(name) => Some(v1::permission::Object::Topic(name)),
+        Object::Topic(name) | Object::TransactionalId(name) => {
+            Some(v1::permission::Object::Topic(name))
+        }
         Object::Subscription(name) => Some(v1::permission::Object::Subscription(name)),
     };
-    let permission = Some(v1::Permission { action: to_wire(denial.action).into(), object });
+    let permission =
+        Some(v1::Permission { action: to_wire(denial.action).into(), object, is_transactional_id });
     v1::Denial { principal: denial.principal.to_string(), permission, count: denial.count }
 }
 

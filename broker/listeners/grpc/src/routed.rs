@@ -3,7 +3,7 @@
 use crate::GrpcContext;
 use futures::{StreamExt as _, stream};
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::model::Routed;
+use weir_engine::model::{Routed, routed_properties};
 use weir_engine::queues::{CopyOutcomes, Route, Target};
 use weir_engine::schedule::requested_delay_ms;
 use weir_gateway::message::{EXCHANGE, MESSAGE_ID, RESERVED_PREFIX, ROUTING_KEY};
@@ -39,16 +39,16 @@ impl GrpcContext {
     ) -> Result<u32, Error> {
         let exchange = Names(&session.namespace).full(&request.exchange)?;
         let key = request.routing_key;
-        let mut route = self.find_route(session, &exchange, &key, &message.record).await?;
-        let session = self.quotas().admit_request(session).await?;
-
         let id = Some(request.message_id).filter(|id| !id.is_empty());
         let record = &mut message.record;
         record.set_header(ROUTING_KEY, key.clone());
         record.set_header(EXCHANGE, names::short_text(&exchange).into_owned());
         if let (Some(id), None) = (&id, record.header(MESSAGE_ID)) {
-            record.set_header(MESSAGE_ID, id.clone()); // it counts for the limits of the topics
+            record.set_header(MESSAGE_ID, id.clone()); // it counts for routing and for size limits
         }
+
+        let mut route = self.find_route(session, &exchange, &key, record).await?;
+        let session = self.quotas().admit_request(session).await?;
 
         let delay_ms = requested_delay_ms(record).filter(|_| route.delays);
         let delayed_until_ms = delay_ms.map(|delay_ms| now_ms().saturating_add(delay_ms));
@@ -90,8 +90,8 @@ impl GrpcContext {
 
         let (namespace, _) = exchange.split_once('/').unwrap_or_default();
         let open = record.headers.iter().filter(|(name, _)| !name.starts_with(RESERVED_PREFIX));
-        let headers: Vec<_> =
-            open.map(|(name, value)| (&**name, value.as_deref().unwrap_or_default())).collect();
+        let open = open.map(|(name, value)| (&**name, value.as_deref().unwrap_or_default()));
+        let headers = Vec::from_iter(open.chain(routed_properties(&record.headers)));
         self.queues.route(session, namespace, exchange, Routed { keys: &[key], headers: &headers })
     }
 

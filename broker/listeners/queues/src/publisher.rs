@@ -182,6 +182,8 @@ pub struct Publisher {
     /// selects the partition of messages without a key
     seed: u32,
     last: Option<Last>,
+    /// the result of [`Self::forwards_topics`], with the version of the routes
+    forwards_topics: Option<((u64, u64), bool)>,
     /// bytes that are reserved and not used yet
     reserved: usize,
     /// Whether its messages have the default priority of JMS in the queues of JMS. Set it first.
@@ -197,9 +199,24 @@ impl Publisher {
             namespace: namespace.to_owned(),
             seed: fastrand::u32(..),
             last: None,
+            forwards_topics: None,
             reserved: 0,
             has_jms_priorities: false,
         }
+    }
+
+    /// Returns true if `amq.topic` passes messages to other exchanges, which may route by headers.
+    pub(crate) fn forwards_topics(&mut self) -> bool {
+        let broker = self.gateway.broker();
+        let version = broker.routes_version();
+        if let Some((_, forwards)) = self.forwards_topics.filter(|(known, _)| *known == version) {
+            return forwards;
+        }
+
+        let exchange = format!("{}/{}", self.namespace, crate::address::TOPICS);
+        let forwards = broker.queues.has_exchange_bindings(&exchange);
+        self.forwards_topics = Some((version, forwards));
+        forwards
     }
 
     /// Authorizes and routes a message. `exchange` is a full name, or empty for the default one.
@@ -210,7 +227,7 @@ impl Publisher {
     ) -> Result<Arc<Destination>, Error> {
         let broker = self.gateway.broker();
         let version = broker.routes_version();
-        let only_key = Some(message.keys).filter(|_| message.headers.is_empty());
+        let only_key = Some(message.keys).filter(|_| broker.queues.is_routed_by_keys(message));
         let is_same = |last: &&Last| {
             last.version == version
                 && last.to.exchange == exchange

@@ -5,7 +5,7 @@ use crate::client::QueueClient;
 use crate::publisher::Destination;
 use std::sync::Arc;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::model::Routed;
+use weir_engine::model::{Routed, routed_properties};
 use weir_gateway::message::RESERVED_PREFIX;
 use weir_records::Record;
 
@@ -35,11 +35,19 @@ impl QueueClient {
             let text = format!("a name or a routing key may have {KEY_BYTES_MAX} bytes");
             return Err(Error::new(ErrorKind::InvalidName, text));
         }
+
+        // without headers, the publisher can reuse its last route
+        let needs_headers = match exchange {
+            "" => false,
+            TOPICS => self.publisher.forwards_topics(),
+            _ => true,
+        };
         let mut headers = Vec::new();
-        if !["", TOPICS].contains(&exchange) {
+        if needs_headers {
             let open = record.headers.iter().filter(|(name, _)| !name.starts_with(RESERVED_PREFIX));
             headers
                 .extend(open.map(|(name, value)| (&**name, value.as_deref().unwrap_or_default())));
+            headers.extend(routed_properties(&record.headers));
         }
         let exchange = self.full_name(exchange)?;
         self.publisher.route(&exchange, Routed { keys: &[key], headers: &headers })

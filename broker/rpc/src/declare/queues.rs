@@ -13,18 +13,52 @@ fn beside(exchange: &str) -> Names<'_> {
 /// Converts the spec of the exchange with a full name.
 pub fn exchange(name: &str, spec: Option<v1::ExchangeSpec>) -> Result<core::ExchangeSpec, Error> {
     let missing = || Error::new(ErrorKind::InvalidSpec, "an exchange needs a spec");
-    let v1::ExchangeSpec { r#type: kind, internal, alternate, delays, auto_delete, transient } =
-        spec.ok_or_else(missing)?;
+    let v1::ExchangeSpec {
+        r#type: kind,
+        internal,
+        alternate,
+        delays,
+        auto_delete,
+        transient,
+        hash_header,
+        hash_property,
+    } = spec.ok_or_else(missing)?;
     let alternate = if alternate.is_empty() { alternate } else { beside(name).full(&alternate)? };
-    Ok(core::ExchangeSpec { kind, auto_delete, internal, alternate, delays, transient })
+    Ok(core::ExchangeSpec {
+        kind,
+        auto_delete,
+        internal,
+        alternate,
+        delays,
+        transient,
+        hash_header,
+        hash_property,
+    })
 }
 
 /// Converts the metadata of an exchange for a response.
 pub fn exchange_declared(exchange: core::Exchange) -> v1::Exchange {
     let core::Exchange { name, spec, owner_uid, generation, is_applied } = exchange;
-    let core::ExchangeSpec { kind, auto_delete, internal, alternate, delays, transient } = spec;
-    let spec =
-        v1::ExchangeSpec { r#type: kind, internal, alternate, delays, auto_delete, transient };
+    let core::ExchangeSpec {
+        kind,
+        auto_delete,
+        internal,
+        alternate,
+        delays,
+        transient,
+        hash_header,
+        hash_property,
+    } = spec;
+    let spec = v1::ExchangeSpec {
+        r#type: kind,
+        internal,
+        alternate,
+        delays,
+        auto_delete,
+        transient,
+        hash_header,
+        hash_property,
+    };
     let predefined = core::predefined(&name).is_some();
     v1::Exchange { name, spec: Some(spec), owner_uid, generation, applied: is_applied, predefined }
 }

@@ -74,9 +74,13 @@ pub fn policy(request: v1::ApplyPolicyRequest) -> Result<Policy, Error> {
 }
 
 fn rule(rule: v1::AccessRule) -> Result<Rule, Error> {
-    let v1::AccessRule { subjects, actions, topics, subscriptions } = rule;
+    let v1::AccessRule { subjects, actions, topics, subscriptions, transactional_id_prefixes } =
+        rule;
     require(!subjects.is_empty(), "it needs a subject")?;
-    require(!topics.is_empty() || !subscriptions.is_empty(), "it needs topics or subscriptions")?;
+    require(
+        !topics.is_empty() || !subscriptions.is_empty() || !transactional_id_prefixes.is_empty(),
+        "it needs topics, subscriptions or prefixes of transactional ids",
+    )?;
     require(
         !actions.is_empty() && actions.iter().all(|action| RuleAction::try_from(*action).is_ok()),
         "its actions must be some of Publish, Read, Consume, Seek, Describe and Manage",
@@ -86,7 +90,10 @@ fn rule(rule: v1::AccessRule) -> Result<Rule, Error> {
         Subject::try_from(subject.clone()).map_err(invalid)?;
     }
     topics.iter().chain(&subscriptions).try_for_each(|name| name_or_pattern(name))?;
-    Ok(Rule { subjects, actions, topics, subscriptions })
+    for prefix in &transactional_id_prefixes {
+        names::check_id_prefix(prefix).map_err(invalid)?;
+    }
+    Ok(Rule { subjects, actions, topics, subscriptions, transactional_id_prefixes })
 }
 
 fn name_or_pattern(text: &str) -> Result<(), Error> {
@@ -101,11 +108,8 @@ fn name_or_pattern(text: &str) -> Result<(), Error> {
 
 /// Converts a policy back to its request.
 pub fn policy_declared(policy: &Policy) -> v1::ApplyPolicyRequest {
-    let rule = |Rule { subjects, actions, topics, subscriptions }| v1::AccessRule {
-        subjects,
-        actions,
-        topics,
-        subscriptions,
+    let rule = |Rule { subjects, actions, topics, subscriptions, transactional_id_prefixes }| {
+        v1::AccessRule { subjects, actions, topics, subscriptions, transactional_id_prefixes }
     };
     v1::ApplyPolicyRequest {
         name: policy.name.clone(),
@@ -285,6 +289,7 @@ mod tests {
             actions: vec![v1::Action::Manage.into()],
             topics: vec!["Orders_1.*".into()],
             subscriptions: vec!["#".into()],
+            transactional_id_prefixes: vec!["billing-".into(), "app.".into()],
         }];
         let (name, owner_uid) = ("shop/p".into(), "uid".into());
         let valid = v1::ApplyPolicyRequest { name, rules, owner_uid, generation: 2 };
@@ -298,6 +303,10 @@ mod tests {
                 (|r| r.rules[0].topics.push("other/#".into()), "rule 1: 'other/#' is neither"),
                 (|r| r.rules[0].topics.push("other/t".into()), "omit the namespace"),
                 (|r| r.rules[0].subscriptions.push("mail-*".into()), "whole words"),
+                (|r| r.rules[0].transactional_id_prefixes.push("".into()), "not a prefix"),
+                (|r| r.rules[0].transactional_id_prefixes.push("a*".into()), "not a prefix"),
+                (|r| r.rules[0].transactional_id_prefixes.push("b/a".into()), "not a prefix"),
+                (|r| r.rules[0].transactional_id_prefixes.push("a%2".into()), "not a prefix"),
                 (|r| r.rules[0].push_actions(v1::Action::Administer), "its actions"),
                 (|r| r.rules[0].push_actions(v1::Action::Unspecified), "its actions"),
                 (|r| r.rules[0].subjects.push("operator".into()), "not a subject"),

@@ -16,7 +16,7 @@ fn policy(uid: &str) -> v1::ApplyPolicyRequest {
         subjects: vec!["user:shop/erp".into()],
         actions: vec![v1::Action::Read.into()],
         topics: vec!["orders.#".into()],
-        subscriptions: vec![],
+        ..Default::default()
     }];
     v1::ApplyPolicyRequest { name: "shop/a".into(), rules, owner_uid: uid.into(), generation: 1 }
 }

@@ -127,6 +127,7 @@ async fn a_client_uses_another_broker_while_the_leader_is_silent_and_needs_the_s
         actions: actions.map(i32::from).into(),
         topics: vec!["t".into()],
         subscriptions: vec!["s".into()],
+        ..Default::default()
     };
     trio.grant("default/p", vec![rule]).await;
     trio.files.write("ca.crt", &trio.files.serving_ca.chain);

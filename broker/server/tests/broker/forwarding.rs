@@ -31,6 +31,7 @@ async fn start(partitions: u32, quota: Quota) -> Trio {
         actions: vec![v1::Action::Publish.into(), v1::Action::Consume.into()],
         topics: vec!["t".into()],
         subscriptions: vec!["s".into()],
+        ..Default::default()
     };
     trio.grant("default/p", vec![rule]).await;
     trio

@@ -18,6 +18,10 @@ struct ExchangeRow<'a> {
     internal: bool,
     delays: bool,
     auto_delete: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hash_header: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hash_property: Option<String>,
 }
 
 impl<'a> ExchangeRow<'a> {
@@ -31,15 +35,20 @@ impl<'a> ExchangeRow<'a> {
             internal: spec.internal,
             delays: spec.delays,
             auto_delete: spec.auto_delete,
+            hash_header: Some(spec.hash_header).filter(|name| !name.is_empty()),
+            hash_property: Some(spec.hash_property).filter(|name| !name.is_empty()),
         }
     }
 
     fn heading(&self) -> String {
         let alternate = self.alternate.as_ref().map(|name| format!("alternate {name}"));
+        let header = self.hash_header.as_ref().map(|name| format!("hashes header {name}"));
+        let property = self.hash_property.as_ref().map(|name| format!("hashes property {name}"));
         let mut parts = vec![self.name, self.r#type, self.declared_by];
         parts.extend(self.internal.then_some("internal"));
         parts.extend(self.delays.then_some("delays messages"));
         parts.extend(self.auto_delete.then_some("deleted with its last binding"));
+        parts.extend(header.as_deref().or(property.as_deref()));
         parts.extend(alternate.as_deref());
         parts.join(", ")
     }

@@ -340,6 +340,15 @@ pub struct Catalog {
 }
 
 impl Catalog {
+    /// The oldest format that can hold it.
+    pub(super) fn format_version(&self) -> u32 {
+        let mut kinds = self.exchanges.iter().map(|exchange| exchange.spec.r#type());
+        if kinds.any(|kind| kind == v1::ExchangeType::ConsistentHash) {
+            return 3;
+        }
+        if self.needs_queues() { 2 } else { 1 }
+    }
+
     /// Returns true if it has something that came with the feature level of queues.
     pub fn needs_queues(&self) -> bool {
         self.exchanges.len() + self.bindings.len() > 0

@@ -1,4 +1,4 @@
-//! Formats 1 and 2 of a backup. Numbers are big-endian.
+//! Formats 1 to 3 of a backup. Numbers are big-endian.
 //!
 //! | bytes | field |
 //! |---|---|
@@ -21,6 +21,7 @@
 //! new version, and so does a new field that readers must not ignore.
 //!
 //! Format 2 adds exchanges, bindings, queues and memory topics. A backup without any has format 1.
+//! Format 3 adds consistent-hash exchanges, whose hashed header or property a reader must not ignore.
 
 mod items;
 mod reader;
@@ -31,7 +32,7 @@ pub use reader::{ReadError, Reader};
 pub use writer::{Sink, Writer};
 
 const MAGIC: &[u8; 8] = b"WEIRBKUP";
-const VERSION_MAX: u32 = 2;
+const VERSION_MAX: u32 = 3;
 /// Limit of the contents of a block.
 const BLOCK_BYTES: usize = 1 << 20;
 /// Limit of a frame. Contents that cannot be compressed grow slightly.

@@ -36,7 +36,7 @@ pub struct Writer<'a, S> {
 impl<'a, S: Sink> Writer<'a, S> {
     /// Writes the beginning of a backup.
     pub async fn open(sink: &'a mut S, catalog: &Catalog) -> io::Result<Self> {
-        let version: u32 = if catalog.needs_queues() { 2 } else { 1 };
+        let version = catalog.format_version();
         sink.append([&MAGIC[..], &version.to_be_bytes()].concat()).await?;
         let mut writer = Self {
             sink,

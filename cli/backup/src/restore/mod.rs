@@ -86,7 +86,7 @@ pub async fn restore(
          upgrade all brokers, and finalize the upgrade",
         levels::QUEUES
     );
-    check_filters(&catalog, client.cluster().metadata.feature_level)?;
+    check_features(&catalog, client.cluster().metadata.feature_level)?;
     let rest = rest::split_off(&mut catalog);
     paused.apply(&mut catalog);
     if options.only_finishes {
@@ -468,10 +468,20 @@ impl Restore<'_> {
     }
 }
 
-/// Refuses filters that the brokers would refuse only after all messages have been copied.
-fn check_filters(catalog: &Catalog, feature_level: u32) -> anyhow::Result<()> {
+/// Refuses what the brokers would refuse only after all messages have been copied.
+fn check_features(catalog: &Catalog, feature_level: u32) -> anyhow::Result<()> {
     if feature_level >= levels::SAFEGUARDS {
         return Ok(());
+    }
+
+    for exchange in &catalog.exchanges {
+        ensure!(
+            exchange.spec.r#type() != v1::ExchangeType::ConsistentHash,
+            "exchange {} has the type consistentHash, which needs feature level {}; upgrade all \
+             brokers, and finalize the upgrade",
+            exchange.name,
+            levels::SAFEGUARDS
+        );
     }
 
     for subscription in &catalog.subscriptions {

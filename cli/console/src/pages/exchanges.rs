@@ -73,6 +73,8 @@ pub(crate) async fn exchange(visit: &Visit) -> Result<Page, Failure> {
         ("type", type_of(&exchange)),
         ("declared by", declarer_of(&exchange)),
         ("alternate", spec.alternate.as_str()),
+        ("hashHeader", spec.hash_header.as_str()),
+        ("hashProperty", spec.hash_property.as_str()),
         ("internal", flag(spec.internal)),
         ("delays", flag(spec.delays)),
         ("autoDelete", flag(spec.auto_delete)),

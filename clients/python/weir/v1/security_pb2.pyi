@@ -103,16 +103,18 @@ class ApplyPolicyRequest(_message.Message):
     def __init__(self, name: _Optional[str] = ..., rules: _Optional[_Iterable[_Union[AccessRule, _Mapping]]] = ..., owner_uid: _Optional[str] = ..., generation: _Optional[int] = ...) -> None: ...
 
 class AccessRule(_message.Message):
-    __slots__ = ("subjects", "actions", "topics", "subscriptions")
+    __slots__ = ("subjects", "actions", "topics", "subscriptions", "transactional_id_prefixes")
     SUBJECTS_FIELD_NUMBER: _ClassVar[int]
     ACTIONS_FIELD_NUMBER: _ClassVar[int]
     TOPICS_FIELD_NUMBER: _ClassVar[int]
     SUBSCRIPTIONS_FIELD_NUMBER: _ClassVar[int]
+    TRANSACTIONAL_ID_PREFIXES_FIELD_NUMBER: _ClassVar[int]
     subjects: _containers.RepeatedScalarFieldContainer[str]
     actions: _containers.RepeatedScalarFieldContainer[Action]
     topics: _containers.RepeatedScalarFieldContainer[str]
     subscriptions: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, subjects: _Optional[_Iterable[str]] = ..., actions: _Optional[_Iterable[_Union[Action, str]]] = ..., topics: _Optional[_Iterable[str]] = ..., subscriptions: _Optional[_Iterable[str]] = ...) -> None: ...
+    transactional_id_prefixes: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, subjects: _Optional[_Iterable[str]] = ..., actions: _Optional[_Iterable[_Union[Action, str]]] = ..., topics: _Optional[_Iterable[str]] = ..., subscriptions: _Optional[_Iterable[str]] = ..., transactional_id_prefixes: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ApplyUserRequest(_message.Message):
     __slots__ = ("name", "verifiers", "owner_uid", "generation")
@@ -289,14 +291,16 @@ class LoadedCertificate(_message.Message):
     def __init__(self, fingerprint: _Optional[str] = ..., not_after_ms: _Optional[int] = ...) -> None: ...
 
 class Permission(_message.Message):
-    __slots__ = ("action", "topic", "subscription")
+    __slots__ = ("action", "topic", "subscription", "is_transactional_id")
     ACTION_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
+    IS_TRANSACTIONAL_ID_FIELD_NUMBER: _ClassVar[int]
     action: Action
     topic: str
     subscription: str
-    def __init__(self, action: _Optional[_Union[Action, str]] = ..., topic: _Optional[str] = ..., subscription: _Optional[str] = ...) -> None: ...
+    is_transactional_id: bool
+    def __init__(self, action: _Optional[_Union[Action, str]] = ..., topic: _Optional[str] = ..., subscription: _Optional[str] = ..., is_transactional_id: bool = ...) -> None: ...
 
 class CheckAccessRequest(_message.Message):
     __slots__ = ("principal", "groups", "permission")

@@ -38,6 +38,7 @@ class ExchangeType(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     EXCHANGE_TYPE_FANOUT: _ClassVar[ExchangeType]
     EXCHANGE_TYPE_TOPIC: _ClassVar[ExchangeType]
     EXCHANGE_TYPE_HEADERS: _ClassVar[ExchangeType]
+    EXCHANGE_TYPE_CONSISTENT_HASH: _ClassVar[ExchangeType]
 
 class DiskState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -62,6 +63,7 @@ EXCHANGE_TYPE_DIRECT: ExchangeType
 EXCHANGE_TYPE_FANOUT: ExchangeType
 EXCHANGE_TYPE_TOPIC: ExchangeType
 EXCHANGE_TYPE_HEADERS: ExchangeType
+EXCHANGE_TYPE_CONSISTENT_HASH: ExchangeType
 DISK_STATE_UNSPECIFIED: DiskState
 DISK_STATE_AVAILABLE: DiskState
 DISK_STATE_FULL: DiskState
@@ -1762,20 +1764,24 @@ class ApplyResponse(_message.Message):
     def __init__(self, version: _Optional[int] = ...) -> None: ...
 
 class ExchangeSpec(_message.Message):
-    __slots__ = ("type", "internal", "alternate", "delays", "auto_delete", "transient")
+    __slots__ = ("type", "internal", "alternate", "delays", "auto_delete", "transient", "hash_header", "hash_property")
     TYPE_FIELD_NUMBER: _ClassVar[int]
     INTERNAL_FIELD_NUMBER: _ClassVar[int]
     ALTERNATE_FIELD_NUMBER: _ClassVar[int]
     DELAYS_FIELD_NUMBER: _ClassVar[int]
     AUTO_DELETE_FIELD_NUMBER: _ClassVar[int]
     TRANSIENT_FIELD_NUMBER: _ClassVar[int]
+    HASH_HEADER_FIELD_NUMBER: _ClassVar[int]
+    HASH_PROPERTY_FIELD_NUMBER: _ClassVar[int]
     type: ExchangeType
     internal: bool
     alternate: str
     delays: bool
     auto_delete: bool
     transient: bool
-    def __init__(self, type: _Optional[_Union[ExchangeType, str]] = ..., internal: bool = ..., alternate: _Optional[str] = ..., delays: bool = ..., auto_delete: bool = ..., transient: bool = ...) -> None: ...
+    hash_header: str
+    hash_property: str
+    def __init__(self, type: _Optional[_Union[ExchangeType, str]] = ..., internal: bool = ..., alternate: _Optional[str] = ..., delays: bool = ..., auto_delete: bool = ..., transient: bool = ..., hash_header: _Optional[str] = ..., hash_property: _Optional[str] = ...) -> None: ...
 
 class Exchange(_message.Message):
     __slots__ = ("name", "spec", "owner_uid", "generation", "applied", "predefined")

@@ -899,7 +899,7 @@ class SubscriberServicer(object):
 
     def Redrive(self, request, context):
         """As AcknowledgeWithPublish with `give_back`, for a dead letter that need not be delivered first.
-        The subscription is a position from OpenRedrive.
+        The subscription is a position from OpenRedrive, or the queue that holds the dead letter.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

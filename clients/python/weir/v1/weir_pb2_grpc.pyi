@@ -359,7 +359,7 @@ class SubscriberStub:
     """
     Redrive: _grpc.UnaryUnaryMultiCallable[_weir_pb2.MessageRequest, _weir_pb2.AcknowledgeWithPublishResponse]
     """As AcknowledgeWithPublish with `give_back`, for a dead letter that need not be delivered first.
-    The subscription is a position from OpenRedrive.
+    The subscription is a position from OpenRedrive, or the queue that holds the dead letter.
     """
 
 @_typing.type_check_only
@@ -418,7 +418,7 @@ class SubscriberAsyncStub(SubscriberStub):
     """
     Redrive: _aio.UnaryUnaryMultiCallable[_weir_pb2.MessageRequest, _weir_pb2.AcknowledgeWithPublishResponse]  # type: ignore[assignment]
     """As AcknowledgeWithPublish with `give_back`, for a dead letter that need not be delivered first.
-    The subscription is a position from OpenRedrive.
+    The subscription is a position from OpenRedrive, or the queue that holds the dead letter.
     """
 
 class SubscriberServicer(metaclass=_abc_1.ABCMeta):
@@ -576,7 +576,7 @@ class SubscriberServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_weir_pb2.AcknowledgeWithPublishResponse, _abc.Awaitable[_weir_pb2.AcknowledgeWithPublishResponse]]:
         """As AcknowledgeWithPublish with `give_back`, for a dead letter that need not be delivered first.
-        The subscription is a position from OpenRedrive.
+        The subscription is a position from OpenRedrive, or the queue that holds the dead letter.
         """
 
 def add_SubscriberServicer_to_server(servicer: SubscriberServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -8,11 +8,12 @@ use super::routing::{MATCH, MATCH_MODES};
 use super::state::{
     Binding, BoundBy, Exchange, ExchangeKind, ExchangeSpec, MetadataState, Routes, predefined,
 };
-use crate::features::LEVEL_SAFEGUARDS;
+use crate::features::{FeatureLevel, LEVEL_SAFEGUARDS};
 use crate::pattern::name::namespace;
 use crate::pattern::{self, stored};
 use prost::Message as _;
 use std::collections::BTreeSet;
+use weir_limits::{binding_weight, check_hash_source};
 
 /// Limit of the bindings of a cluster.
 pub const BINDINGS_MAX: usize = 100_000;
@@ -34,14 +35,22 @@ fn check_neighbour(exchange: &str, name: &str) -> Result<(), MetadataError> {
     check_not_internal(name)
 }
 
-fn check_exchange(name: &str, spec: &ExchangeSpec) -> Result<(), MetadataError> {
+fn check_exchange(
+    name: &str,
+    spec: &ExchangeSpec,
+    level: FeatureLevel,
+) -> Result<(), MetadataError> {
     check_neighbour(name, name)?;
     if name[namespace(name).len()..].starts_with("/amq.") {
         return Err(invalid(format!("{name} has the reserved prefix amq.; choose another name")));
     }
-    if ExchangeKind::try_from(spec.kind).is_err() {
+    // An older broker logs a type that it does not know, and refuses it here. All must do the same.
+    let is_too_new = spec.is_hashing() && level < LEVEL_SAFEGUARDS;
+    if is_too_new || ExchangeKind::try_from(spec.kind).is_err() {
         return Err(invalid(format!("no exchange has the type {}", spec.kind)));
     }
+    check_hash_source(spec.is_hashing(), &spec.hash_header, &spec.hash_property)
+        .map_err(invalid)?;
     if spec.alternate.is_empty() { Ok(()) } else { check_neighbour(name, &spec.alternate) }
 }
 
@@ -53,7 +62,7 @@ impl MetadataState {
         if self.routes.kind_of(name).is_some() {
             return Ok(Answer::Done);
         }
-        check_exchange(name, spec)?;
+        check_exchange(name, spec, self.feature_level())?;
         let exchange = Exchange { name: name.clone(), spec: spec.clone(), ..Default::default() };
         self.change_routes(name, |state| {
             state.routes.set_exchange(exchange);
@@ -81,7 +90,7 @@ impl MetadataState {
         change: &ApplyExchange,
     ) -> Result<Answer, MetadataError> {
         let ApplyExchange { name, spec, owner_uid, generation, bindings } = change;
-        check_exchange(name, spec)?;
+        check_exchange(name, spec, self.feature_level())?;
         if spec.auto_delete || bindings.iter().any(|binding| binding.source != *name) {
             let text = format!("{name} lists only its own bindings, and cannot delete itself");
             return Err(invalid(text));
@@ -109,6 +118,14 @@ impl MetadataState {
             state.routes.unbind(dropped);
             for binding in bindings {
                 state.check_binding(binding)?;
+                if let Some(other) = state.routes.other_weight(binding) {
+                    if listed.contains(other.as_ref()) {
+                        let destination = &binding.destination;
+                        let text = format!("{name} lists {destination} twice; give it one weight");
+                        return Err(invalid(text));
+                    }
+                    state.routes.unbind(vec![other]);
+                }
                 state.routes.bind(binding, BoundBy::List);
             }
             Ok(())
@@ -136,6 +153,17 @@ impl MetadataState {
             return Ok(Answer::Done);
         }
         self.check_binding(binding)?;
+
+        // The broker of the client may have authorized the binding before the exchange existed.
+        if by == BoundBy::Reader && self.routes.is_hashing(&binding.source) {
+            let source = &binding.source;
+            return Err(invalid(format!("a binding from {source} needs Manage on that exchange")));
+        }
+        // As in RabbitMQ, the first weight counts.
+        if self.routes.other_weight(binding).is_some() {
+            return Ok(Answer::Done);
+        }
+
         self.change_routes(&binding.source, |state| {
             state.routes.bind(binding, by);
             Ok(())
@@ -172,6 +200,9 @@ impl MetadataState {
         }
         if !to_exchange && self.topics.get(destination).is_none_or(|topic| topic.is_internal()) {
             return Err(not_found("topic", destination));
+        }
+        if kind == ExchangeKind::ConsistentHash {
+            binding_weight(key).map_err(invalid)?;
         }
         let is_mode = |value: &[u8]| MATCH_MODES.iter().any(|mode| mode.as_bytes() == value);
         let mode = arguments.iter().find(|argument| argument.name == MATCH);

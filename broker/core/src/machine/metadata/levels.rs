@@ -129,8 +129,11 @@ fn of_exchange(spec: &ExchangeSpec) -> FeatureLevel {
         alternate: _,
         delays: _,
         transient: _,
+        hash_header,
+        hash_property,
     } = spec;
-    LEVEL_QUEUES
+    let hashes = spec.is_hashing() || !hash_header.is_empty() || !hash_property.is_empty();
+    if hashes { LEVEL_SAFEGUARDS } else { LEVEL_QUEUES }
 }
 
 fn of_binding(binding: &Binding) -> FeatureLevel {
@@ -141,9 +144,13 @@ fn of_binding(binding: &Binding) -> FeatureLevel {
 
 fn of_policy(policy: &Policy) -> FeatureLevel {
     let Policy { name: _, encoded_rules: _, owner_uid: _, generation: _ } = policy;
-    // All rules have one level, so they need not be decoded.
-    let Rule { subjects: _, actions: _, topics: _, subscriptions: _ } = Rule::default();
-    LEVEL_SECURITY
+    policy.rules().iter().map(of_rule).fold(LEVEL_SECURITY, Ord::max)
+}
+
+fn of_rule(rule: &Rule) -> FeatureLevel {
+    let Rule { subjects: _, actions: _, topics: _, subscriptions: _, transactional_id_prefixes } =
+        rule;
+    if transactional_id_prefixes.is_empty() { LEVEL_SECURITY } else { LEVEL_SAFEGUARDS }
 }
 
 fn of_verifier(verifier: &Verifier) -> FeatureLevel {

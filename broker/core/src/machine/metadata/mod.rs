@@ -13,7 +13,7 @@
 //! | `closing.rs` | deletions whose conditions only the leaders of partitions can check |
 //! | `memory.rs` | what happens to memory topics when their broker is gone |
 //! | `loss.rs` | the brokers and counters after an accepted loss of data |
-//! | `routing.rs` | the topics to which an exchange passes a message |
+//! | `routing.rs`, `hashing.rs` | the topics to which an exchange passes a message |
 //! | `coordinators.rs` | the Raft groups that coordinate consumer groups |
 //! | `restore.rs` | the staged topics of a restore, and its commit |
 //! | `placement.rs`, `outages.rs` | the choice of brokers for replicas, and those that it avoids |
@@ -32,6 +32,7 @@ pub mod coordinators;
 mod encoding;
 pub mod exchanges;
 mod expiry;
+pub mod hashing;
 pub mod index;
 mod legacy;
 mod levels;

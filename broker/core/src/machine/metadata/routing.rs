@@ -1,6 +1,7 @@
 //! Routing: the topics that receive a message which is published to an exchange. The rules are
 //! RabbitMQ's, except that headers are compared as bytes, without their types.
 
+use super::hashing::{choose, hashed_value};
 use super::state::{Argument, Binding, BoundBy, ExchangeKind, MetadataState, Routes, Topic};
 use crate::pattern;
 use crate::pattern::name::encode;
@@ -14,7 +15,8 @@ pub use weir_limits::{MATCH, MATCH_MODES};
 pub struct Routed<'a> {
     /// Its routing key, and those of its copies (`CC` and `BCC`).
     pub keys: &'a [&'a str],
-    /// Its headers. Of several with one name, the first counts.
+    /// Its headers, and its [properties](super::hashing::routed_properties). Of several with one
+    /// name, the first counts.
     pub headers: &'a [(&'a str, &'a [u8])],
 }
 
@@ -70,6 +72,11 @@ impl Routes {
             way.delays |= spec.is_some_and(|spec| spec.delays);
             let mut selected = self.select(source, message);
             selected.retain(|binding| binding.to_exchange || !is_ending(&binding.destination));
+            if let Some(spec) = spec.filter(|spec| spec.is_hashing()) {
+                let key = message.keys.first().copied().unwrap_or_default();
+                let value = hashed_value(spec, key, message.headers);
+                selected = Vec::from_iter(choose(&selected, value));
+            }
 
             let alternate = spec.map(|spec| (spec.alternate.as_str(), way));
             let alternate = alternate.filter(|(name, _)| selected.is_empty() && !name.is_empty());
@@ -101,7 +108,7 @@ impl Routes {
         match self.kind_of(source) {
             None => Vec::new(),
             Some(ExchangeKind::Direct) => equal.collect(),
-            Some(ExchangeKind::Fanout) => all().collect(),
+            Some(ExchangeKind::Fanout | ExchangeKind::ConsistentHash) => all().collect(),
             Some(ExchangeKind::Topic) => {
                 equal.chain(keys.flat_map(|key| self.matching_patterns(source, key))).collect()
             }

@@ -19,6 +19,8 @@ pub enum Object {
     Topic(String),
     /// A subscription.
     Subscription(String),
+    /// A transactional id.
+    TransactionalId(String),
 }
 
 impl Object {
@@ -28,6 +30,7 @@ impl Object {
             Self::Cluster => Resource::Cluster,
             Self::Topic(name) => Resource::Topic(name),
             Self::Subscription(name) => Resource::Subscription(name),
+            Self::TransactionalId(name) => Resource::TransactionalId(name),
         }
     }
 }
@@ -93,6 +96,7 @@ impl Denials {
         let object = match on {
             Resource::Topic(name) => Object::Topic(name.to_owned()),
             Resource::Subscription(name) => Object::Subscription(name.to_owned()),
+            Resource::TransactionalId(name) => Object::TransactionalId(name.to_owned()),
             Resource::Cluster if action == Action::Administer => Object::Cluster,
             _ => return, // any other grant allows it
         };

@@ -77,6 +77,7 @@ impl Verdict {
 fn denied(by: &Principal, action: Action, on: Resource<'_>) -> Error {
     let request = match (action, on) {
         (Action::Publish, Resource::Topic(name)) => format!("Publish to {name}"),
+        (Action::Publish, Resource::TransactionalId(_)) => format!("Publish with {on}"),
         (Action::Publish, Resource::Cluster) => "allocate producer ids".to_owned(),
         (Action::Consume, Resource::Inboxes) => "open an inbox".to_owned(),
         (Action::Consume, Resource::TemporaryQueues(_)) => format!("create {on}"),
@@ -87,6 +88,10 @@ fn denied(by: &Principal, action: Action, on: Resource<'_>) -> Error {
         _ if on.name().is_some_and(is_internal) => {
             "access to the object that it belongs to".to_owned()
         }
+        Some((namespace, _)) if matches!(on, Resource::TransactionalId(_)) => format!(
+            "an AccessPolicy in namespace {namespace} with transactionalIdPrefixes (kubectl weir \
+             access request --transactional-id prints one)"
+        ),
         Some((namespace, _)) => {
             format!(
                 "an AccessPolicy in namespace {namespace} (kubectl weir access request prints one)"

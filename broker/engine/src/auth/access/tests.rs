@@ -91,7 +91,7 @@ async fn a_namespace_gives_one_subject_a_limited_number_of_patterns() {
     let policy = |name, count| {
         let topics = (0..count).map(|n| format!("{count}.{n}.*")).collect();
         let (subjects, actions) = (vec!["namespace:other".into()], vec![RuleAction::Read.into()]);
-        Policy::new(name, vec![Rule { subjects, actions, topics, subscriptions: Vec::new() }])
+        Policy::new(name, vec![Rule { subjects, actions, topics, ..Default::default() }])
     };
     let policies = [policy("a/p", 512), policy("a/p", 511), policy("b/p", 512), policy("a/q", 2)];
     for (policy, refusal) in policies.iter().zip([None, None, None, Some(ErrorKind::Invalid)]) {

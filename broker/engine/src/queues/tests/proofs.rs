@@ -102,7 +102,7 @@ async fn a_commit_allows_only_its_participants_and_its_transactional_id() {
     assert!(permit().await.is_err(), "the grant to consume has ended");
 
     let may_use = |id: &GeneratedId| {
-        let resource = Resource::Topic(id.name().scope());
+        let resource = id.name().resource();
         rig.broker.engine.authorize(&session, Action::Publish, resource).is_ok()
     };
     assert!(may_use(&id));

@@ -16,11 +16,12 @@ const ALTERNATE: &str = "alternate-exchange";
 /// The type of an exchange that delays messages. An argument names the type by which it routes.
 const DELAYED: &str = "x-delayed-message";
 const DELAYED_TYPE: &str = "x-delayed-type";
-const KINDS: [(&str, ExchangeKind); 4] = [
+const KINDS: [(&str, ExchangeKind); 5] = [
     ("direct", ExchangeKind::Direct),
     ("fanout", ExchangeKind::Fanout),
     ("topic", ExchangeKind::Topic),
     ("headers", ExchangeKind::Headers),
+    ("x-consistent-hash", ExchangeKind::ConsistentHash),
 ];
 
 /// The name of an exchange other than the default one.
@@ -52,6 +53,11 @@ fn spec(client: &Client, declare: &ExchangeDeclare<'_>, object: &str) -> Result<
             _ => format!("invalid exchange type '{kind}'"),
         });
     };
+
+    let hash_argument = |name| match kind {
+        ExchangeKind::ConsistentHash => argument(name).map(str::to_owned),
+        _ => Ok(String::new()),
+    };
     Ok(ExchangeSpec {
         kind: kind.into(),
         auto_delete: declare.auto_delete,
@@ -59,6 +65,8 @@ fn spec(client: &Client, declare: &ExchangeDeclare<'_>, object: &str) -> Result<
         alternate: client.full_name(argument(ALTERNATE)?)?,
         delays,
         transient: !declare.durable,
+        hash_header: hash_argument("hash-header")?,
+        hash_property: hash_argument("hash-property")?,
     })
 }
 

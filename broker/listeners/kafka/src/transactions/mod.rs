@@ -55,7 +55,7 @@ impl<'a> Producer<'a> {
     /// Refuses a caller that may not describe the id. The engine authorizes each change.
     fn new(cx: &'a RequestContext, id: &str, producer_id: i64, epoch: i16) -> Result<Self, Code> {
         let name = name(cx, id).map_err(|error| code(cx, &error))?;
-        let on = Resource::Topic(name.scope());
+        let on = Resource::TransactionalId(name.scope());
         cx.broker.check_visible(&cx.session, Action::Publish, on).map_err(|e| code(cx, &e))?;
         Ok(Self { cx, name, identity: identity(producer_id, epoch)? })
     }

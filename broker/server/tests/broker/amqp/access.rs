@@ -103,7 +103,31 @@ fn rule(subject: &str, actions: &[Action], names: &[&str]) -> v1::AccessRule {
         actions: actions.iter().map(|action| (*action).into()).collect(),
         topics: has(&[Action::Publish, Action::Read, Action::Manage]),
         subscriptions: has(&[Action::Consume, Action::Seek, Action::Manage]),
+        ..Default::default()
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reader_cannot_take_a_share_of_a_consistent_hash_exchange() {
+    let trio = Trio::start(with_amqp(secured::settings(&[Mechanism::Certificate]))).await;
+    let rules = vec![
+        rule("owner", &[Action::Manage, Action::Read], &["x"]),
+        rule("reader", &[Action::Read], &["x"]),
+    ];
+    trio.grant("default/p", rules).await;
+
+    let mut owner = log_in(&trio.brokers[0], &trio.files, "owner", None).await.unwrap();
+    let kind = short("x-consistent-hash");
+    owner.call(ExchangeDeclare { exchange: short("x"), kind, ..Default::default() }).await.unwrap();
+    let queue = owner.declare_temporary("").await.unwrap();
+    owner.bind(&queue, "x", "1").await.unwrap();
+
+    let mut reader = log_in(&trio.brokers[1], &trio.files, "reader", None).await.unwrap();
+    let queue = reader.declare_temporary("").await.unwrap();
+    assert_eq!(code(reader.bind(&queue, "x", "1000").await), 403);
+
+    drop((owner, reader));
+    trio.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

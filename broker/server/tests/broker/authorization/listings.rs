@@ -122,7 +122,7 @@ fn numbered_policy(number: usize) -> v1::ApplyPolicyRequest {
         subjects: vec![format!("system:serviceaccount:team:service-{number}-{}", rule % 2)],
         actions: vec![Publish.into(), Read.into()],
         topics: vec![format!("orders-{number}-{rule}.#")],
-        subscriptions: Vec::new(),
+        ..Default::default()
     };
     let name = format!("n{}/p{number}", number % 100);
     message!(ApplyPolicyRequest { name: name, rules: (0..10).map(rule).collect() })

@@ -70,6 +70,7 @@ impl Tenants {
             actions: vec![action.into()],
             topics: vec![name.into()],
             subscriptions: vec![name.into()],
+            ..Default::default()
         };
         let (name, rules) = (format!("{namespace}/p"), grants.iter().map(rule).collect());
         let mut security = SecurityClient::new(self.operator.0.clone());
@@ -181,6 +182,7 @@ fn on_topic(action: v1::Action, topic: &str) -> v1::Permission {
     v1::Permission {
         action: action.into(),
         object: Some(v1::permission::Object::Topic(topic.into())),
+        is_transactional_id: false,
     }
 }
 

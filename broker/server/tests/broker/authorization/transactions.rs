@@ -12,7 +12,7 @@ async fn the_grant_of_a_transactional_id_reaches_no_topic_no_subscription_and_no
     let [mut x, mut y] = [&tenants.x, &tenants.y].map(|c| TransactionsClient::new(c.0.clone()));
     let init = message!(InitTransactionsRequest { transactional_id: "till".into() });
     let epoch = available(async || x.init_transactions(init.clone()).await).await.unwrap().epoch;
-    assert!(denial(y.init_transactions(init).await).contains("may not Publish to a/till"));
+    assert!(denial(y.init_transactions(init).await).contains("with transactional id a/till"));
 
     let empty =
         message!(CommitRequest { transactional_id: "till".into(), epoch: epoch, sequence: 1 });
@@ -20,7 +20,7 @@ async fn the_grant_of_a_transactional_id_reaches_no_topic_no_subscription_and_no
     let publishes = vec![message!(TransactionPublish { topic: "t".into(), messages: messages })];
     let publish = v1::CommitRequest { publishes, ..empty.clone() };
     assert!(denial(x.commit(publish.clone()).await).contains("may not Publish to a/t:"));
-    assert!(denial(y.commit(publish).await).contains("may not Publish to a/till"));
+    assert!(denial(y.commit(publish).await).contains("with transactional id a/till"));
     let offsets = vec![message!(OffsetRange { end: 1 })];
     let ack =
         message!(TransactionAck { subscription: "s".into(), partition: Some(0), offsets: offsets });

@@ -693,8 +693,12 @@ async fn grant(broker: &Secured, grants: &[(v1::Action, &str)]) {
         actions: vec![action.into()],
         topics: vec![name.into()],
         subscriptions: vec![name.into()],
+        ..Default::default()
     };
-    let rules = grants.iter().map(rule).collect();
+    apply_rules(broker, grants.iter().map(rule).collect()).await;
+}
+
+async fn apply_rules(broker: &Secured, rules: Vec<v1::AccessRule>) {
     let policy = v1::ApplyPolicyRequest { name: "default/p".into(), rules, ..Default::default() };
     let mut security = v1::security_client::SecurityClient::new(broker.operator().await);
     let version = security.apply_policy(policy).await.unwrap().into_inner().version;
@@ -704,6 +708,32 @@ async fn grant(broker: &Secured, grants: &[(v1::Action, &str)]) {
         report.into_inner().policy_version >= version
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_prefix_grants_transactional_ids_and_no_topics() {
+    let mut settings = with_kafka(Settings::open());
+    settings.authorization.mode = AuthorizationMode::Enforce;
+    let broker = Secured::start(settings).await;
+    let mut reader = with_topic(&broker, 1).await;
+    let rule = v1::AccessRule {
+        subjects: vec!["anonymous".into()],
+        actions: vec![v1::Action::Publish.into(), v1::Action::Read.into()],
+        transactional_id_prefixes: vec!["ord".into(), "t".into()],
+        ..Default::default()
+    };
+
+    apply_rules(&broker, vec![rule.clone()]).await;
+    let mut producer = Producer::start(&broker.running, First, LONG_MS).await;
+    assert_eq!(producer.add(3, &[0]).await, [Code::TOPIC_AUTHORIZATION_FAILED]);
+    let other = reader.describe("billing").await;
+    assert_eq!(other.error_code, Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
+
+    apply_rules(&broker, vec![v1::AccessRule { topics: vec!["t".into()], ..rule }]).await;
+    producer.send(0, 7).await;
+    assert_eq!(producer.end(true).await, Code::NONE);
+    assert_eq!(reader.committed(0).await, [7]);
+    broker.running.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

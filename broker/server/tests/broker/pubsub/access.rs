@@ -71,6 +71,7 @@ async fn every_method_needs_a_credential_and_its_grant_and_hides_other_objects()
         actions: actions.iter().map(|action| *action as i32).collect(),
         topics: vec![objects[0].into()],
         subscriptions: vec![objects[1].into()],
+        ..Default::default()
     };
     let connect = async |name: &str| Caller(broker.channel_as(&broker.files.client(name)).await);
     let actions = [Describe, Publish, Consume, Seek, Manage];

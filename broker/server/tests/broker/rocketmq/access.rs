@@ -50,6 +50,7 @@ async fn start(change: impl FnOnce(&mut Settings)) -> (Trio, [Client; 3]) {
         actions: actions.iter().map(|action| *action as i32).collect(),
         topics: vec!["t".into()],
         subscriptions: vec!["#".into()],
+        ..Default::default()
     };
     let rules = vec![rule("user", &[Publish, Read, Consume, Seek]), rule("viewer", &[Describe])];
     trio.grant("default/p", rules).await;

@@ -41,6 +41,7 @@ pub(super) async fn grant(broker: &Secured, actions: &[v1::Action]) {
         actions: actions.iter().map(|action| (*action).into()).collect(),
         topics: vec!["t".into()],
         subscriptions: vec!["s".into()],
+        ..Default::default()
     }];
     let policy = v1::ApplyPolicyRequest { name: "default/p".into(), rules, ..Default::default() };
     let mut security = SecurityClient::new(broker.operator().await);

@@ -37,6 +37,9 @@ pub struct Rule {
     /// Names or patterns of subscriptions, without a namespace.
     #[prost(string, repeated, tag = "4")]
     pub subscriptions: Vec<String>,
+    /// Beginnings of transactional ids, without a namespace; feature level 11.
+    #[prost(string, repeated, tag = "5")]
+    pub transactional_id_prefixes: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -17,6 +17,8 @@ pub enum ExchangeKind {
     Topic = 2,
     /// Those whose arguments match the headers.
     Headers = 3,
+    /// One, chosen by a hash. The key of a binding is its weight; feature level 11.
+    ConsistentHash = 4,
 }
 
 /// Declared properties of an exchange.
@@ -41,6 +43,19 @@ pub struct ExchangeSpec {
     /// Whether it was declared as not durable. It is stored nevertheless.
     #[prost(bool, tag = "6")]
     pub transient: bool,
+    /// The header that is hashed instead of the routing key; empty for none.
+    #[prost(string, tag = "7")]
+    pub hash_header: String,
+    /// The property that is hashed instead of the routing key; empty for none.
+    #[prost(string, tag = "8")]
+    pub hash_property: String,
+}
+
+impl ExchangeSpec {
+    /// Returns true for a consistent-hash exchange.
+    pub fn is_hashing(&self) -> bool {
+        self.kind() == ExchangeKind::ConsistentHash
+    }
 }
 
 /// An exchange. It routes messages to topics, and stores none.
@@ -111,6 +126,8 @@ pub struct Routes {
     exchanges: OrdMap<String, Exchange>,
     bindings: OrdMap<Arc<Binding>, BoundBy>,
     by_destination: OrdSet<(String, Arc<Binding>)>,
+    /// Names of the exchanges that hash a property.
+    property_hashers: OrdSet<String>,
     /// Encoded size of the exchanges and bindings.
     bytes: usize,
 }
@@ -150,6 +167,27 @@ impl Routes {
         self.exchanges.get(exchange).map(|found| found.spec.kind()).or_else(|| predefined(exchange))
     }
 
+    /// Returns true if an exchange exists and is a consistent-hash exchange.
+    pub fn is_hashing(&self, exchange: &str) -> bool {
+        self.exchanges.get(exchange).is_some_and(|found| found.spec.is_hashing())
+    }
+
+    /// Returns true if the properties of a message can affect any route.
+    pub fn hashes_properties(&self) -> bool {
+        !self.property_hashers.is_empty()
+    }
+
+    /// Finds another binding between the same ends, if the source is a consistent-hash exchange.
+    /// Such an exchange has one weight for each destination.
+    pub(crate) fn other_weight(&self, binding: &Binding) -> Option<Arc<Binding>> {
+        if !self.is_hashing(&binding.source) {
+            return None;
+        }
+
+        self.bindings_to(&binding.destination, binding.to_exchange)
+            .find(|other| other.source == binding.source && **other != *binding)
+    }
+
     /// All bindings, in the order of their sources and keys.
     pub fn bindings(&self) -> &OrdMap<Arc<Binding>, BoundBy> {
         &self.bindings
@@ -186,6 +224,12 @@ impl Routes {
     }
 
     pub(crate) fn set_exchange(&mut self, exchange: Exchange) {
+        if exchange.spec.hash_property.is_empty() {
+            self.property_hashers.remove(&exchange.name);
+        } else {
+            self.property_hashers.insert(exchange.name.clone());
+        }
+
         self.bytes += exchange.encoded_len();
         let old = self.exchanges.insert(exchange.name.clone(), exchange);
         self.bytes -= old.map_or(0, |old| old.encoded_len());
@@ -232,6 +276,7 @@ impl Routes {
 
     /// Removes an exchange. Returns its bindings, which must be removed next.
     fn take_exchange(&mut self, name: &str) -> Vec<Arc<Binding>> {
+        self.property_hashers.remove(name);
         self.bytes -= self.exchanges.remove(name).map_or(0, |old| old.encoded_len());
         self.bindings_from(name, "").cloned().chain(self.bindings_to(name, true)).collect()
     }

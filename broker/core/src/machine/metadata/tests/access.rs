@@ -1,7 +1,7 @@
 //! Policies, users, issuers, revocations and the cluster key.
 
 use super::*;
-use crate::features::{LEVEL_ASSIGNMENTS, LEVEL_SECURITY};
+use crate::features::{LEVEL_ASSIGNMENTS, LEVEL_QUEUES, LEVEL_SAFEGUARDS, LEVEL_SECURITY};
 use crate::limits::Limits;
 use crate::machine::metadata::security::*;
 use proptest::prelude::*;
@@ -193,4 +193,13 @@ fn the_first_cluster_key_remains() {
         apply(&mut state, cluster_key(byte)).unwrap();
         assert_eq!(state.security.cluster_key.as_ref().unwrap().secret, [1; 32]);
     }
+}
+
+#[test]
+fn a_policy_with_prefixes_of_transactional_ids_needs_feature_level_11() {
+    let rule = Rule { transactional_id_prefixes: vec!["billing-".into()], ..Default::default() };
+    let policy = Policy::new("a/p", vec![Rule::default(), rule]);
+    let command = Command::from(CommandKind::ApplyPolicy(policy)).to_bytes();
+    assert!(Command::read(&command, LEVEL_QUEUES).is_err());
+    assert!(Command::read(&command, LEVEL_SAFEGUARDS).is_ok());
 }

@@ -4,12 +4,14 @@ use super::queues::{declaration, declare, delete, without_effect};
 use super::*;
 use crate::features::{LEVEL_QUEUES, LEVEL_SAFEGUARDS};
 use crate::machine::metadata::exchanges::{BINDINGS_MAX, ROUTES_BYTES_MAX};
+use crate::machine::metadata::hashing::choose;
 use crate::machine::metadata::routing::{MATCH, Routed, Way};
 use crate::pattern;
-use ExchangeKind::{Direct, Fanout, Headers, Topic};
+use ExchangeKind::{ConsistentHash, Direct, Fanout, Headers, Topic};
 use proptest::prelude::*;
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 fn full(name: &str) -> String {
     format!("default/{name}")
@@ -84,6 +86,49 @@ fn the_binding_of_a_reader_needs_feature_level_11() {
     let command = Command::from(CommandKind::BindAsReader(binding("x", "", "q"))).to_bytes();
     assert!(Command::read(&command, LEVEL_QUEUES).is_err());
     assert!(Command::read(&command, LEVEL_SAFEGUARDS).is_ok());
+}
+
+#[test]
+fn a_consistent_hash_exchange_needs_feature_level_11() {
+    let declaration = exchange("x", spec(ConsistentHash));
+    let command = Command::from(declaration.clone()).to_bytes();
+    assert!(Command::read(&command, LEVEL_QUEUES).is_err());
+    assert!(Command::read(&command, LEVEL_SAFEGUARDS).is_ok());
+
+    let mut state = after([]);
+    state.feature_level = LEVEL_QUEUES.stored();
+    assert!(without_effect(&state, declaration).is_err());
+}
+
+#[test]
+fn a_listed_weight_replaces_that_of_a_client_and_an_ending_queue_is_never_chosen() {
+    let hashing = ExchangeSpec { hash_property: "timestamp".into(), ..spec(ConsistentHash) };
+    let list = |weights: &[&str]| {
+        let bindings = weights.iter().map(|weight| binding("x", weight, "q")).collect();
+        CommandKind::ApplyExchange(ApplyExchange { spec: hashing.clone(), ..listing(bindings) })
+    };
+    let mut state = after([declare(declaration("default/r"))]);
+    state.feature_level = LEVEL_SAFEGUARDS.stored();
+    for (change, expected) in [
+        (list(&[]), vec![]),
+        (CommandKind::Bind(binding("x", "1", "q")), vec!["1"]),
+        (CommandKind::Bind(binding("x", "2", "q")), vec!["1"]),
+        (list(&["3"]), vec!["3"]),
+        (list(&["4"]), vec!["4"]),
+        (CommandKind::Bind(binding("x", "5", "r")), vec!["4", "5"]),
+    ] {
+        apply(&mut state, change).unwrap();
+        assert_eq!(keys(&state), expected);
+    }
+    assert!(without_effect(&state, list(&["4", "6"])).is_err());
+    assert!(state.routes.hashes_properties());
+    assert_eq!(MetadataState::decode(&state.encode_to_vec()[..]).unwrap(), state);
+
+    for open in ["default/q", "default/r"] {
+        let message = Routed { keys: &["k"], headers: &[] };
+        let topics = state.routes.route("default/x", message, |name| name != open);
+        assert_eq!(topics, [(open, Way::default())].into());
+    }
 }
 
 #[test]
@@ -168,7 +213,10 @@ fn wrong_exchanges_and_bindings_are_refused_and_change_nothing() {
         exchange("amq.other", spec(Direct)),
         exchange("a/b", spec(Direct)),
         exchange("", spec(Direct)),
-        exchange("x", ExchangeSpec { kind: 4, ..spec(Direct) }),
+        exchange("x", ExchangeSpec { kind: 5, ..spec(Direct) }),
+        exchange("x", ExchangeSpec { hash_header: "h".into(), ..spec(Direct) }),
+        exchange("x", ExchangeSpec { hash_header: "h".repeat(256), ..spec(ConsistentHash) }),
+        exchange("x", ExchangeSpec { hash_property: "app_id".into(), ..spec(ConsistentHash) }),
         exchange("x", ExchangeSpec { alternate: "other/y".into(), ..spec(Direct) }),
         CommandKind::DeclareExchange(internal),
         retract("amq.topic", false),
@@ -271,6 +319,20 @@ impl Model {
                 self.exchanges.retain(|known, _| !succeeds || *known != full(&name));
                 (retract(&name, if_unused), succeeds)
             }
+            Change::Bind(mut binding, is_of_reader)
+                if self.exchanges.get(&binding.source).is_some_and(ExchangeSpec::is_hashing) =>
+            {
+                binding.key = binding.key.len().to_string();
+                let is_valid = self.has_ends(&binding) && binding.key != "0" && !is_of_reader;
+                let succeeds = is_valid || self.bindings.contains(&binding);
+
+                let ends = |b: &Binding| Binding { key: String::new(), ..b.clone() };
+                if is_valid && self.bindings.iter().all(|other| ends(other) != ends(&binding)) {
+                    self.bindings.push(binding.clone());
+                }
+                let bind = if is_of_reader { CommandKind::BindAsReader } else { CommandKind::Bind };
+                (bind(binding), succeeds)
+            }
             Change::Bind(binding, is_of_reader) => {
                 let succeeds = self.has_ends(&binding);
                 if is_of_reader && !self.bindings.contains(&binding) {
@@ -313,6 +375,11 @@ impl Model {
             Direct => keys.contains(&binding.key.as_str()),
             Topic => keys.iter().any(|k| binding.key == *k || pattern::matches(&binding.key, k)),
             Fanout | Headers => true,
+            ConsistentHash => {
+                let all = self.bindings.iter().filter(|b| b.source == source);
+                let all = Vec::from_iter(all.cloned().map(Arc::new));
+                **choose(&Vec::from_iter(&all), keys[0].as_bytes()).unwrap() == **binding
+            }
         };
         let mut selected = self.bindings.iter().filter(|b| b.source == source).filter(matches);
         if selected.clone().next().is_none() {
@@ -333,7 +400,7 @@ const NAME: &str = "a|ab|b";
 const KEY: &str = "((a|a|b|ab||\\*|#|#a)\\.){0,2}(a|a|b||\\*|#)";
 
 fn change() -> impl Strategy<Value = Change> {
-    let kind = prop::sample::select(vec![Direct, Fanout, Topic, Topic, Topic]);
+    let kind = prop::sample::select(vec![Direct, Fanout, Topic, Topic, Topic, ConsistentHash]);
     let spec = (kind, any::<bool>(), prop::option::of(NAME)).prop_map(|(kind, auto_delete, to)| {
         let alternate = to.as_deref().map(full).unwrap_or_default();
         ExchangeSpec { auto_delete, alternate, ..spec(kind) }
@@ -357,6 +424,7 @@ proptest! {
         steps in prop::collection::vec((change(), prop::collection::vec(KEY, 1..3)), 60),
     ) {
         let (mut state, mut model) = (formed(1), Model::default());
+        state.feature_level = LEVEL_SAFEGUARDS.stored();
         let none = BTreeSet::new();
         for (change, keys) in steps {
             let (kind, succeeds) = model.change(change, &state);

@@ -257,8 +257,10 @@ pub async fn redrive(
                     return Err(error.into());
                 }
                 done.left.push(format!("{}: {error}", delivery::place_text(&letter)));
-                done.is_incomplete =
-                    is_too_old || error.is_unavailable() || done.left.len() == LEFT_MAX;
+
+                // At a full backlog, each further dead letter would wait for its own deadline.
+                let is_stalled = error.is_unavailable() || matches!(error, Error::Deadline { .. });
+                done.is_incomplete = is_too_old || is_stalled || done.left.len() == LEFT_MAX;
             }
         }
     }

@@ -115,3 +115,18 @@ def test_a_redrive_follows_a_dead_letter_exchange_to_one_queue(broker: dict) -> 
         channel.queue_declare(second)
         channel.queue_bind(second, dead)
         assert "leads to several queues" in refusal(broker, queue)
+
+
+def test_a_redrive_stops_at_a_full_queue(broker: dict) -> None:
+    queue, dead = unique(), unique()
+    limit = {"x-max-length": 3, "x-overflow": "reject-publish"}
+    with closing(Amqp(broker)) as peer:
+        peer.channel.queue_declare(dead)
+        peer.channel.queue_declare(queue, arguments={**limit, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead})
+        for _ in range(6):
+            peer.channel.basic_publish("", queue, b"job")
+            until(lambda: length(peer, queue) == 1)
+            reject_one(peer, queue, dead)
+
+        assert f"1 dead letter of {queue} could not be redriven, and later ones were not tried" in refusal(broker, queue)
+        assert (length(peer, queue), length(peer, dead)) == (3, 3)

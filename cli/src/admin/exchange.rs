@@ -47,7 +47,8 @@ pub(crate) struct Create {
     #[arg(long)]
     delays: bool,
     /// For the type consistentHash: hash this header instead of the routing key.
-    #[arg(long, value_name = "NAME", conflicts_with = "hash_property")]
+    #[arg(long, value_name = "NAME", conflicts_with = "hash_property",
+        value_parser = clap::builder::NonEmptyStringValueParser::new())]
     hash_header: Option<String>,
     /// For the type consistentHash: hash this property instead of the routing key.
     #[arg(long, value_name = "PROPERTY", value_parser = PossibleValuesParser::new(HASH_PROPERTIES))]

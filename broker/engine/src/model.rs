@@ -9,7 +9,7 @@ pub use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId, SubscriptionId};
 pub use weir_core::machine::metadata::command::{
     ApplyExchange, ApplySubscription, ApplyTopic, Delete, RestoreCommit, TakeSnapshot,
 };
-pub use weir_core::machine::metadata::hashing::routed_properties;
+pub use weir_core::machine::metadata::hashing::routed_headers;
 pub use weir_core::machine::metadata::routing::Routed;
 pub use weir_core::machine::metadata::security::{Issuer, Policy, Revoked, Security, User};
 pub use weir_core::machine::metadata::state::{

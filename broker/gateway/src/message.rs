@@ -5,10 +5,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use std::collections::BTreeMap;
+use weir_engine::model;
 use weir_records::Record;
 use weir_rpc::bounds::is_instant;
 
 pub use weir_engine::subscribe::dead_history::{EXCHANGE, EXPIRATION, ROUTING_KEY};
+pub use weir_engine::subscribe::dispatcher::{AMQP_PRIORITY, PRIORITY};
 
 /// Media type of the value.
 pub const CONTENT_TYPE: &str = "content-type";
@@ -20,8 +22,6 @@ pub const MESSAGE_ID: &str = "message-id";
 pub const CORRELATION_ID: &str = "weir-correlation-id";
 /// Address of the inbox for a reply.
 pub const REPLY_TO: &str = "weir-reply-to";
-/// A digit; 9 is the most urgent.
-pub const PRIORITY: &str = "weir-priority";
 /// End of the message's lifetime, in decimal ms since the epoch.
 pub const EXPIRES_MS: &str = "weir-expires-ms";
 /// Time of publication, in decimal ms since the epoch, for protocols without a field for it.
@@ -38,8 +38,6 @@ pub const USER_ID: &str = "weir-user-id";
 pub const APP_ID: &str = "weir-app-id";
 /// A property of AMQP 0-9-1 that has no meaning.
 pub const CLUSTER_ID: &str = "weir-cluster-id";
-/// A priority above 9 that the publisher has asked for.
-pub const AMQP_PRIORITY: &str = "weir-amqp-priority";
 /// A byte with the type of each header whose name does not begin with `weir-`, in their order.
 pub const TYPES: &str = "weir-types";
 /// A frame of a message of ZeroMQ before its last one. The header is repeated for each.
@@ -99,6 +97,12 @@ pub fn is_inbox(address: &[u8]) -> bool {
     (1..=20).contains(&broker.len())
         && broker.iter().all(u8::is_ascii_digit)
         && id.iter().all(u8::is_ascii_hexdigit)
+}
+
+/// The headers by which exchanges route a published record. Bindings see no reserved header.
+pub fn routed_headers(record: &Record) -> Vec<(&str, &[u8])> {
+    let open = record.headers.iter().filter(|(name, _)| !name.starts_with(RESERVED_PREFIX));
+    model::routed_headers(&record.headers, open)
 }
 
 /// The headers whose names lack the [`RESERVED_PREFIX`], each with the type that [`TYPES`] gives it,

@@ -1,5 +1,7 @@
 //! The headers that direct a message to some subscriptions of its topic.
 
+use fnv::FnvHasher;
+use std::hash::Hasher as _;
 use weir_records::Record;
 
 /// Header of a redriven message with the full name of the only subscription that receives it.
@@ -17,13 +19,12 @@ fn fingerprint(record: &Record, topic: &str) -> String {
     let headers = headers.flat_map(|(name, value)| [Some(name.as_bytes()), value.as_deref()]);
     let parts = [Some(topic.as_bytes()), record.key.as_deref(), record.value.as_deref()];
 
-    let mut hash = 0xcbf2_9ce4_8422_2325_u64;
+    let mut hasher = FnvHasher::default();
     for part in parts.into_iter().chain(headers).map(Option::unwrap_or_default) {
-        for byte in (part.len() as u32).to_be_bytes().iter().chain(part) {
-            hash = (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
-        }
+        hasher.write(&(part.len() as u32).to_be_bytes());
+        hasher.write(part);
     }
-    format!("{hash:016x}")
+    format!("{:016x}", hasher.finish())
 }
 
 /// Reserves a complete message for one subscription of a topic.
@@ -66,6 +67,13 @@ pub fn is_routed_to(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_fingerprint_is_the_same_in_every_version() {
+        let mut record = Record { value: Some("order".into()), ..Default::default() };
+        record.set_header("step", "2");
+        assert_eq!(fingerprint(&record, "n/orders"), "d10f6c041d945675");
+    }
 
     #[test]
     fn a_reservation_holds_only_for_the_unchanged_message_in_its_topic() {

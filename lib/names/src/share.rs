@@ -3,6 +3,8 @@
 //! arguments are full names.
 
 use crate::name::BYTES_MAX;
+use fnv::FnvHasher;
+use std::hash::Hasher as _;
 
 /// What stands between the group and the topic. Kafka's topics have no colon.
 pub const SEPARATOR: &str = ":share-group:";
@@ -25,9 +27,10 @@ pub fn subscription(group: &str, topic: &str) -> String {
         return whole;
     }
 
-    // FNV-1a. The name is stored, so the hash never changes.
-    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
-    format!("{group}{SEPARATOR}~{:016x}", short(topic).bytes().fold(0xcbf2_9ce4_8422_2325, step))
+    // The name is stored, so the hash never changes.
+    let mut hasher = FnvHasher::default();
+    hasher.write(short(topic).as_bytes());
+    format!("{group}{SEPARATOR}~{:016x}", hasher.finish())
 }
 
 /// Returns the share group to which a subscription belongs.

@@ -1,10 +1,14 @@
 //! Partition and hash of a key.
 
+use fnv::FnvHasher;
+use std::hash::Hasher as _;
+
 /// Returns the 64-bit FNV-1a hash of a key (<http://www.isthe.com/chongo/tech/comp/fnv/>), by which
 /// a subscription assigns keys to its consumers. It is never stored.
 pub fn hash_of(key: &[u8]) -> u64 {
-    key.iter()
-        .fold(0xcbf2_9ce4_8422_2325u64, |h, b| (h ^ u64::from(*b)).wrapping_mul(0x0100_0000_01b3))
+    let mut hasher = FnvHasher::default();
+    hasher.write(key);
+    hasher.finish()
 }
 
 /// Returns the partition of a key, as Kafka's default partitioner does: its [`murmur2`] hash

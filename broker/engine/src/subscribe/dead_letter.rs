@@ -18,7 +18,7 @@ use weir_core::batch::{BatchHeader, ProducerStamp};
 use weir_core::delivery::Cause;
 use weir_core::ids::{RaftGroupId, SubscriptionId, TopicId};
 use weir_core::machine::channel;
-use weir_core::machine::metadata::hashing::routed_properties;
+use weir_core::machine::metadata::hashing::routed_headers;
 use weir_core::machine::metadata::names;
 use weir_core::machine::metadata::routing::{Routed, Way};
 use weir_core::machine::metadata::state::{DeadLetterExchange, MetadataState, Subscription, Topic};
@@ -289,9 +289,7 @@ fn routed_topics<'a>(
     let key = text_of(record, ROUTING_KEY);
     let copies = [CC, BCC].map(|header| dead_history::keys_in(record, header)).concat();
     let keys = Vec::from_iter([&*key].into_iter().chain(copies.iter().map(String::as_str)));
-    let headers = record.headers.iter();
-    let headers = headers.map(|(name, value)| (&**name, value.as_deref().unwrap_or_default()));
-    let headers = Vec::from_iter(routed_properties(&record.headers).chain(headers));
+    let headers = routed_headers(&record.headers, &record.headers);
 
     let message = Routed { keys: &keys, headers: &headers };
     meta.route(namespace(queue), exchange, message)

@@ -30,7 +30,7 @@ pub use command::{AckOutcome, PullLease, Pulled, Question, Release, Standing, To
 pub(crate) use command::{Acquire, ToReserve};
 pub use command::{AcquireLimits, AcquireOutcome, Acquired};
 pub(crate) use command::{ConsumerCommand, Holder, Probe, Running, SeekTo};
-pub use read_ahead::priority;
+pub use read_ahead::{AMQP_PRIORITY, PRIORITY, priority};
 pub(crate) use scope::Resolved;
 pub(super) use settle::check_rejections;
 pub use settle::{Settle, SettleRange, Settlement};
@@ -154,17 +154,30 @@ impl Dispatcher {
         resolved: Resolved,
         ready_max: u64,
     ) -> Result<mpsc::Sender<ConsumerCommand>, Error> {
+        let dispatcher =
+            Self::open(engine, running, filters, throttle, resolved, ready_max).await?;
+        let key = dispatcher.scope.key();
+        Ok(running.find_or_start(key, COMMANDS_MAX, |commands| dispatcher.run(commands)))
+    }
+
+    async fn open(
+        engine: &Engine,
+        running: &Running,
+        filters: &Filters,
+        throttle: Throttle,
+        resolved: Resolved,
+        ready_max: u64,
+    ) -> Result<Self, Error> {
         let (scope, mut delivery, reserved) =
             Scope::open(engine, filters, resolved, ready_max).await?;
         delivery.stagger(scope.partition());
-        let key = scope.key();
-        let earlier = engine.activities.get(key);
+        let earlier = engine.activities.get(scope.key());
         if scope.queue.is_some() {
             delivery.keep_head_ready();
         } else {
             delivery.assume_delivered_before(earlier.delivered_end);
         }
-        let dispatcher = Self {
+        Ok(Self {
             questions: Questions::new(earlier.term != scope.term && scope.inherits(&delivery)),
             reports: Reports::default(),
             selectors: Selectors::default(),
@@ -187,8 +200,7 @@ impl Dispatcher {
             ticked_at: Instant::now(),
             idle_since: Instant::now(),
             reported: (false, 0),
-        };
-        Ok(running.find_or_start(key, COMMANDS_MAX, |commands| dispatcher.run(commands)))
+        })
     }
 
     async fn run(mut self, mut commands: mpsc::Receiver<ConsumerCommand>) {
@@ -996,9 +1008,11 @@ mod tests {
     use super::consumers::CONSUMERS_MAX;
     use super::*;
     use crate::subscribe::{Permitted, Subscriptions};
-    use crate::testing;
+    use crate::testing::{self, Dice};
+    use std::sync::Arc;
     use weir_records::{self as records, Compression, Record};
     use weir_security::Session;
+    use weir_store::mem::MemStore;
 
     /// Messages of a pull call, with the numbers of their deliveries.
     async fn pull(
@@ -1068,6 +1082,35 @@ mod tests {
         }
         drop(publishers);
         assert!(matches!(published.await.unwrap(), Ok(AckOutcome::Published(_))));
+    }
+
+    /// In a broker, other threads refill the queue during a turn; a larger queue has the same effect.
+    /// The clock is paused, so only the number of commands ends a turn.
+    #[tokio::test(start_paused = true)]
+    async fn the_command_after_a_full_turn_is_answered() {
+        let engine = testing::simulate(Arc::new(MemStore::default()), false, 1, Dice(1)).await;
+        engine.create_topic(1).await;
+        let partition = engine.subscribe_shared(10_000).await;
+        let subscriptions = Subscriptions::new(engine);
+        let place = subscriptions.permit(&Session::default(), partition).unwrap();
+        let resolved = subscriptions.resolve(&place).unwrap();
+
+        let (queue, commands) = mpsc::channel(2 * TURN_COMMANDS + 1);
+        let mut answers = Vec::new();
+        while let Ok(slot) = queue.try_reserve() {
+            let (reply, answer) = oneshot::channel();
+            slot.send(ConsumerCommand::ListConsumers(reply));
+            answers.push(answer);
+        }
+
+        let Subscriptions { engine, running, throttles, filters, ready_max } = &subscriptions;
+        let throttle = throttles.of(resolved.subscription);
+        let dispatcher = Dispatcher::open(engine, running, filters, throttle, resolved, *ready_max);
+        tokio::spawn(dispatcher.await.unwrap().run(commands));
+
+        for (index, answer) in answers.into_iter().enumerate() {
+            assert!(answer.await.is_ok(), "command {index} was dropped");
+        }
     }
 
     #[test]

@@ -3,10 +3,10 @@
 use crate::GrpcContext;
 use futures::{StreamExt as _, stream};
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::model::{Routed, routed_properties};
+use weir_engine::model::Routed;
 use weir_engine::queues::{CopyOutcomes, Route, Target};
 use weir_engine::schedule::requested_delay_ms;
-use weir_gateway::message::{EXCHANGE, MESSAGE_ID, RESERVED_PREFIX, ROUTING_KEY};
+use weir_gateway::message::{EXCHANGE, MESSAGE_ID, ROUTING_KEY, routed_headers};
 use weir_gateway::{Outgoing, Publish};
 use weir_proto::{names, v1};
 use weir_records::{Record, batch_bytes_max, now_ms};
@@ -89,9 +89,7 @@ impl GrpcContext {
         self.queues.catch_up().await?;
 
         let (namespace, _) = exchange.split_once('/').unwrap_or_default();
-        let open = record.headers.iter().filter(|(name, _)| !name.starts_with(RESERVED_PREFIX));
-        let open = open.map(|(name, value)| (&**name, value.as_deref().unwrap_or_default()));
-        let headers = Vec::from_iter(open.chain(routed_properties(&record.headers)));
+        let headers = routed_headers(record);
         self.queues.route(session, namespace, exchange, Routed { keys: &[key], headers: &headers })
     }
 

@@ -5,8 +5,8 @@ use crate::client::QueueClient;
 use crate::publisher::Destination;
 use std::sync::Arc;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::model::{Routed, routed_properties};
-use weir_gateway::message::RESERVED_PREFIX;
+use weir_engine::model::Routed;
+use weir_gateway::message::routed_headers;
 use weir_records::Record;
 
 /// Longest routing key, in bytes.
@@ -42,13 +42,7 @@ impl QueueClient {
             TOPICS => self.publisher.forwards_topics(),
             _ => true,
         };
-        let mut headers = Vec::new();
-        if needs_headers {
-            let open = record.headers.iter().filter(|(name, _)| !name.starts_with(RESERVED_PREFIX));
-            headers
-                .extend(open.map(|(name, value)| (&**name, value.as_deref().unwrap_or_default())));
-            headers.extend(routed_properties(&record.headers));
-        }
+        let headers = if needs_headers { routed_headers(record) } else { Vec::new() };
         let exchange = self.full_name(exchange)?;
         self.publisher.route(&exchange, Routed { keys: &[key], headers: &headers })
     }

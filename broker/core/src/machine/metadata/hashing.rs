@@ -8,7 +8,9 @@
 use super::state::{Binding, ExchangeSpec};
 use crate::hash::avalanche;
 use bytes::Bytes;
+use fnv::FnvHasher;
 use std::cmp::Ordering;
+use std::hash::Hasher as _;
 use std::sync::Arc;
 use weir_limits::binding_weight;
 
@@ -17,10 +19,18 @@ const PROPERTY_PREFIX: &str = "weir-property-";
 /// Binary places of a logarithm.
 const FRACTION_BITS: u32 = 32;
 
-/// Returns the hashable properties among the headers of a record, as further headers for routing.
-pub fn routed_properties(
-    headers: &[(String, Option<Bytes>)],
-) -> impl Iterator<Item = (&str, &[u8])> {
+/// Returns the headers by which exchanges route a record: the hashable properties among `all` its
+/// headers, and then the `visible` headers, which thus cannot hide a property.
+pub fn routed_headers<'a>(
+    all: &'a [(String, Option<Bytes>)],
+    visible: impl IntoIterator<Item = &'a (String, Option<Bytes>)>,
+) -> Vec<(&'a str, &'a [u8])> {
+    let visible = visible.into_iter();
+    let visible = visible.map(|(name, value)| (&**name, value.as_deref().unwrap_or_default()));
+    routed_properties(all).chain(visible).collect()
+}
+
+fn routed_properties(headers: &[(String, Option<Bytes>)]) -> impl Iterator<Item = (&str, &[u8])> {
     headers.iter().filter_map(|(name, value)| {
         let routed_name = match name.as_str() {
             "message-id" => "weir-property-message_id",
@@ -32,7 +42,7 @@ pub fn routed_properties(
     })
 }
 
-/// Returns true for the name of one of the [`routed_properties`].
+/// Returns true for the name of a property among the [`routed_headers`].
 pub fn is_routed_property(name: &str) -> bool {
     name.starts_with(PROPERTY_PREFIX)
 }
@@ -92,12 +102,11 @@ impl Draw {
 
 /// FNV-1a, followed by the finalizer of SplitMix64, which spreads similar names.
 fn hash(seed: u64, bytes: &[u8]) -> u64 {
-    let mut state = seed ^ 0xcbf2_9ce4_8422_2325;
-    for byte in bytes {
-        state = (state ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-    }
+    let offset_basis = FnvHasher::default().finish();
+    let mut hasher = FnvHasher::with_key(seed ^ offset_basis);
+    hasher.write(bytes);
 
-    avalanche(state)
+    avalanche(hasher.finish())
 }
 
 /// Returns `-log2(number / 2^64)` in fixed point. Each squaring yields one binary place.

@@ -15,7 +15,7 @@ pub use weir_limits::{MATCH, MATCH_MODES};
 pub struct Routed<'a> {
     /// Its routing key, and those of its copies (`CC` and `BCC`).
     pub keys: &'a [&'a str],
-    /// Its headers, and its [properties](super::hashing::routed_properties). Of several with one
+    /// Its headers, and its [properties](super::hashing::routed_headers). Of several with one
     /// name, the first counts.
     pub headers: &'a [(&'a str, &'a [u8])],
 }

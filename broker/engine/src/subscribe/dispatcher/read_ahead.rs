@@ -23,10 +23,10 @@ use weir_core::entry::OffsetRange;
 use weir_core::replica::tail::LogBatch;
 use weir_records::{self as records, Compression, Record};
 
-/// Header with the priority of a message, one digit.
-const PRIORITY: &str = "weir-priority";
+/// Header with the priority of a message, one digit; 9 is the most urgent.
+pub const PRIORITY: &str = "weir-priority";
 /// Header with a priority of AMQP above 9. [`PRIORITY`] is then 9.
-const AMQP_PRIORITY: &str = "weir-amqp-priority";
+pub const AMQP_PRIORITY: &str = "weir-amqp-priority";
 /// Time limit of filtering on a separate thread before another subscription has its turn.
 const LONG_TURN: Duration = Duration::from_millis(5);
 /// Limit of bytes that are read ahead in one turn.

@@ -7,7 +7,7 @@ use crate::codec::{Properties, Short, Table, Value};
 use crate::errors::{Result, refuse};
 use bytes::Bytes;
 use std::ops::Range;
-use weir_engine::model::routed_properties;
+use weir_engine::model::routed_headers;
 use weir_engine::subscribe::dead_history::{BCC, CC, join_keys};
 use weir_gateway::message as names;
 use weir_records::Record;
@@ -197,11 +197,7 @@ impl Incoming {
 
     /// The headers by which exchanges route it.
     pub(crate) fn routed_headers(&self) -> Vec<(&str, &[u8])> {
-        let entries = self.record.headers[self.entries.clone()].iter();
-        entries
-            .map(|(name, value)| (name.as_str(), value.as_deref().unwrap_or_default()))
-            .chain(routed_properties(&self.record.headers))
-            .collect()
+        routed_headers(&self.record.headers, &self.record.headers[self.entries.clone()])
     }
 }
 

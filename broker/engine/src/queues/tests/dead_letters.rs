@@ -4,7 +4,7 @@ use super::*;
 use crate::subscribe::dead_history::{self, BCC, CC, ROUTING_KEY, join_keys};
 use crate::subscribe::dispatcher::Update;
 use crate::subscribe::response::Content;
-use crate::subscribe::{Receives, Settle, Settlement, SubscriptionPartition};
+use crate::subscribe::{Settle, Settlement};
 use weir_core::delivery::Outstanding;
 use weir_core::machine::metadata::security::RuleAction;
 use weir_core::machine::metadata::state::{BacklogQuota, Binding, ExchangeSpec};
@@ -23,10 +23,13 @@ impl Rig {
     }
 
     async fn redrive_as(&self, by: &Session, queue: &str, offset: u64) -> Result<(), ErrorKind> {
-        let subscriptions = &self.broker.subscriptions;
-        let place = SubscriptionPartition { subscription: full(queue), ..Default::default() };
-        let place = subscriptions.permit(by, place).map_err(|error| error.kind)?;
-        subscriptions.redrive(&place, offset).await.map(drop).map_err(|error| error.kind)
+        let place = self.permit(by, queue)?;
+        self.broker
+            .subscriptions
+            .redrive(&place, offset)
+            .await
+            .map(drop)
+            .map_err(|error| error.kind)
     }
 
     /// Settles the messages that a queue delivers now, and returns their number.
@@ -35,12 +38,7 @@ impl Rig {
     }
 
     async fn settle_each(&self, queue: &str, how: impl Fn(u64) -> Settlement) -> usize {
-        let subscriptions = &self.broker.subscriptions;
-        let place = SubscriptionPartition { subscription: full(queue), ..Default::default() };
-        let place = subscriptions.permit(&Session::default(), place).unwrap();
-        let answers = self.broker.budget().answers(Default::default());
-        let (consumer, mut inlet) =
-            subscriptions.attach(&place, "c", Receives::Messages, &answers).await.unwrap();
+        let (consumer, mut inlet) = self.attach(&Session::default(), queue).await.unwrap();
         let outstanding = Some(Outstanding { messages: 100, bytes: 0 });
         consumer.update(Update { outstanding, ..Default::default() }).await;
 
@@ -54,7 +52,8 @@ impl Rig {
             }));
         }
 
-        let outcomes = subscriptions.settle(&place, items).await.unwrap();
+        let place = self.permit(&Session::default(), queue).unwrap();
+        let outcomes = self.broker.subscriptions.settle(&place, items).await.unwrap();
         consumer.detach().await;
         outcomes.len()
     }

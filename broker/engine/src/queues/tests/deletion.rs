@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::schedule;
-use crate::subscribe::{Receives, SubscriptionPartition, dead_history};
+use crate::subscribe::dead_history;
 use std::collections::BTreeSet;
 use weir_core::ids::SubscriptionId;
 use weir_core::machine::metadata::command::{BeginClosing, CommandKind};
@@ -39,15 +39,7 @@ impl Rig {
     }
 
     async fn consume(&self, queue: &str) -> Option<impl Sized + use<>> {
-        self.consume_as(&Session::default(), queue).await
-    }
-
-    async fn consume_as(&self, session: &Session, queue: &str) -> Option<impl Sized + use<>> {
-        let subscriptions = &self.broker.subscriptions;
-        let place = SubscriptionPartition { subscription: full(queue), ..Default::default() };
-        let place = subscriptions.permit(session, place).unwrap();
-        let answers = self.broker.budget().answers(Default::default());
-        subscriptions.attach(&place, "c", Receives::Messages, &answers).await.ok()
+        self.attach(&Session::default(), queue).await.ok()
     }
 }
 
@@ -278,7 +270,7 @@ fn a_temporary_queue_keeps_its_dead_letters_while_their_target_has_no_leader() {
             let elect = rig.depose("target");
             rig.publish("q", &vec![Record::default(); 3]).await.unwrap();
             sleep(100).await;
-            let _consumer = rig.consume_as(&queue.session, "q").await.unwrap();
+            let _consumer = rig.attach(&queue.session, "q").await.unwrap();
             let group = rig.broker.engine.view.metadata().group_of("default/q", 0).unwrap();
             let key = (group, SubscriptionId(queue.subscription.id));
             sleep(1_000).await;

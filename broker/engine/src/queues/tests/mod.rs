@@ -12,6 +12,8 @@ use super::{Conditions, FoundQueue, Ownership, QueueSpec};
 use crate::Broker;
 use crate::error::ErrorKind;
 use crate::publish::forward::{self, Limit};
+use crate::subscribe::outlet::Inlet;
+use crate::subscribe::{Consumer, Permitted, Receives, SubscriptionPartition};
 use crate::testing::{self, Dice};
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,6 +78,19 @@ impl Rig {
         let appended =
             forward::append(&self.broker.engine, &full(queue), 0, batch, Limit::Topic).await;
         appended.map_err(|error| error.kind)
+    }
+
+    fn permit(&self, session: &Session, queue: &str) -> Result<Permitted, ErrorKind> {
+        let place = SubscriptionPartition { subscription: full(queue), ..Default::default() };
+        self.broker.subscriptions.permit(session, place).map_err(|error| error.kind)
+    }
+
+    /// Attaches a consumer without credit. The session must have the grant for that.
+    async fn attach(&self, session: &Session, queue: &str) -> Result<(Consumer, Inlet), ErrorKind> {
+        let place = self.permit(session, queue).unwrap();
+        let answers = self.broker.budget().answers(Default::default());
+        let attached = self.broker.subscriptions.attach(&place, "c", Receives::Messages, &answers);
+        attached.await.map_err(|error| error.kind)
     }
 
     /// Number of the messages that a queue has ever taken; `None` if it does not exist.

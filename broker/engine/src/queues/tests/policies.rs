@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::queues::Definitions;
+use crate::subscribe::Settlement;
 use crate::subscribe::dispatcher::Update;
-use crate::subscribe::{Receives, Settlement, SubscriptionPartition};
 use weir_core::delivery::{Lease, Outstanding};
 use weir_core::machine::metadata::command::Delete;
 use weir_core::machine::metadata::security::RuleAction;
@@ -55,12 +55,7 @@ fn a_consumer_timeout_begins_and_ends_for_a_message_that_is_held() {
         rig.set_policy(&[("consumer-timeout", "2000")]).await;
         rig.publish("q", &[Record::default()]).await.unwrap();
 
-        let subscriptions = &rig.broker.subscriptions;
-        let place = SubscriptionPartition { subscription: full("q"), ..Default::default() };
-        let place = subscriptions.permit(&Session::default(), place).unwrap();
-        let answers = rig.broker.budget().answers(Default::default());
-        let (consumer, mut inlet) =
-            subscriptions.attach(&place, "c", Receives::Messages, &answers).await.unwrap();
+        let (consumer, mut inlet) = rig.attach(&Session::default(), "q").await.unwrap();
         let outstanding = Some(Outstanding { messages: 1, bytes: 0 });
         let lease = Some(Lease::WhileAttached { max_ms: 0 });
         consumer.update(Update { outstanding, lease, ..Default::default() }).await;

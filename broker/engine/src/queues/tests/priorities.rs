@@ -3,7 +3,6 @@
 use super::*;
 use crate::subscribe::dispatcher::Update;
 use crate::subscribe::response::Content;
-use crate::subscribe::{Receives, SubscriptionPartition};
 
 #[test]
 fn a_backlog_is_ranked_for_a_consumer_that_asks_long_after_its_head_was_read() {
@@ -16,12 +15,7 @@ fn a_backlog_is_ranked_for_a_consumer_that_asks_long_after_its_head_was_read() {
             rig.publish("q", std::slice::from_ref(&large)).await.unwrap();
         }
 
-        let subscriptions = &rig.broker.subscriptions;
-        let place = SubscriptionPartition { subscription: full("q"), ..Default::default() };
-        let place = subscriptions.permit(&Session::default(), place).unwrap();
-        let answers = rig.broker.budget().answers(Default::default());
-        let (consumer, mut inlet) =
-            subscriptions.attach(&place, "c", Receives::Messages, &answers).await.unwrap();
+        let (consumer, mut inlet) = rig.attach(&Session::default(), "q").await.unwrap();
         sleep(10_000).await;
         consumer.update(Update { credit: 1, ..Default::default() }).await;
 

@@ -1,4 +1,4 @@
-//! The bytes of a backup. Each `format-N.backup` was written once, and every version must read it.
+//! The bytes of a backup. Each `format-*.backup` was written once, and every version must read it.
 
 use proptest::prelude::*;
 use weir_backup::format::*;
@@ -6,6 +6,7 @@ use weir_proto::v1;
 
 const FORMAT_1: &[u8] = include_bytes!("format-1.backup");
 const FORMAT_3: &[u8] = include_bytes!("format-3.backup");
+const FORMAT_3_POLICIES: &[u8] = include_bytes!("format-3-policies.backup");
 
 type Items = Vec<(Item, Vec<u8>)>;
 
@@ -168,6 +169,31 @@ fn queue_policies_and_the_settings_of_a_queue_need_the_third_format() {
         assert_eq!(file[8..12], [0, 0, 0, 3]);
         assert_eq!(read(&file).unwrap().0.queue_policies, catalog.queue_policies);
     }
+}
+
+#[test]
+fn queue_policies_and_the_settings_of_a_queue_are_read_from_the_third_format() {
+    assert_eq!(FORMAT_3_POLICIES[8..12], [0, 0, 0, 3]);
+    let (catalog, _) = read(FORMAT_3_POLICIES).unwrap();
+
+    let [policy] = &catalog.queue_policies[..] else { panic!("{catalog:?}") };
+    let definition = [("max-length", "100"), ("message-ttl", "7200000")];
+    let spec = v1::QueuePolicySpec {
+        pattern: "^orders".into(),
+        apply_to: "quorum_queues".into(),
+        priority: -3,
+        definition: definition.map(|(key, value)| (key.into(), value.into())).into(),
+    };
+    assert_eq!((&*policy.name, &policy.spec), ("default/limits", &Some(spec)));
+
+    let [orders] = &catalog.subscriptions[..] else { panic!("{catalog:?}") };
+    let settings = orders.spec.queue.as_ref().unwrap();
+    assert!(settings.quorum && settings.single_active_consumer);
+    assert_eq!(settings.dead_letters.as_ref().unwrap().exchange, "default/dead");
+
+    // The queue had no policy at first, and then one with a shorter lifetime.
+    let lifetimes = &orders.queue.as_ref().unwrap().earlier_lifetimes;
+    assert_eq!(Vec::from_iter(lifetimes.iter().map(|lifetime| lifetime.ttl_ms)), [0, 3_600_000]);
 }
 
 #[test]

@@ -1,7 +1,9 @@
 """The clients of queues.rs. The argument names a step, and the working folder has `ca.crt`."""
 
+import base64
 import contextlib
 import itertools
+import json
 import os
 import queue
 import ssl
@@ -10,6 +12,8 @@ import threading
 import time
 import warnings
 from concurrent.futures import ThreadPoolExecutor
+from http.client import HTTPSConnection
+from typing import Any
 
 import pika
 import stomp
@@ -59,10 +63,10 @@ class Amqp10:
 
 
 class Amqp091:
-    def __init__(self, login=USER):
+    def __init__(self, login=USER, vhost=NAMESPACE):
         tls = pika.SSLOptions(ssl.create_default_context(cafile="ca.crt"), HOST)
         options = {"ssl_options": tls, "socket_timeout": PATIENCE, "stack_timeout": PATIENCE}
-        parameters = pika.ConnectionParameters(HOST, 5672, NAMESPACE, pika.PlainCredentials(*login), **options)
+        parameters = pika.ConnectionParameters(HOST, 5672, vhost, pika.PlainCredentials(*login), **options)
         self.connection = pika.BlockingConnection(parameters)
         self.channel = self.connection.channel()
         self.channel.confirm_delivery()
@@ -192,8 +196,58 @@ def undeclared_destinations_work():
                 assert receiver.receive() == kind
 
 
+def management(method: str, path: str, status: int = 200, login: tuple[str, str] | None = USER) -> Any:
+    """Calls the management API, checks the status, and returns the body."""
+    headers = {"Authorization": "Basic " + base64.b64encode(":".join(login).encode()).decode()} if login else {}
+    tls = ssl.create_default_context(cafile="ca.crt")
+    with contextlib.closing(HTTPSConnection(HOST, 15672, timeout=PATIENCE, context=tls)) as connection:
+        connection.request(method, f"/api/{path}", headers=headers)
+        response = connection.getresponse()
+        body = response.read()
+
+    assert response.status == status, (method, path, response.status, body)
+    return json.loads(body) if body else None
+
+
+def the_management_api_counts_and_purges() -> None:
+    with contextlib.closing(Amqp091()) as sender:
+        for body in ["one", "two"]:
+            sender.send("orders", body)
+
+    for login in [USER, TOKEN]:
+        queues = management("GET", f"queues/{NAMESPACE}?columns=name,messages", login=login)
+        assert {"name": "orders", "messages": 2} in queues, queues
+
+    management("DELETE", f"queues/{NAMESPACE}/jobs/contents", 403)  # the user lacks Seek
+    management("DELETE", f"queues/{NAMESPACE}/orders/contents", 204)
+    assert management("GET", f"queues/{NAMESPACE}/orders")["messages"] == 0
+
+
+def imported_definitions_work() -> None:
+    """An application of `queues.json`, whose dead letters depend on a policy."""
+    with contextlib.closing(Amqp091(vhost="/prod")) as client:
+        channel = client.channel
+        channel.exchange_declare("events", "topic", durable=True)
+        channel.queue_declare("Orders_EU", durable=True, arguments={"x-max-priority": 5})
+        client.subscribe("parked")
+
+        for body in ["displaced", "rejected"]:
+            channel.basic_publish("events", "order.paid", body, mandatory=True)
+        assert client.receive() == "displaced"
+
+        delivery, _, _ = channel.basic_get("Orders_EU")
+        channel.basic_reject(delivery.delivery_tag, requeue=False)
+        assert client.receive() == "rejected"
+
+    assert management("GET", "queues/%2Fprod/Orders_EU")["policy"] == "dlx"
+    assert management("GET", "queues/%2Fprod/parked")["type"] == "quorum"
+
+
 def wrong_passwords_are_refused():
     wrong = (USER[0], "wrong")
+    management("GET", "overview", 401, wrong)
+    management("GET", "overview", 401, None)
+
     for kind, login, refusal in [
         (WebSocket, USER, "Bad CONNECT"),  # the chart's HTTP listener accepts no passwords
         (Amqp10, wrong, "amqp:unauthorized-access"),

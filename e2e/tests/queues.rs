@@ -1,5 +1,6 @@
-//! The listeners for AMQP, STOMP and ZMTP on Kubernetes, with the values, addresses and grants of
-//! the manual. The clients are in `queues.py`, and run in the network of a pod.
+//! The listeners for AMQP, STOMP, ZMTP and RabbitMQ's management API on Kubernetes, and imported
+//! manifests, with the values, addresses and grants of the manual. The clients are in `queues.py`,
+//! and run in the network of a pod.
 
 use anyhow::{Context as _, ensure};
 use k8s_openapi::api::core::v1::Pod;
@@ -13,12 +14,15 @@ use weir_crds::access::{AccessPolicy, StreamUser};
 use weir_crds::{Subscription, Topic};
 use weir_e2e::invalid::{subscription, topic};
 use weir_e2e::pods::PodNetwork;
-use weir_e2e::{HOST, Kubernetes, LONG, NAMESPACE, apply, repository, steps};
+use weir_e2e::{HOST, Kubernetes, LONG, NAMESPACE, apply, repository, shell, steps};
 
 /// Namespace of the clients and their queues.
 const SHOP: &str = "shop";
-const VALUES: [&str; 7] = [
+/// Namespace of the virtual host `/prod` in `queues.json`.
+const IMPORTED: &str = "prod";
+const VALUES: [&str; 9] = [
     "cluster.amqp.enabled=true",
+    "cluster.management.enabled=true",
     "cluster.stomp.enabled=true",
     "cluster.http.enabled=true",
     // the WebSocket of stomp.py names its server as its origin
@@ -26,16 +30,20 @@ const VALUES: [&str; 7] = [
     "cluster.zmtp.enabled=true",
     "cluster.zmtp.topic=shop/jobs",
     "cluster.zmtp.allowPlaintextCredentials=true",
+    "secretNamespaces={prod}",
 ];
-const PORTS: [u16; 4] = [5672, 61613, 7423, 5555];
+const PORTS: [u16; 5] = [5672, 15672, 61613, 7423, 5555];
 const CLUSTER: &str = "clusterRef: {name: default, namespace: weir}";
 const USER: &str =
     "{apiVersion: weir.dev/v1alpha1, kind: StreamUser, metadata: {name: app}, spec: {}}";
+const IMPORTED_USER: &str = "{apiVersion: weir.dev/v1alpha1, kind: StreamUser,
+  metadata: {name: billing}, spec: {clusterRef: {name: default, namespace: weir}}}";
 /// The ServiceAccount of the WebSocket needs no rule in its own namespace.
 const POLICY: &str = "{apiVersion: weir.dev/v1alpha1, kind: AccessPolicy, metadata: {name: app},
   spec: {clusterRef: {name: default, namespace: weir}, rules: [
   {from: [{user: weir/app}], allow: [Publish], topics: [jobs, orders, invoices, prices.tea]},
   {from: [{user: weir/app}], allow: [Consume], subscriptions: [jobs, orders, invoices]},
+  {from: [{user: weir/app}], allow: [Describe, Seek], subscriptions: [orders]},
   {from: [{user: weir/app}], allow: [Read], topics: ['prices.*']},
   {from: [{user: weir/app}], allow: [Manage], topics: [invoices], subscriptions: [invoices]}]}}";
 
@@ -44,6 +52,7 @@ const POLICY: &str = "{apiVersion: weir.dev/v1alpha1, kind: AccessPolicy, metada
 async fn clients_of_amqp_stomp_and_zmtp_use_the_service() -> anyhow::Result<()> {
     let k = Kubernetes::connect().await?;
     k.namespace(NAMESPACE).await?;
+    k.namespace(IMPORTED).await?;
     k.install(None, &VALUES)?;
     k.settled(3, LONG).await?;
     declare(&k).await?;
@@ -51,6 +60,8 @@ async fn clients_of_amqp_stomp_and_zmtp_use_the_service() -> anyhow::Result<()> 
     let steps = steps![
         clients.run("each_protocol_reaches_each"),
         clients.run("undeclared_destinations_work"),
+        clients.run("the_management_api_counts_and_purges"),
+        import_definitions(&k, &clients),
         delete_brokers(&k, &clients),
         clients.run("wrong_passwords_are_refused"),
     ];
@@ -71,6 +82,28 @@ async fn declare(k: &Kubernetes) -> anyhow::Result<()> {
     }
     k.ready::<StreamUser>("app").await?;
     k.ready_in::<AccessPolicy>(SHOP, "app").await.map(drop)
+}
+
+/// Applies the manifests for an export of RabbitMQ, and uses them as the user of that export.
+async fn import_definitions(k: &Kubernetes, clients: &Clients) -> anyhow::Result<()> {
+    let export = repository().join("e2e/tests/queues.json");
+    let script = format!(
+        "weir import rabbitmq '{}' -o yaml --cluster-ref weir/default > rabbitmq.yaml
+        kubectl apply -f rabbitmq.yaml
+        kubectl wait -f rabbitmq.yaml --for=condition=Ready --timeout={}s",
+        export.display(),
+        LONG.as_secs()
+    );
+    shell(&script).await?;
+
+    apply(&k.client, IMPORTED, IMPORTED_USER).await?;
+    k.ready_in::<StreamUser>(IMPORTED, "billing").await?;
+    let secret = format!("kubectl -n {IMPORTED} get secret billing-weir");
+    let password = shell(&format!("{secret} -o jsonpath={{.data.password}} | base64 -d")).await?;
+
+    let mut command = clients.command("imported_definitions_work")?;
+    command.env("WEIR_USER", format!("{IMPORTED}/billing")).env("WEIR_PASSWORD", password);
+    succeeds(command.stdin(Stdio::null()).spawn()?).await
 }
 
 /// Deletes one pod at a time while the clients send. The Service chooses their brokers, so only

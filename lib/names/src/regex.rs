@@ -144,6 +144,7 @@ mod tests {
             (r"^(?:ab){2,3}?$", "abab ababab", "ab abababab"),
             (r"^\d{2}x{1,}y?$", "12x 12xxy", "1x 12y 12xyy"),
             (r"^[]a-c\d_-]+$", "]b7_-", "d ^"),
+            (r"^[.][:_][[:]$", ".:[ ._:", "a:[ .:]"),
             (r"(?i)^q[^a]", "Qb qB", "qA qa"),
             (r"\bq\B", "a.qa", "aqa q"),
             (r"^(?<name>a*)*\x2e{b}é$", "aa.{b}é .{b}é", "ab{b}é"),
@@ -160,8 +161,9 @@ mod tests {
     fn what_is_malformed_or_not_supported_is_refused() {
         let all =
             r"* ^* a** a++ ( ) [a [b-a] \ (a)\1 \p{L} (?>a) a(?i) [[:alpha:]] a{2,1} {2} a{99999}";
+        let posix = ["[:digit:]", "[[.a.]]", "[[=a=]]", "[+-[:alpha:]]"];
         let deep = "(".repeat(99) + &")".repeat(99);
-        for pattern in all.split(' ').chain([&*deep, &*"a".repeat(1_025)]) {
+        for pattern in all.split(' ').chain(posix).chain([&*deep, &*"a".repeat(1_025)]) {
             assert!(Pattern::new(pattern).is_err(), "{pattern}");
         }
     }

@@ -1,4 +1,5 @@
-//! The syntax of regular expressions. Whatever PCRE would read differently is refused.
+//! The syntax of regular expressions. Whatever PCRE would read differently is refused. Only ASCII
+//! has letters, whereas Erlang also takes the bytes of Latin-1's letters for letters.
 
 use super::set::Set;
 
@@ -156,7 +157,18 @@ impl Parser<'_> {
         Ok(if kind.ends_with('!') { Node::Not(node.into()) } else { node })
     }
 
+    /// Refuses `[:alpha:]`, `[.a.]` and `[=a=]`, which PCRE never reads as lists of characters.
+    fn refuse_posix_class(&self) -> Parsed<()> {
+        let [b'[', mark @ (b':' | b'.' | b'='), rest @ ..] = self.rest else { return Ok(()) };
+        if rest.iter().take_while(|byte| **byte != b']').last() == Some(mark) {
+            return Err("has a POSIX class, which is not supported; write a range such as a-z");
+        }
+        Ok(())
+    }
+
     fn character(&mut self) -> Parsed<Node> {
+        self.refuse_posix_class()?;
+
         let bytes = if self.skip(".") {
             !Set::of(b'\n')
         } else if self.skip("[^") {
@@ -173,9 +185,6 @@ impl Parser<'_> {
     fn class(&mut self) -> Parsed<Set> {
         let mut bytes = Set::EMPTY;
         while bytes.is_empty() || !self.skip("]") {
-            if self.skip("[:") {
-                return Err("has a POSIX class, which is not supported; write a range such as a-z");
-            }
             let item = self.literal()?;
             bytes = bytes | item;
 
@@ -192,6 +201,7 @@ impl Parser<'_> {
 
     /// Reads a byte or an escape.
     fn literal(&mut self) -> Parsed<Set> {
+        self.refuse_posix_class()?;
         if !self.skip("\\") {
             return self.byte().map(Set::of);
         }

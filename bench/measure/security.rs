@@ -91,6 +91,7 @@ pub(crate) fn policies() -> anyhow::Result<Table> {
         topics: rule.topics,
         subscriptions: rule.subscriptions,
         transactional_id_prefixes: rule.transactional_id_prefixes,
+        without_temporary_queues: rule.without_temporary_queues,
     };
     in_parallel(async {
         let client = SecurityClient::new(channel(0));

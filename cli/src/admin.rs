@@ -2,6 +2,7 @@
 //! `weir lint`.
 
 mod apply;
+mod caller;
 mod common;
 mod declare;
 mod differences;
@@ -23,7 +24,7 @@ mod topic;
 mod trim;
 
 pub(crate) use self::apply::{
-    Apply, apply_files, apply_policy, follows_exchanges, read, replicas_on, subscription_request,
+    Apply, apply_files, apply_policy, read, replicas_on, subscription_request,
     topic_request,
 };
 pub(crate) use self::common::{deletion, found, note_manifest, result};

@@ -98,6 +98,10 @@ pub struct AccessRule {
     #[schemars(length(min = 1, max = ITEMS_MAX))]
     #[schemars(inner(length(min = 1, max = 255), regex(pattern = NAME_PATTERN)))]
     pub transactional_id_prefixes: Vec<String>,
+    /// Any rule lets its callers create server-named exclusive queues in the policy's namespace,
+    /// unless this is true. Another rule may still allow them. Needs feature level 11.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub without_temporary_queues: bool,
 }
 
 /// An action that a policy can allow.

@@ -166,7 +166,8 @@ impl Exchange {
     pub fn validate(&self) -> Result<v1::ApplyExchangeRequest, Invalid> {
         let spec = &self.spec;
         let name = object_name(&self.metadata, "spec.exchangeName", &spec.exchange_name)?;
-        if name.contains("/amq.") {
+        let predefined = weir_proto::queues::predefined(&name);
+        if name.contains("/amq.") && predefined.is_none() {
             let field =
                 if spec.exchange_name.is_some() { "spec.exchangeName" } else { "metadata.name" };
             return Err(invalid(field, "the prefix amq. is reserved; choose another name"));
@@ -214,6 +215,11 @@ impl Exchange {
             hash_header,
             hash_property,
         };
+        if let Some(fixed) = predefined.filter(|fixed| *fixed != spec) {
+            let kind = format!("{:?}", fixed.r#type()).to_lowercase();
+            let message = format!("{name} is predefined; give it only `type: {kind}` and bindings");
+            return Err(invalid("spec", message));
+        }
         Ok(v1::ApplyExchangeRequest { name, spec: Some(spec), bindings, ..Default::default() })
     }
 

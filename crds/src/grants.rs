@@ -42,8 +42,14 @@ impl AccessPolicy {
 
 fn rule(rule: &AccessRule, namespace: &str) -> Result<v1::AccessRule, String> {
     use RuleAction::*;
-    let AccessRule { from, allow, topics, subscriptions, transactional_id_prefixes: prefixes } =
-        rule;
+    let AccessRule {
+        from,
+        allow,
+        topics,
+        subscriptions,
+        transactional_id_prefixes: prefixes,
+        without_temporary_queues,
+    } = rule;
     let needs_topics = allow.contains(&Read) || allow.contains(&Publish) && prefixes.is_empty();
     let allows = |some: [RuleAction; 2]| some.iter().any(|action| allow.contains(action));
     let defects = [
@@ -82,6 +88,7 @@ fn rule(rule: &AccessRule, namespace: &str) -> Result<v1::AccessRule, String> {
         topics: topics.clone(),
         subscriptions: subscriptions.clone(),
         transactional_id_prefixes: prefixes.clone(),
+        without_temporary_queues: *without_temporary_queues,
     })
 }
 

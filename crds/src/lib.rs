@@ -18,6 +18,7 @@ pub mod fields;
 mod grants;
 mod ineffective;
 pub mod manifest;
+pub mod order;
 pub mod pod_cause;
 pub mod quantity;
 mod queue;

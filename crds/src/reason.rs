@@ -196,6 +196,8 @@ reasons! {
     TooFewBrokers => "TooFewBrokers",
     /// The topic of a Subscription, a destination of an Exchange, or a dead-letter exchange does not exist.
     TopicNotFound => "TopicNotFound",
+    /// A change could drop messages unless other resources are applied first.
+    AwaitingResources => "AwaitingResources",
     /// A Subscription has no grant for a topic of another namespace.
     AccessDenied => "AccessDenied",
     /// Event: a Subscription's dead-letter topic does not exist.

@@ -62,6 +62,11 @@ fn the_order_and_repetitions_of_bindings_change_nothing() {
 fn an_invalid_field_is_refused_with_its_path() {
     for (spec, begin) in [
         ("exchangeName: amq.mine", "spec.exchangeName: the prefix amq. is reserved"),
+        (
+            "exchangeName: amq.topic",
+            "spec: shop/amq.topic is predefined; give it only `type: topic`",
+        ),
+        ("{exchangeName: amq.direct, internal: true}", "spec: shop/amq.direct is predefined"),
         ("alternate: bank/rest", "spec.alternate: "),
         ("bindings: [{topic: a}, {key: k}]", "spec.bindings: binding 2: a binding needs"),
         ("bindings: [{topic: a, exchange: b}]", "spec.bindings: binding 1: a binding needs"),

@@ -5,6 +5,7 @@ use crate::reason::{Blocked, Reason};
 use crate::recent::Recent;
 use crate::secrets::Secrets;
 use crate::signing_keys::SigningKeys;
+use crate::turns::Turns;
 use crate::verifiers::Verifiers;
 use crate::watched::Namespaces;
 use k8s_openapi::api::core::v1::{ObjectReference, Secret};
@@ -54,6 +55,8 @@ pub struct Context {
     pub account: String,
     /// Recent copies of the ConfigMaps with the CAs of clusters.
     pub copied: Recent,
+    /// Keeps the changes of queues and policies apart.
+    pub turns: Turns,
     /// Writes events.
     pub recorder: Recorder,
     /// Settings from the command line.

@@ -14,6 +14,7 @@ use crate::locate::{
     Blocked, FORCE_DELETE, Located, check_current, check_owner_is_deleted, deletion_blocked,
     hibernated, locate, locate_to_delete,
 };
+use crate::order::{self, Step};
 use crate::reason::Reason;
 use crate::watched::Namespaced;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -30,7 +31,6 @@ use tonic::transport::Channel;
 use weir_crds::{ClusterRef, DeletionPolicy, StreamCluster};
 use weir_proto::levels;
 use weir_proto::v1;
-use weir_proto::v1::exchanges_client::ExchangesClient;
 use weir_proto::v1::security_client::SecurityClient;
 
 /// Interval between reconciliations of a resource that is ready and not degraded.
@@ -109,11 +109,8 @@ pub trait Declared: Namespaced + HasStatus<Status: DeclaredStatus> {
         false
     }
 
-    /// Returns the dead-letter exchange for the messages that the spec may remove from existing queues.
-    fn awaited_exchange(
-        _wanted: &Named<Self::Spec>,
-        _snapshot: &ClusterSnapshot,
-    ) -> Option<String> {
+    /// Describes the change to a spec, or the deletion, if it can make a queue drop messages.
+    fn step(_spec: Option<&Self::Spec>) -> Option<Step<'_>> {
         None
     }
 
@@ -383,6 +380,10 @@ async fn apply<K: Declared>(object: &K, context: &Context) -> Result<Action, Rec
     conditions.retain(|condition| is_stalled || condition.type_ != STALLED);
     status.set_observed(generation, conditions);
     write_status(object, &before, &with_recent_figures(&before, status, now), context).await?;
+    if matches!(outcome, Err(Blocked { reason: Reason::AwaitingResources, .. })) {
+        return Ok(Action::requeue(crate::turns::QUIET));
+    }
+
     let idle = if K::GIVES_ACCESS { IDLE_ACCESS } else { IDLE };
     Ok(Action::requeue(if is_settled || is_withdrawn { idle } else { BUSY }))
 }
@@ -444,12 +445,8 @@ async fn apply_to_cluster<K: Declared>(
     object.dereference(context, &mut wanted.spec, applied).await?;
     let mut version = None;
     if applied != Some(&wanted.spec) || object.must_apply(&wanted.name, &snapshot) {
+        let _turn = order::admit(object, Some(&wanted.spec), context, located).await?;
         check_current(context, object).await?;
-        // The default exchange has an empty name, and always exists.
-        if let Some(name) = K::awaited_exchange(&wanted, &snapshot).filter(|name| !name.is_empty())
-        {
-            check_exchange(Lookup::new(brokers, address, &snapshot, &name)).await?;
-        }
 
         let is_lost = existing.is_none() && has_existed(object);
         if let Some(before) = existing.filter(|e| !e.owner_uid.is_empty() && e.owner_uid != uid) {
@@ -498,20 +495,6 @@ async fn apply_to_cluster<K: Declared>(
     Ok(object.observe(&wanted, &snapshot, version))
 }
 
-/// Resources are reconciled in any order, and dead letters are dropped while their exchange is missing.
-async fn check_exchange(lookup: Lookup<'_>) -> Result<(), Blocked> {
-    let name = lookup.name;
-    let request = v1::GetExchangeRequest { name: name.to_owned() };
-    let get = |to| async { ExchangesClient::new(to).get_exchange(request).await };
-    if lookup.read(get).await.map_err(blocked)?.is_some() {
-        return Ok(());
-    }
-
-    let message =
-        format!("the dead-letter exchange {name} does not exist; declare it with its bindings");
-    Err(Blocked { reason: Reason::TopicNotFound, message })
-}
-
 /// Returns true if the brokers have had the object, and have not deleted it by its own rules.
 fn has_existed<K: Declared>(object: &K) -> bool {
     object.status().is_some_and(|status| {
@@ -552,17 +535,22 @@ async fn withdraw<K: Declared>(object: &K, context: &Context) -> Result<(), Bloc
     Ok(())
 }
 
-fn delete_request<K: Declared>(object: &K) -> v1::DeleteRequest {
+/// Returns the full name of a resource's object.
+pub(crate) fn full_name<K: Declared>(object: &K) -> String {
     let name = object.object_name().unwrap_or_else(|| object.name_any());
+    format!("{}/{name}", object.namespace().unwrap_or_default())
+}
+
+fn delete_request<K: Declared>(object: &K) -> v1::DeleteRequest {
     v1::DeleteRequest {
-        name: format!("{}/{name}", object.namespace().unwrap_or_default()),
+        name: full_name(object),
         owner_uid: object.uid().unwrap_or_default(),
         release: object.deletion_policy() == DeletionPolicy::Retain,
     }
 }
 
 /// Maps an error of the brokers to a reason and message of a condition.
-fn blocked(error: BrokerError) -> Blocked {
+pub(crate) fn blocked(error: BrokerError) -> Blocked {
     let reason = match &error {
         BrokerError::Unreachable { .. } | BrokerError::RolledBack { .. } => {
             Reason::ClusterUnreachable
@@ -597,6 +585,17 @@ async fn clean_up<K: Declared>(object: &K, context: &Context) -> Result<Action, 
     let address = match locate_to_delete(context, &namespace, object.cluster_ref()) {
         Ok(Some(address)) => address,
         Ok(None) => return Ok(Action::await_change()), // its cluster no longer exists
+        Err(waiting) => return report_blocked_deletion(object, context, &waiting.message).await,
+    };
+
+    let admitted = match locate(context, &namespace, object.cluster_ref()) {
+        Ok(located) if object.deletion_policy() == DeletionPolicy::Delete => {
+            order::admit(object, None, context, &located).await
+        }
+        _ => Ok(None),
+    };
+    let _turn = match admitted {
+        Ok(turn) => turn,
         Err(waiting) => return report_blocked_deletion(object, context, &waiting.message).await,
     };
     match delete::<K>(&context.brokers, &address, delete_request(object)).await {

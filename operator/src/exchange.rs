@@ -2,8 +2,9 @@
 
 use crate::brokers::{BrokerError, ClusterSnapshot};
 use crate::conditions::ConditionUpdate;
-use crate::declared::{Applied, Declared, Existing, Lookup, Named, Owner};
+use crate::declared::{Applied, Declared, Existing, Lookup, Named, Owner, full_name};
 use crate::locate::Blocked;
+use crate::order::Step;
 use tonic::Status;
 use tonic::transport::Channel;
 use weir_crds::{
@@ -21,7 +22,8 @@ impl Declared for Exchange {
 
     fn level_needed(&self) -> u32 {
         let is_hashing = self.spec.kind == ExchangeType::ConsistentHash;
-        if is_hashing { levels::SAFEGUARDS } else { levels::QUEUES }
+        let is_predefined = weir_proto::queues::predefined(&full_name(self)).is_some();
+        if is_hashing || is_predefined { levels::SAFEGUARDS } else { levels::QUEUES }
     }
 
     fn object_name(&self) -> Option<String> {
@@ -44,6 +46,10 @@ impl Declared for Exchange {
     async fn find(lookup: Lookup<'_>) -> Result<Option<Existing<Self::Spec>>, BrokerError> {
         let name = lookup.name.to_owned();
         lookup.read(|to| async { read(to, name).await.map(tonic::Response::new) }).await
+    }
+
+    fn step(spec: Option<&Self::Spec>) -> Option<Step<'_>> {
+        spec.is_none().then_some(Step::ExchangeDeletion)
     }
 
     async fn apply(

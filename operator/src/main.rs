@@ -185,6 +185,7 @@ async fn lead(client: &kube::Client, options: &Options, health: &Arc<Health>) ->
     let context = Arc::new(Context {
         client: client.clone(),
         brokers: Default::default(),
+        turns: Default::default(),
         namespaces: Namespaces::new(&options.watch_namespaces),
         clusters: OnceLock::new(),
         secrets: Default::default(),

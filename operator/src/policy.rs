@@ -22,8 +22,10 @@ impl Declared for AccessPolicy {
 
     fn level_needed(&self) -> u32 {
         let mut rules = self.spec.rules.iter();
-        let has_prefixes = rules.any(|rule| !rule.transactional_id_prefixes.is_empty());
-        if has_prefixes { levels::SAFEGUARDS } else { levels::SECURITY }
+        let has_new_field = rules.any(|rule| {
+            !rule.transactional_id_prefixes.is_empty() || rule.without_temporary_queues
+        });
+        if has_new_field { levels::SAFEGUARDS } else { levels::SECURITY }
     }
 
     fn cluster_ref(&self) -> Option<&ClusterRef> {

@@ -2,13 +2,26 @@
 
 use crate::brokers::{BrokerError, ClusterSnapshot};
 use crate::conditions::ConditionUpdate;
+use crate::context::Context;
 use crate::declared::{Applied, Declared, Existing, Lookup, Named, Owner};
 use crate::locate::Blocked;
+use crate::order::Step;
 use tonic::transport::Channel;
 use weir_crds::{ClusterRef, DeletionPolicy, QueuePolicy, QueuePolicyStatus, StreamCluster};
-use weir_proto::policy::{DROPPING_KEYS, Ranking};
 use weir_proto::v1::queues_client::QueuesClient;
-use weir_proto::{levels, v1};
+use weir_proto::{levels, pages, v1};
+
+/// Reads all policies of the cluster with this admin address.
+pub(crate) async fn list(
+    context: &Context,
+    address: &str,
+) -> Result<Vec<v1::QueuePolicy>, BrokerError> {
+    let page = |request: v1::ListQueuePoliciesRequest| async move {
+        let list = |to| async { QueuesClient::new(to).list_queue_policies(request).await };
+        context.brokers.call_at(address, address, list).await
+    };
+    pages::queue_policies(page).await
+}
 
 impl Declared for QueuePolicy {
     type Spec = v1::QueuePolicySpec;
@@ -43,17 +56,8 @@ impl Declared for QueuePolicy {
         Ok(found.map(|policy| Existing { spec: policy.spec, owner_uid: policy.owner_uid }))
     }
 
-    fn awaited_exchange(wanted: &Named<Self::Spec>, snapshot: &ClusterSnapshot) -> Option<String> {
-        if !DROPPING_KEYS.iter().any(|key| wanted.spec.definition.contains_key(*key)) {
-            return None;
-        }
-
-        // A client that names a missing exchange for its own queue must not hold back the policy.
-        let alone = Ranking::new([(&wanted.name, &wanted.spec)]);
-        snapshot.metadata.subscriptions.iter().find_map(|found| {
-            let queue = found.queue.as_ref().filter(|queue| queue.dead_letters.is_none());
-            Some(alone.dead_letters(&found.name, queue)?.exchange)
-        })
+    fn step(spec: Option<&Self::Spec>) -> Option<Step<'_>> {
+        Some(Step::Policy(spec))
     }
 
     async fn apply(
@@ -62,7 +66,7 @@ impl Declared for QueuePolicy {
         Owner { uid: owner_uid, generation }: Owner,
     ) -> Applied {
         let policy = v1::QueuePolicy { name, spec: Some(spec), owner_uid, generation };
-        QueuesClient::new(to).apply_queue_policy(policy).await
+        QueuesClient::new(to).apply_queue_policy(v1::ApplyQueuePolicyRequest::from(policy)).await
     }
 
     async fn delete(to: Channel, request: v1::DeleteRequest) -> Applied {

@@ -14,7 +14,6 @@ use kube::{Api, Resource as _, ResourceExt as _};
 use std::collections::{BTreeMap, HashSet};
 use weir_crds::{Exchange, QueuePolicy, StreamCluster, Subscription, Topic};
 use weir_proto::v1::exchanges_client::ExchangesClient;
-use weir_proto::v1::queues_client::QueuesClient;
 use weir_proto::{levels, v1};
 
 /// Limit of the names in an event, whose note may have 1 KiB.
@@ -97,20 +96,9 @@ async fn release_queue_policies(
     cache: &Store<QueuePolicy>,
 ) -> Result<(), ReconcileError> {
     let address = admin_address(context, cluster);
-    let mut page_token = String::new();
-    loop {
-        let request = v1::ListQueuePoliciesRequest { page_token };
-        let list = |to| async { QueuesClient::new(to).list_queue_policies(request).await };
-        let page = context.brokers.call_at(&address, &address, list).await?;
-        let policies =
-            Vec::from_iter(page.policies.iter().map(|found| (&found.name, &found.owner_uid)));
-        release_of_kind(context, cluster, cache, policies).await?;
-
-        page_token = page.next_page_token;
-        if page_token.is_empty() {
-            return Ok(());
-        }
-    }
+    let stored = crate::queue_policy::list(context, &address).await?;
+    let policies = Vec::from_iter(stored.iter().map(|found| (&found.name, &found.owner_uid)));
+    release_of_kind(context, cluster, cache, policies).await
 }
 
 /// `stored` has the names of objects with the uids of their owners.

@@ -8,6 +8,7 @@ use crate::conditions::{ConditionUpdate, last_known};
 use crate::context::Context;
 use crate::declared::{Applied, Declared, Existing, Lookup, Named, Owner};
 use crate::locate::Blocked;
+use crate::order::Step;
 use crate::reason::Reason;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
@@ -93,13 +94,8 @@ impl Declared for Subscription {
         found.is_some_and(|s| expires(s) && Some(s.generation as i64) < self.metadata.generation)
     }
 
-    fn awaited_exchange(wanted: &Named<Self::Spec>, snapshot: &ClusterSnapshot) -> Option<String> {
-        let Named { name, spec } = wanted;
-        let to = spec.queue.as_ref()?.dead_letters.as_ref()?;
-
-        let has_limit = spec.message_ttl_ms.is_some() || spec.backlog_quota.is_some();
-        let exists = snapshot.metadata.subscriptions.iter().any(|found| found.name == *name);
-        (has_limit && exists && !spec.paused).then(|| to.exchange.clone())
+    fn step(spec: Option<&Self::Spec>) -> Option<Step<'_>> {
+        spec.map(Step::Subscription)
     }
 
     fn while_blocked(why: &Blocked) -> Vec<ConditionUpdate> {

@@ -9,8 +9,10 @@ use crate::reason::Reason;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Resource as _};
 use serde_json::{Map, Value, json};
+use std::cmp::Reverse;
 use weir_crds::{Exchange, QueuePolicy, StreamCluster, Subscription, Topic};
-use weir_proto::v1;
+use weir_proto::policy::rank;
+use weir_proto::{levels, v1};
 
 /// Deletions in one reconciliation, which has a time limit.
 const BATCH_MAX: usize = 50;
@@ -23,8 +25,14 @@ pub(crate) async fn carry_out(
 ) -> anyhow::Result<bool> {
     let names = Names::of(cluster);
     let api = Api::namespaced(context.client.clone(), &names.namespace);
+    let mut pending = Vec::from_iter(recorded(&api, &names).await?);
+    if pending.len() > 1 && snapshot.metadata.feature_level >= levels::SAFEGUARDS {
+        let address = names.admin_address(&context.settings.domain);
+        sort(&mut pending, &crate::queue_policy::list(context, &address).await?);
+    }
+
     let mut done = Map::new();
-    for (uid, text) in recorded(&api, &names).await?.into_iter().take(BATCH_MAX) {
+    for (uid, text) in pending.into_iter().take(BATCH_MAX) {
         if let Ok(deletion) = serde_json::from_str::<Deletion>(&text) {
             match &*deletion.kind {
                 "Topic" => delete::<Topic>(context, cluster, snapshot, &uid, deletion).await?,
@@ -45,6 +53,15 @@ pub(crate) async fn carry_out(
     let patch = Patch::Merge(json!({"data": done}));
     api.patch(&names.deletions(), &PatchParams::default(), &patch).await?;
     Ok(true)
+}
+
+/// Puts policies first, from the lowest priority up. No deleted policy then takes over the queues of
+/// another, or outlives its dead-letter exchange.
+fn sort(deletions: &mut [(String, String)], policies: &[v1::QueuePolicy]) {
+    deletions.sort_by_cached_key(|(uid, _)| {
+        let policy = policies.iter().find(|policy| policy.owner_uid == *uid);
+        Reverse(policy.and_then(|policy| Some(rank(&policy.name, policy.spec.as_ref()?))))
+    });
 }
 
 /// Deletes an object only if the resource still owns it. The brokers would also delete one without
@@ -69,4 +86,22 @@ async fn delete<K: Declared>(
     let action = format!("Delete-{uid}"); // otherwise the events become one series
     context.event(&cluster.object_ref(&()), Reason::Withdrawn, &action, note).await;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn policies_are_deleted_first_and_from_the_lowest_priority_up() {
+        let policies = [("high", 9), ("low", 0)].map(|(uid, priority)| v1::QueuePolicy {
+            owner_uid: uid.into(),
+            spec: Some(v1::QueuePolicySpec { priority, ..Default::default() }),
+            ..Default::default()
+        });
+        let mut deletions = ["exchange", "high", "low"].map(|uid| (uid.into(), String::new()));
+
+        sort(&mut deletions, &policies);
+        assert_eq!(deletions.map(|(uid, _)| uid), ["low", "high", "exchange"]);
+    }
 }

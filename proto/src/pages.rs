@@ -97,6 +97,25 @@ where
     Ok(whole)
 }
 
+/// Reads all pages of the queue policies.
+pub async fn queue_policies<E, Page>(
+    page: impl Fn(v1::ListQueuePoliciesRequest) -> Page,
+) -> Result<Vec<v1::QueuePolicy>, E>
+where
+    Page: Future<Output = Result<v1::ListQueuePoliciesResponse, E>>,
+{
+    let mut all = Vec::new();
+    let mut page_token = String::new();
+    loop {
+        let response = page(v1::ListQueuePoliciesRequest { page_token }).await?;
+        all.extend(response.policies);
+        page_token = response.next_page_token;
+        if page_token.is_empty() {
+            return Ok(all);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,9 +4,10 @@ use crate::names::{encode, namespace, short_text};
 use crate::v1;
 use std::cmp::Reverse;
 use std::collections::HashMap;
-use weir_limits::arguments::TYPE;
 
-pub use weir_limits::arguments::{DEFAULT_TYPE, KNOWN as ARGUMENTS, Values};
+pub use weir_limits::arguments::{
+    DEFAULT_TYPE, DELIVERY_LIMIT, KNOWN as ARGUMENTS, QUORUM_DELIVERIES, TYPE, Values,
+};
 pub use weir_limits::policy::*;
 pub use weir_pattern::regex::{PATTERN_BYTES_MAX, Pattern, Steps};
 

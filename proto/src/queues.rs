@@ -16,8 +16,34 @@ use weir_pattern::syntax::{check_object, encode, full_name_in, namespace};
 
 /// Limit of the exchanges, queues and bindings in one `DeclareDefinitions`.
 pub const DEFINITIONS_MAX: usize = 500;
+/// That limit with `validate_only`. It exceeds the bindings that a cluster may have.
+pub const CHECKED_DEFINITIONS_MAX: usize = 200_000;
+/// Limit of the queues among those definitions. A queue takes far more memory than its request.
+pub const CHECKED_QUEUES_MAX: usize = 50_000;
 /// Duration of a lease for consumers of other protocols, ms.
 const ACK_DEADLINE_MS: u64 = 30 * 60_000;
+
+impl From<v1::QueuePolicy> for v1::ApplyQueuePolicyRequest {
+    fn from(policy: v1::QueuePolicy) -> Self {
+        Self { policy: Some(policy), ..Default::default() }
+    }
+}
+
+/// The exchanges that exist in every namespace.
+pub const PREDEFINED: [(&str, v1::ExchangeType); 5] = [
+    ("amq.direct", v1::ExchangeType::Direct),
+    ("amq.fanout", v1::ExchangeType::Fanout),
+    ("amq.topic", v1::ExchangeType::Topic),
+    ("amq.headers", v1::ExchangeType::Headers),
+    ("amq.match", v1::ExchangeType::Headers),
+];
+
+/// Returns the spec of the predefined exchange with a full name.
+pub fn predefined(name: &str) -> Option<v1::ExchangeSpec> {
+    let (_, short) = name.split_once('/')?;
+    let (_, kind) = PREDEFINED.into_iter().find(|(known, _)| *known == short)?;
+    Some(v1::ExchangeSpec { r#type: kind.into(), ..Default::default() })
+}
 
 /// Checks the pattern, the keys and the values of a policy.
 pub fn check_policy(spec: &v1::QueuePolicySpec) -> Result<(), String> {

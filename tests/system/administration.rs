@@ -336,6 +336,30 @@ async fn a_change_of_a_topic_keeps_its_memory_and_the_retention_of_a_queue() {
 }
 
 #[test]
+fn a_backlog_survives_manifests_that_make_it_a_queue_and_bind_it() {
+    let c = &Cluster::start(1);
+    weir(c, "topic create q --partitions 1");
+    weir(c, "subscription create q --topic q --mode shared --start earliest");
+    publish(c, "q", "a b c");
+    weir(c, r#"queue-policy set low . {"max-length":1}"#);
+
+    let manifests = [
+        ("Subscription", "q", "topic: q, mode: shared, start: earliest, queue: {}"),
+        ("QueuePolicy", "high", "pattern: q, priority: 9, definition: {message-ttl: 1}"),
+        ("Exchange", "amq.topic", "type: topic, bindings: [{topic: q, key: paid}]"),
+    ];
+    let manifests = manifests.map(|(kind, name, spec)| {
+        format!("{{apiVersion: weir.dev/v1alpha1, kind: {kind}, metadata: {{name: {name}}}, spec: {{{spec}}}}}")
+    });
+    let printed = good(c, &["apply", "-f", "-"], manifests.join("\n---\n"));
+    assert!(printed.ends_with("subscription default/q changed\n"), "{printed}");
+    assert_eq!(values(c, "consume --subscription q --max 3"), "a b c");
+
+    let exchanges = weir(c, "exchange list -o yaml");
+    assert_eq!(good(c, &["apply", "-f", "-"], exchanges), "exchange default/amq.topic unchanged\n");
+}
+
+#[test]
 fn values_and_headers_are_read_back_as_they_were_meant() {
     let c = &Cluster::start(1);
     weir(c, "topic create t");

@@ -48,12 +48,12 @@ async fn an_import_is_checked_whole_can_be_repeated_and_lets_clients_redeclare()
 }
 
 #[test]
-fn an_import_adds_only_what_its_manifests_cannot_express() {
+fn an_import_adds_nothing_to_its_applied_manifests() {
     let cluster = &Cluster::start(1);
     let manifests = good(cluster, &[&IMPORT[..], &["-o", "yaml"]].concat(), EXPORT);
     good(cluster, &["apply", "--with-policies", "-f", "-"], manifests);
 
-    assert_eq!(created(cluster, EXPORT, &[]), [0, 0, 1, 0, 0]);
+    assert_eq!(created(cluster, EXPORT, &[]), [0; 5]);
 }
 
 #[test]
@@ -68,4 +68,32 @@ fn an_import_that_needs_several_requests_is_complete() {
     let cluster = &Cluster::start(3);
     assert_eq!(created(cluster, &export.to_string(), &["--vhost=/"]), [1, 1, 600, 0, 0]);
     assert_eq!(created(cluster, &export.to_string(), &["--vhost=/"]), [0; 5]);
+}
+
+#[test]
+fn an_import_that_exceeds_a_limit_only_as_a_whole_creates_nothing() {
+    let queue = |n: u32| json!({"name": format!("q{n}")});
+    let permission =
+        |n: u32| json!({"user": format!("u{n}"), "configure": "", "write": ".*", "read": ""});
+    let export = |queues, users| {
+        json!({
+            "vhosts": [{"name": "/"}],
+            "policies": [{"name": "p", "pattern": "", "definition": {"max-length": 1}}],
+            "queues": Vec::from_iter((0..queues).map(queue)),
+            "permissions": Vec::from_iter((0..users).map(permission)),
+        })
+        .to_string()
+    };
+
+    let cluster = &Cluster::start(1);
+    for (export, limit) in
+        [(export(16_001, 0), "16000 replicas"), (export(1, 2_501), "2500 policies")]
+    {
+        let (code, _, said) = run(cluster, &IMPORT, export);
+        assert!(
+            code == 1 && said.contains("nothing was imported") && said.contains(limit),
+            "{said}"
+        );
+    }
+    assert_eq!(created(cluster, &export(1, 1), &[]), [0, 1, 0, 1, 1]);
 }

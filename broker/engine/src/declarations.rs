@@ -25,6 +25,8 @@ pub(crate) enum Object {
     Subscription,
     /// A topic of one partition with a subscription.
     Queue,
+    /// This many queues that do not exist, in the namespace of the named one.
+    NewQueues(usize),
     /// `declare: none` permits them.
     TemporaryQueue,
     /// Only `declare: none` limits them.
@@ -93,17 +95,33 @@ fn check(
         )),
         _ => Ok(()),
     };
+    let subscriptions = || {
+        let all = meta.subscriptions.range(names.clone()).map(|(_, s)| s);
+        all.filter(|s| s.owner_uid.is_empty() && s.owner().is_none()).count()
+    };
+    let counts = |(_, t): &(_, &Topic)| t.owner_uid.is_empty() && !t.is_temporary;
+    let topics = || meta.topics.range(names.clone()).filter(counts);
+    let topics_fit = |added_topics, added_partitions| {
+        within("topics", limits.topics, topics().count(), added_topics)?;
+        let used = topics().map(|(_, t)| t.groups.len()).sum();
+        within("partitions", limits.partitions, used, added_partitions)
+    };
+
     let partitions = match object {
         Object::Topic { partitions } => partitions,
         Object::Subscription => {
-            let all = meta.subscriptions.range(names).map(|(_, s)| s);
-            let used = all.filter(|s| s.owner_uid.is_empty() && s.owner().is_none()).count();
             let added = usize::from(!meta.subscriptions.contains_key(name));
-            return within("subscriptions", limits.subscriptions, used, added);
+            return within("subscriptions", limits.subscriptions, subscriptions(), added);
+        }
+        Object::NewQueues(count) => {
+            return within("subscriptions", limits.subscriptions, subscriptions(), count)
+                .and_then(|()| topics_fit(count, count))
+                .map_err(|why| format!("{why} (new queues: {count})"));
         }
         Object::Queue => check(meta, settings, name, Object::Subscription).map(|()| 1)?,
         Object::TemporaryQueue => {
-            let used = meta.topics.range(names).filter(|(_, topic)| topic.is_temporary).count();
+            let used =
+                meta.topics.range(names.clone()).filter(|(_, topic)| topic.is_temporary).count();
             return within("temporaryQueues", limits.temporary_queues, used, 1);
         }
         Object::QueuePolicy => {
@@ -118,10 +136,7 @@ fn check(
             return within("exchanges", None, 0, usize::from(meta.routes.kind_of(name).is_none()));
         }
     };
-    let counts = |(_, t): &(_, &Topic)| t.owner_uid.is_empty() && !t.is_temporary;
-    let topics = || meta.topics.range(names.clone()).filter(counts);
     let before = meta.topics.get(name).map(|topic| topic.groups.len());
-    within("topics", limits.topics, topics().count(), usize::from(before.is_none()))?;
     let added = (partitions as usize).saturating_sub(before.unwrap_or(0));
-    within("partitions", limits.partitions, topics().map(|(_, t)| t.groups.len()).sum(), added)
+    topics_fit(usize::from(before.is_none()), added)
 }

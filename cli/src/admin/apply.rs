@@ -1,5 +1,6 @@
 //! Applies files of manifests.
 
+use super::caller::Caller;
 use super::common::{
     check_queue_level, dry, found, is_missing, note_manifest, require_level, result,
 };
@@ -13,10 +14,11 @@ use serde_json::json;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 use weir_admin::change;
 use weir_admin::versions::or_too_old;
-use weir_client::transport::Transport;
 use weir_client::{Client, Cluster, Error};
+use weir_crds::order::{NO_SAFE_ORDER, Round, Schedule, Setup};
 use weir_crds::{Subscription, Topic, ValidatedSubscription, ValidatedTopic, manifest};
 use weir_proto::v1::admin_client::AdminClient;
 use weir_proto::{levels, v1};
@@ -34,7 +36,7 @@ const AT_ONCE: usize = 32;
   weir exchange apply -f examples
 The four commands are the same. A setting that a manifest omits returns to its default.
 If a file or resource is invalid, the exit code is 1. The others are still applied, except for queue
-policies and queues with a dead-letter exchange.")]
+policies, changes of queues, and queues with a dead-letter exchange.")]
 pub(crate) struct Apply {
     /// Manifest files, folders with manifest files, or - for standard input.
     #[arg(short, long, required = true, num_args = 1..)]
@@ -56,36 +58,17 @@ pub(crate) fn subscription_request(of: &ValidatedSubscription) -> v1::ApplySubsc
     v1::ApplySubscriptionRequest { name, spec: Some(spec), ..Default::default() }
 }
 
-/// Returns true for a queue that is applied after the exchanges, because its limits could discard
-/// stored messages while its dead-letter exchange has no bindings.
-pub(crate) fn follows_exchanges(subscription: &ValidatedSubscription) -> bool {
-    subscription.spec.queue.as_ref().is_some_and(|queue| queue.dead_letters.is_some())
-}
-
-/// Sends all objects to one broker while that answers. Choosing a broker reads all metadata.
+/// Applies or checks objects. Each method returns a version of the metadata with the change.
 struct Applier<'a> {
     client: &'a Client,
-    admin: AdminClient<Transport>,
+    caller: Caller<'a>,
     is_dry_run: bool,
 }
 
 impl Applier<'_> {
-    /// Returns the version of the metadata that contains the change.
-    async fn send<Sent>(&self, call: impl Fn(AdminClient<Transport>) -> Sent) -> Result<u64, Error>
-    where
-        Sent: Future<Output = Result<tonic::Response<v1::ApplyResponse>, tonic::Status>>,
-    {
-        let sent = match call(self.admin.clone()).await {
-            Err(status) if status.code() == tonic::Code::Unavailable => {
-                call(self.client.admin().await?).await
-            }
-            sent => sent,
-        };
-        Ok(sent.map_err(|status| or_too_old(status.into()))?.into_inner().version)
-    }
-
     async fn topic(&self, topic: &ValidatedTopic) -> Result<u64, Error> {
-        self.send(|mut admin| async move {
+        let call = |channel| async move {
+            let mut admin = AdminClient::new(channel);
             if !self.is_dry_run {
                 return admin.apply_topic(topic_request(topic)).await;
             }
@@ -93,8 +76,8 @@ impl Applier<'_> {
             let check =
                 v1::ChangeTopicRequest { name, spec, validate_only: true, ..Default::default() };
             admin.change_topic(check).await
-        })
-        .await
+        };
+        self.caller.send(call).await
     }
 
     async fn subscription(&self, of: &ValidatedSubscription) -> Result<u64, Error> {
@@ -103,7 +86,8 @@ impl Applier<'_> {
         }
         check_queue_level(self.client, &of.spec)?;
 
-        self.send(|mut admin| async move {
+        let call = |channel| async move {
+            let mut admin = AdminClient::new(channel);
             if !self.is_dry_run {
                 return admin.apply_subscription(subscription_request(of)).await;
             }
@@ -115,8 +99,8 @@ impl Applier<'_> {
                 ..Default::default()
             };
             admin.change_subscription(check).await
-        })
-        .await
+        };
+        self.caller.send(call).await
     }
 }
 
@@ -268,6 +252,9 @@ pub(crate) async fn apply_policy(
     if policy.rules.iter().any(|rule| !rule.transactional_id_prefixes.is_empty()) {
         require_level(client, "transactionalIdPrefixes", levels::SAFEGUARDS)?;
     }
+    if policy.rules.iter().any(|rule| rule.without_temporary_queues) {
+        require_level(client, "withoutTemporaryQueues", levels::SAFEGUARDS)?;
+    }
 
     let mut security = v1::security_client::SecurityClient::new(client.any_broker().await?);
     let stored = found(security.get_policy(v1::GetRequest { name: policy.name.clone() }).await)?;
@@ -367,8 +354,8 @@ pub(crate) async fn apply_files(
     let (declared, mut wrong) = read(&file);
     let manifest::Declared {
         topics,
-        subscriptions,
-        exchanges,
+        mut subscriptions,
+        mut exchanges,
         queue_policies,
         mut policies,
         users,
@@ -396,7 +383,7 @@ pub(crate) async fn apply_files(
     let mut printed = Ok(());
     let is_faultless = AtomicBool::new(wrong.is_empty());
     // A manifest that cannot be read may be that of an exchange.
-    let mut lacks_exchange = !wrong.is_empty();
+    let mut holds_queues = !wrong.is_empty();
     let mut took = |kind: &str, name: &str, done: Result<&'static str, Error>| match done {
         Ok(result) => {
             applied.push(json!({"kind": kind, "name": name, "result": result}));
@@ -418,8 +405,12 @@ pub(crate) async fn apply_files(
     for policy in &policies {
         took("policy", &policy.name, apply_policy(client, policy, dry_run, output).await);
     }
-    let applier = &Applier { client, admin: client.admin().await?, is_dry_run: dry_run };
+    // A failed object does not stop the others, so the time of their retries would add up.
+    let caller = Caller::new(client, Duration::ZERO).await?;
+    let applier = &Applier { client, caller, is_dry_run: dry_run };
     let before = client.cluster();
+    let has_policies = before.metadata.feature_level >= levels::SAFEGUARDS;
+    let stored_policies = if has_policies { client.queue_policies().await? } else { Vec::new() };
     // the topics that a dry run would have created
     let mut planned = Vec::new();
     for mut topic in topics {
@@ -443,23 +434,23 @@ pub(crate) async fn apply_files(
         took("topic", &topic.name, done.map(|_| result));
     }
 
-    let (late, early): (Vec<_>, Vec<_>) =
-        subscriptions.iter().cloned().partition(follows_exchanges);
-    for (mut subscriptions, exchanges) in [(early, exchanges), (late, Vec::new())] {
-        if lacks_exchange {
-            for queue in subscriptions.iter().filter(|one| follows_exchanges(one)) {
-                let name = &queue.name;
-                output.note(format_args!(
-                    "subscription {name} is skipped until the errors are fixed"
-                ));
-            }
-            subscriptions.retain(|one| !follows_exchanges(one));
+    for new in &mut subscriptions {
+        if let Some(found) = before.subscription(&new.name) {
+            keep_declaration(found, &mut new.spec);
         }
+    }
+    let setup = Setup::new(&stored_policies, &before.metadata.subscriptions);
+    let setup = setup.with_topics(&before.metadata.topics);
+    let Schedule { early, rounds, stuck } = setup.schedule(subscriptions.clone(), queue_policies);
 
-        for new in &mut subscriptions {
-            if let Some(found) = before.subscription(&new.name) {
-                keep_declaration(found, &mut new.spec);
-            }
+    let skip = |kind: &str, name: &str| {
+        output.note(format_args!("{kind} {name} is skipped until the errors are fixed"));
+    };
+    let first = Round { subscriptions: early, policies: Vec::new() };
+    for (number, round) in std::iter::once(first).chain(rounds).enumerate() {
+        let Round { mut subscriptions, policies } = round;
+        if number > 0 && holds_queues {
+            subscriptions.drain(..).for_each(|queue| skip("subscription", &queue.name));
         }
 
         let calls =
@@ -478,24 +469,28 @@ pub(crate) async fn apply_files(
             let result = done.map(|_| subscription_result(&before, subscription, output));
             took("subscription", &subscription.name, result);
         }
+
+        let exchanges = std::mem::take(&mut exchanges);
         for (name, done) in apply_exchanges(client, exchanges, &planned, dry_run, output).await? {
-            lacks_exchange |= done.is_err();
+            holds_queues |= done.is_err();
             took("exchange", &name, done);
+        }
+
+        for policy in &policies {
+            if is_faultless.load(Ordering::Relaxed) {
+                let done = apply_queue_policy(client, policy, dry_run, output).await;
+                took("queue policy", &policy.name, done);
+            } else {
+                skip("queue policy", &policy.name);
+            }
+            holds_queues |= !is_faultless.load(Ordering::Relaxed);
         }
     }
 
-    // last, because their limits act at once, and dead letters need the bindings
-    for policy in &queue_policies {
-        if !is_faultless.load(Ordering::Relaxed) {
-            let name = &policy.name;
-            output.note(format_args!("queue policy {name} is skipped until the errors are fixed"));
-            continue;
-        }
-        took(
-            "queue policy",
-            &policy.name,
-            apply_queue_policy(client, policy, dry_run, output).await,
-        );
+    let stuck_queues = stuck.subscriptions.iter().map(|queue| ("subscription", &queue.name));
+    let stuck_policies = stuck.policies.iter().map(|policy| ("queue policy", &policy.name));
+    for (kind, name) in stuck_queues.chain(stuck_policies) {
+        took(kind, name, Err(tonic::Status::failed_precondition(NO_SAFE_ORDER).into()));
     }
 
     if output == Output::Json {

@@ -152,12 +152,9 @@ impl Binding {
 /// Prints exchanges with all bindings that a manifest can have, also those of clients.
 async fn print_resources(
     client: &Client,
-    mut exchanges: Vec<v1::Exchange>,
+    exchanges: Vec<v1::Exchange>,
     output: Output,
 ) -> anyhow::Result<()> {
-    for v1::Exchange { name, .. } in exchanges.extract_if(.., |exchange| exchange.predefined) {
-        output.note(format_args!("exchange {name} is predefined, and has no resource; `weir exchange describe` shows its bindings"));
-    }
     let names = Vec::from_iter(exchanges.iter().map(|exchange| exchange.name.clone()));
     let all = client.bindings(&names).await?;
     let cluster = client.cluster();

@@ -100,9 +100,10 @@ pub(super) async fn apply_queue_policy(
     let mut admin = client.queue_admin().await?;
     let request = v1::GetQueuePolicyRequest { name: policy.name.clone() };
     let stored = found(admin.get_queue_policy(request).await)?;
-    if !is_dry_run {
-        await_version(client, admin.apply_queue_policy(policy.clone()).await).await?;
-    }
+
+    let request =
+        v1::ApplyQueuePolicyRequest { validate_only: is_dry_run, ..policy.clone().into() };
+    await_version(client, admin.apply_queue_policy(request).await).await?;
 
     if let Some(changed) = stored.as_ref().filter(|stored| stored.spec != policy.spec) {
         note_manifest("queue policy", &policy.name, &changed.owner_uid, output);
@@ -177,8 +178,11 @@ fn print_resources(policies: &[v1::QueuePolicy]) -> anyhow::Result<()> {
 }
 
 async fn list(client: &Client, output: Output) -> anyhow::Result<()> {
-    let policies = client.queue_policies().await?;
+    let mut policies = client.queue_policies().await?;
     if output == Output::Yaml {
+        // kubectl sends them in this order, and a limit must follow the policies that shadow it.
+        let priority = |policy: &v1::QueuePolicy| policy.spec.as_ref().map(|spec| spec.priority);
+        policies.sort_by_key(|policy| std::cmp::Reverse(priority(policy)));
         return print_resources(&policies);
     }
     Ok(output.print(&QueuePolicyList::new(&policies))?)

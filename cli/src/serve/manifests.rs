@@ -4,7 +4,7 @@
 
 use super::control::Control;
 use super::{Serve, folder};
-use crate::admin::{follows_exchanges, replicas_on, subscription_request, topic_request};
+use crate::admin::{replicas_on, subscription_request, topic_request};
 use crate::objects::user::{password, verifier};
 use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
@@ -12,7 +12,10 @@ use std::time::Duration;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 use weir_crds::manifest::{self, Declared, ManifestError};
-use weir_proto::v1;
+use weir_crds::order::{NO_SAFE_ORDER, Round, Schedule, Setup};
+use weir_crds::ValidatedSubscription;
+use weir_proto::{pages, v1};
+use weir_proto::v1::metadata_client::MetadataClient;
 use weir_proto::v1::admin_client::AdminClient;
 use weir_proto::v1::exchanges_client::ExchangesClient;
 use weir_proto::v1::queues_client::QueuesClient;
@@ -76,6 +79,15 @@ enum Change {
 }
 
 impl Change {
+    fn subscription(valid: &ValidatedSubscription) -> Self {
+        Self::Subscription(subscription_request(valid).into())
+    }
+
+    fn of_round(Round { subscriptions, policies }: Round) -> Vec<Self> {
+        let policies = policies.into_iter().map(Self::QueuePolicy);
+        subscriptions.iter().map(Self::subscription).chain(policies).collect()
+    }
+
     /// Returns the kind and the name, as in [`Declared::origins`].
     fn subject(&self) -> String {
         match self {
@@ -99,7 +111,9 @@ impl Change {
             Self::Topic(topic) => admin.apply_topic(topic).await,
             Self::Subscription(subscription) => admin.apply_subscription(*subscription).await,
             Self::Exchange(exchange) => exchanges.apply_exchange(exchange).await,
-            Self::QueuePolicy(policy) => queues.apply_queue_policy(policy).await,
+            Self::QueuePolicy(policy) => {
+                queues.apply_queue_policy(v1::ApplyQueuePolicyRequest::from(policy)).await
+            }
             Self::Policy(policy) => {
                 let request = v1::ApplyPolicyRequest { owner_uid, generation: 0, ..policy };
                 security.apply_policy(request).await
@@ -127,9 +141,24 @@ impl Change {
     }
 }
 
+async fn read_setup(broker: Channel) -> Result<Response<Setup>, Status> {
+    let page = |request| {
+        let mut client = MetadataClient::new(broker.clone());
+        async move { Ok::<_, Status>(client.get(request).await?.into_inner()) }
+    };
+    let metadata = pages::metadata(Default::default(), page).await?;
+
+    let page = |request| {
+        let mut client = QueuesClient::new(broker.clone());
+        async move { client.list_queue_policies(request).await.map(Response::into_inner) }
+    };
+    let policies = pages::queue_policies(page).await?;
+    Ok(Response::new(Setup::new(&policies, &metadata.subscriptions).with_topics(&metadata.topics)))
+}
+
 impl Manifests {
-    /// Applies the resources that have changed. An invalid resource holds back only queue policies
-    /// and queues with a dead-letter exchange. Each error is reported once.
+    /// Applies the resources that have changed. An invalid resource holds back only queue policies,
+    /// changes of queues, and queues with a dead-letter exchange. Each error is reported once.
     async fn apply_changes(&mut self) {
         self.has_listed = self.has_listed || self.list_owned().await.is_ok();
         let mut declared = Declared::default();
@@ -169,6 +198,23 @@ impl Manifests {
             }
             request.page_token = page.next_page_token;
         }
+    }
+
+    /// Orders the subscriptions and queue policies that have changed.
+    async fn schedule(
+        &self,
+        mut subscriptions: Vec<ValidatedSubscription>,
+        mut policies: Vec<v1::QueuePolicy>,
+    ) -> Result<Schedule, Status> {
+        let is_new = |change: Change| self.applied.get(&change.subject()) != Some(&change);
+        subscriptions.retain(|valid| is_new(Change::subscription(valid)));
+        policies.retain(|policy| is_new(Change::QueuePolicy(policy.clone())));
+        if subscriptions.is_empty() && policies.is_empty() {
+            return Ok(Schedule::default());
+        }
+
+        let setup = self.control.call(read_setup).await?;
+        Ok(setup.schedule(subscriptions, policies))
     }
 
     /// Returns the password of a user. There are no Secrets here, so it is always in a file.
@@ -233,20 +279,34 @@ impl Manifests {
             changes.push(Change::Topic(topic_request(&topic)));
         }
 
-        let (late, early): (Vec<_>, Vec<_>) =
-            subscriptions.into_iter().partition(follows_exchanges);
-        let subscription = |valid| Change::Subscription(subscription_request(&valid).into());
-        changes.extend(early.into_iter().map(subscription));
+        let schedule = self.schedule(subscriptions, queue_policies).await;
+        let Schedule { early, rounds, stuck } = schedule.unwrap_or_else(|status| {
+            if status.code() != Code::Unavailable {
+                refused("subscriptions and queue policies", status.message());
+            }
+            Schedule::default()
+        });
+        for change in Change::of_round(stuck) {
+            refused(&change.subject(), NO_SAFE_ORDER);
+        }
+
+        changes.extend(early.iter().map(Change::subscription));
         changes.extend(exchanges.into_iter().map(Change::Exchange));
         let first_late = changes.len();
-        changes.extend(late.into_iter().map(subscription));
-        changes.extend(queue_policies.into_iter().map(Change::QueuePolicy));
+        changes.extend(rounds.into_iter().flat_map(Change::of_round));
 
         // Limits could drop messages without their exchange, or without a policy that outranks them.
         let mut needed = Vec::<String>::new();
+        let mut queues = Vec::new();
         let mut has_errors = has_unread;
         for (index, change) in changes.into_iter().enumerate() {
             let subject = change.subject();
+            // A refused queue holds back only policies, and what follows them.
+            if matches!(change, Change::QueuePolicy(_)) {
+                needed.append(&mut queues);
+            } else if index >= first_late {
+                queues.push(subject.clone());
+            }
             if index >= first_late {
                 needed.retain(|earlier| !self.applied.contains_key(earlier));
                 if has_unread || !needed.is_empty() {

@@ -83,20 +83,20 @@ impl Authorizer {
         grant.or_else(|| is_administrator().then_some(Grant::Administrator))
     }
 
-    /// Returns a grant that the principal has on anything, or on anything `within` a namespace. The
-    /// settings grant every ServiceAccount its namespace, which counts only if that has objects, or
-    /// if it may create them.
+    /// Returns a grant that the principal has on anything, or with `queues_in`, one that allows
+    /// temporary queues in that namespace. The settings grant every ServiceAccount its namespace,
+    /// which counts only if that has objects, or if it may create them.
     fn any_grant(
         &self,
         by: &Principal,
-        within: Option<&str>,
+        queues_in: Option<&str>,
         has_objects: impl FnOnce(&str) -> bool,
     ) -> Option<Grant<'_>> {
         self.granted_namespace(by, Action::Describe)
-            .filter(|own| within.is_none_or(|namespace| namespace == *own))
+            .filter(|own| queues_in.is_none_or(|namespace| namespace == *own))
             .filter(|own| self.is_granted_in(own, Action::Manage) || has_objects(own))
             .map(|_| Grant::SameNamespace)
-            .or_else(|| self.policies.any_rule(by, within).map(Grant::Rule))
+            .or_else(|| self.policies.any_rule(by, queues_in).map(Grant::Rule))
     }
 
     fn in_own_namespace(

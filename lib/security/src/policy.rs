@@ -26,6 +26,8 @@ pub struct Rule {
     pub subscriptions: Vec<String>,
     /// Beginnings of transactional ids, without a namespace.
     pub transactional_id_prefixes: Vec<String>,
+    /// True if the rule does not allow [`Resource::TemporaryQueues`].
+    pub without_temporary_queues: bool,
 }
 
 impl Rule {
@@ -69,6 +71,7 @@ struct Compiled {
     cost: u32,
     /// one bit for each [`Action`]
     actions: u8,
+    without_temporary_queues: bool,
     topics: Span,
     subscriptions: Span,
     id_prefixes: Span,
@@ -139,6 +142,7 @@ impl PolicyIndex {
                     number,
                     cost,
                     actions,
+                    without_temporary_queues: rule.without_temporary_queues,
                     topics,
                     subscriptions,
                     id_prefixes,
@@ -271,16 +275,19 @@ impl PolicyIndex {
             .or_else(|| by.groups.iter().find_map(|group| find(&self.groups, group)))
     }
 
-    /// Returns any rule that applies to a principal, or any of a policy `within` a namespace.
+    /// Returns any rule that applies to a principal. With `queues_in`, the rule must allow temporary
+    /// queues in that namespace.
     pub(crate) fn any_rule(
         &self,
         principal: &Principal,
-        within: Option<&str>,
+        queues_in: Option<&str>,
     ) -> Option<RuleName<'_>> {
         let all = self.rules_of(principal).flat_map(|granted| &granted.rules);
-        let rule = all
-            .map(|at| &self.rules[*at as usize])
-            .find(|rule| within.is_none_or(|namespace| self.text(rule.namespace) == namespace))?;
+        let rule = all.map(|at| &self.rules[*at as usize]).find(|rule| {
+            queues_in.is_none_or(|namespace| {
+                self.text(rule.namespace) == namespace && !rule.without_temporary_queues
+            })
+        })?;
         Some(RuleName { policy: self.text(rule.policy), number: rule.number })
     }
 
@@ -332,10 +339,17 @@ mod tests {
         let names = || texts(vec!["x", "x.*", "*", "#"]);
         let prefixes = texts(vec!["x", "x.", "y", "zz"]);
         let actions = vec(select(&Action::ALL[..]), 0..3);
-        let rule = (texts([PRINCIPALS, SETS].concat()), actions, names(), names(), prefixes)
-            .prop_map(|(subjects, actions, topics, subscriptions, transactional_id_prefixes)| {
-                Rule { subjects, actions, topics, subscriptions, transactional_id_prefixes }
-            });
+        let subjects = texts([PRINCIPALS, SETS].concat());
+        let rule = (subjects, actions, names(), names(), prefixes, any::<bool>()).prop_map(
+            |(subjects, actions, topics, subscriptions, prefixes, without_queues)| Rule {
+                subjects,
+                actions,
+                topics,
+                subscriptions,
+                transactional_id_prefixes: prefixes,
+                without_temporary_queues: without_queues,
+            },
+        );
         vec((select(NAMESPACES), vec(rule, 0..5)), 0..8).prop_map(|all| {
             let named = |((namespace, rules), n)| (format!("{namespace}/p{n}"), rules);
             all.into_iter().zip(0..).map(named).collect()
@@ -379,6 +393,24 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn temporary_queues_need_a_rule_that_does_not_exclude_them(policies in policies()) {
+            let index = compile(&policies);
+            for by in PRINCIPALS.iter().map(|name| Principal::parse(name).unwrap()) {
+                let is_caller = |s: &String| Subject::try_from(s.clone()).unwrap().contains(&by);
+                let applies = |rule: &Rule| {
+                    rule.subjects.iter().any(is_caller)
+                        && rule.actions.iter().any(|action| *action != Action::Administer)
+                };
+                let has_grant = policies.iter().flat_map(|p| &p.1).any(applies);
+                prop_assert_eq!(index.any_rule(&by, None).is_some(), has_grant);
+
+                let mut own = policies.iter().filter(|p| p.0.starts_with("a/")).flat_map(|p| &p.1);
+                let may_create = own.any(|rule| applies(rule) && !rule.without_temporary_queues);
+                prop_assert_eq!(index.any_rule(&by, Some("a")).is_some(), may_create);
+            }
+        }
+
         /// Each of the 256 sets of policies decides 756 requests.
         #[test]
         fn decisions_equal_a_naive_evaluation_in_any_order_of_rules(policies in policies()) {

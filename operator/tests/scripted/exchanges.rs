@@ -113,7 +113,7 @@ pub(crate) fn exchange_object() -> Value {
 pub(crate) struct Shop {
     pub(crate) server: Server,
     pub(crate) brokers: Scripted,
-    context: Arc<Context>,
+    pub(crate) context: Arc<Context>,
 }
 
 impl Shop {

@@ -10,6 +10,7 @@ mod disruption;
 mod exchanges;
 mod hibernation;
 mod namespaces;
+mod order;
 mod outages;
 mod ports;
 mod queue_policies;
@@ -53,6 +54,7 @@ fn context(server: &Server, brokers: Brokers) -> Arc<Context> {
     Arc::new(Context {
         client: client.clone(),
         brokers,
+        turns: weir_operator::turns::Turns::new(std::time::Duration::ZERO),
         namespaces: Default::default(),
         clusters: OnceLock::new(),
         secrets: Default::default(),

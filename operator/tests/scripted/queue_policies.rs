@@ -12,8 +12,8 @@ const NAME: &str = "shop/short";
 
 #[tonic::async_trait]
 impl v1::queues_server::Queues for Scripted {
-    async fn apply_queue_policy(&self, request: Request<v1::QueuePolicy>) -> Reply {
-        let policy = request.into_inner();
+    async fn apply_queue_policy(&self, request: Request<v1::ApplyQueuePolicyRequest>) -> Reply {
+        let policy = request.into_inner().policy.unwrap();
         self.state().queue_policies.insert(policy.name.clone(), policy);
         Ok(Response::new(v1::ApplyResponse::default()))
     }
@@ -111,9 +111,9 @@ async fn limits_of_an_existing_queue_wait_for_their_dead_letter_exchange() {
         shop.brokers.state().subscriptions.insert(found.name.clone(), found);
 
         shop.server.change(|objects| objects.insert(path.into(), object));
-        assert_eq!(shop.settle(path).await.unwrap(), "TopicNotFound", "{path}");
+        assert_eq!(shop.settle(path).await.unwrap(), "AwaitingResources", "{path}");
 
         shop.settle(EXCHANGE).await;
-        assert_ne!(shop.settle(path).await.unwrap(), "TopicNotFound", "{path}");
+        assert_ne!(shop.settle(path).await.unwrap(), "AwaitingResources", "{path}");
     }
 }

@@ -45,6 +45,10 @@ impl v1::security_server::Security for Scripted {
         self.store(|s| s.policies.insert(request.get_ref().name.clone(), request.into_inner()))
     }
 
+    async fn check_policies(&self, _: Request<v1::CheckPoliciesRequest>) -> Reply {
+        unreachable!("the operator applies each policy by itself")
+    }
+
     async fn delete_policy(&self, request: Request<v1::DeleteRequest>) -> Reply {
         assert!(!request.get_ref().release, "a policy without an owner would stay in force");
         self.store(|s| s.policies.remove(&request.get_ref().name))

@@ -2285,7 +2285,7 @@ pub struct Exchange {
     /// Generation of that resource.
     #[prost(uint64, tag = "4")]
     pub generation: u64,
-    /// True after ApplyExchange; false if a client has declared it, or if it is predefined.
+    /// True after ApplyExchange; false if it is merely predefined, or declared by a client.
     #[prost(bool, tag = "5")]
     pub applied: bool,
     /// True if every namespace has it.
@@ -2379,7 +2379,8 @@ pub struct BindingStatus {
     #[prost(bool, tag = "2")]
     pub listed: bool,
 }
-/// At most 500 exchanges, queues and bindings together.
+/// At most 500 exchanges, queues and bindings together. With `validate_only`, at most 200,000, of which
+/// 50,000 may be queues.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DeclareDefinitionsRequest {
     #[prost(message, repeated, tag = "1")]
@@ -2388,7 +2389,7 @@ pub struct DeclareDefinitionsRequest {
     pub queues: ::prost::alloc::vec::Vec<QueueDefinition>,
     #[prost(message, repeated, tag = "3")]
     pub bindings: ::prost::alloc::vec::Vec<Binding>,
-    /// Checks names, arguments and grants, and changes nothing. The ends of bindings need not exist.
+    /// Checks names, arguments, grants, and that all fit the quotas and limits. Changes nothing.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
 }
@@ -2446,6 +2447,17 @@ pub struct QueuePolicySpec {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ApplyQueuePolicyRequest {
+    #[prost(message, optional, tag = "1")]
+    pub policy: ::core::option::Option<QueuePolicy>,
+    /// Checks the policy, the grants and the limits, and changes nothing.
+    #[prost(bool, tag = "2")]
+    pub validate_only: bool,
+    /// Only with `validate_only`: policies that are checked first, and then count for the limits.
+    #[prost(message, repeated, tag = "3")]
+    pub preceding: ::prost::alloc::vec::Vec<QueuePolicy>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetQueuePolicyRequest {
@@ -9878,7 +9890,7 @@ pub mod queues_client {
         /// Manage and Consume on all its subscriptions, and feature level 11.
         pub async fn apply_queue_policy(
             &mut self,
-            request: impl tonic::IntoRequest<super::QueuePolicy>,
+            request: impl tonic::IntoRequest<super::ApplyQueuePolicyRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
             self.inner
                 .ready()
@@ -9991,7 +10003,7 @@ pub mod queues_server {
         /// Manage and Consume on all its subscriptions, and feature level 11.
         async fn apply_queue_policy(
             &self,
-            request: tonic::Request<super::QueuePolicy>,
+            request: tonic::Request<super::ApplyQueuePolicyRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status>;
         /// Deletes a policy, with the same grants, or fails with NOT_FOUND.
         async fn delete_queue_policy(
@@ -10138,7 +10150,9 @@ pub mod queues_server {
                 "/weir.v1.Queues/ApplyQueuePolicy" => {
                     #[allow(non_camel_case_types)]
                     struct ApplyQueuePolicySvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::QueuePolicy>
+                    impl<
+                        T: Queues,
+                    > tonic::server::UnaryService<super::ApplyQueuePolicyRequest>
                     for ApplyQueuePolicySvc<T> {
                         type Response = super::ApplyResponse;
                         type Future = BoxFuture<
@@ -10147,7 +10161,7 @@ pub mod queues_server {
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::QueuePolicy>,
+                            request: tonic::Request<super::ApplyQueuePolicyRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -11738,6 +11752,15 @@ pub struct AccessRule {
     pub transactional_id_prefixes: ::prost::alloc::vec::Vec<
         ::prost::alloc::string::String,
     >,
+    /// Unless this is true, the rule also lets its subjects create server-named exclusive queues in the
+    /// policy's namespace. Needs feature level 11.
+    #[prost(bool, tag = "6")]
+    pub without_temporary_queues: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckPoliciesRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub policies: ::prost::alloc::vec::Vec<ApplyPolicyRequest>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ApplyUserRequest {
@@ -12675,6 +12698,28 @@ pub mod security_client {
                 .insert(GrpcMethod::new("weir.v1.Security", "ApplyPolicy"));
             self.inner.unary(req, path, codec).await
         }
+        /// Checks that policies are valid and fit the limits together, and changes nothing.
+        pub async fn check_policies(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckPoliciesRequest>,
+        ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Security/CheckPolicies",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Security", "CheckPolicies"));
+            self.inner.unary(req, path, codec).await
+        }
         pub async fn delete_policy(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRequest>,
@@ -12940,6 +12985,11 @@ pub mod security_server {
             &self,
             request: tonic::Request<super::ApplyPolicyRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status>;
+        /// Checks that policies are valid and fit the limits together, and changes nothing.
+        async fn check_policies(
+            &self,
+            request: tonic::Request<super::CheckPoliciesRequest>,
+        ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status>;
         async fn delete_policy(
             &self,
             request: tonic::Request<super::DeleteRequest>,
@@ -13113,6 +13163,51 @@ pub mod security_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ApplyPolicySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Security/CheckPolicies" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckPoliciesSvc<T: Security>(pub Arc<T>);
+                    impl<
+                        T: Security,
+                    > tonic::server::UnaryService<super::CheckPoliciesRequest>
+                    for CheckPoliciesSvc<T> {
+                        type Response = super::ApplyResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckPoliciesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Security>::check_policies(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckPoliciesSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -169,7 +169,8 @@ async fn policy(scene: &Scene, queue: &str, arguments: &[(&str, Value<'_>)]) {
         ..Default::default()
     };
     let apply = async || {
-        anyhow::Ok(scene.client.queue_admin().await?.apply_queue_policy(request.clone()).await?)
+        let request = proto::ApplyQueuePolicyRequest::from(request.clone());
+        anyhow::Ok(scene.client.queue_admin().await?.apply_queue_policy(request).await?)
     };
     eventually("a policy is applied", async || bounded(apply()).await).await;
 }

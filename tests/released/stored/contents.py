@@ -565,7 +565,9 @@ class Contents:
         for name, length in [(capped, 2), (former, 9)]:
             definition = {"max-length": str(length), **letters}
             spec = {"pattern": f"^{capped}$", "apply_to": "queues", "priority": length, "definition": definition}
-            self.brokers.queues.ApplyQueuePolicy(v1.QueuePolicy(name=name, spec=spec))
+            self.brokers.queues.ApplyQueuePolicy(
+                v1.ApplyQueuePolicyRequest(policy=v1.QueuePolicy(name=name, spec=spec))
+            )
         self.brokers.queues.DeleteQueuePolicy(v1.DeleteRequest(name=former))
         self.publish(capped, numbered(2))
 
@@ -615,7 +617,10 @@ class Contents:
                 subjects=[f"user:{full}"], actions=[security.ACTION_READ], topics=[orders]
             )
             prefixed = security.AccessRule(
-                subjects=rule.subjects, actions=[security.ACTION_PUBLISH], transactional_id_prefixes=[f"{name}-"]
+                subjects=rule.subjects,
+                actions=[security.ACTION_PUBLISH],
+                transactional_id_prefixes=[f"{name}-"],
+                without_temporary_queues=True,
             )
             stub.ApplyPolicy(security.ApplyPolicyRequest(name=full, rules=[rule, prefixed]))
         former = v1.DeleteRequest(name=f"default/{self.named('former')}")

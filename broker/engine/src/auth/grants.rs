@@ -77,6 +77,7 @@ pub(crate) fn rules(policy: &Policy) -> impl Iterator<Item = Rule> {
         topics: rule.topics,
         subscriptions: rule.subscriptions,
         transactional_id_prefixes: rule.transactional_id_prefixes,
+        without_temporary_queues: rule.without_temporary_queues,
     };
     std::iter::once(policy).flat_map(Policy::rules).map(rule)
 }

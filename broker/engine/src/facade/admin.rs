@@ -328,7 +328,9 @@ impl Broker {
             _ => "ApplySubscription",
         };
         let act = self.act(session, action, &name);
-        let kind = CommandKind::ApplySubscription(change);
+        let has_policies = meta.feature_level() >= LEVEL_SAFEGUARDS;
+        let at_ms = if has_policies { self.engine.view.stamp_ms() } else { 0 };
+        let kind = CommandKind::ApplySubscription(ApplySubscription { at_ms, ..change });
         let command = Command { expected_id, expected_subscription, ..kind.into() };
         let version = act.end(self.change(command).await)?;
         drop(turn);

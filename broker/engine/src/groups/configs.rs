@@ -1,6 +1,6 @@
 //! The configurations of groups. Any broker reads and changes them, also before a group exists.
 
-use super::{GroupConfig, GroupName, Groups};
+use super::{GroupConfig, GroupName, Groups, NamedLimits};
 use crate::error::Error;
 use crate::queues::visibility;
 use futures::future::BoxFuture;
@@ -55,12 +55,13 @@ impl Groups {
         session: &'a Session,
         group: &'a GroupName,
         validate_only: bool,
+        named: NamedLimits,
         edit: Edit<'a>,
     ) -> BoxFuture<'a, Result<(), Error>> {
         let decide = move |meta: &Metadata| -> Result<Command, Error> {
             let before = meta.group_configs.get(group.full()).cloned().unwrap_or_default();
             let change =
-                ConfigureGroup { name: group.full().into(), config: edit(&before)?, before };
+                ConfigureGroup { name: group.full().into(), config: edit(&before)?, before, named };
             let command = Command::from(CommandKind::ConfigureGroup(Box::new(change)));
             if command.required_level() > meta.feature_level() {
                 let level = meta.feature_level().number();

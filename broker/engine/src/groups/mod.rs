@@ -33,6 +33,7 @@ pub use share::IdleShareGroup;
 pub use weir_core::limits::GroupLimits;
 pub use weir_core::machine::coordinator::leader::GroupSummary;
 pub use weir_core::machine::coordinator::{consumer_protocol, records, requests};
+pub use weir_core::machine::metadata::command::NamedLimits;
 pub use weir_core::machine::metadata::state::{GroupConfig, MemberTiming};
 
 use consumer_protocol::{CONSUMER, assigned_partitions, subscribed_topics};

@@ -4,7 +4,7 @@ use super::series::table;
 use parking_lot::Mutex;
 use prometheus::{IntCounter, IntCounterVec, IntGauge};
 use std::collections::HashSet;
-use weir_core::machine::metadata::state::Routes;
+use weir_core::machine::metadata::state::{Routes, predefined};
 
 /// Limit of the exchanges with a series. Clients choose their names, and may use any namespace.
 const NAMED_MAX: usize = 200;
@@ -47,7 +47,8 @@ impl ExchangeMetrics {
 
     /// Sets the gauges, and removes the series of deleted exchanges.
     pub(super) fn set(&self, routes: &Routes) {
-        self.exchanges.set(routes.exchanges().len() as i64);
+        let declared = routes.exchanges().keys().filter(|name| predefined(name).is_none());
+        self.exchanges.set(declared.count() as i64);
         self.bindings.set(routes.bindings().len() as i64);
         self.bytes.set(routes.bytes() as i64);
 

@@ -7,12 +7,14 @@ use crate::declarations::Object;
 use crate::engine::placements;
 use crate::error::{Error, ErrorKind};
 use futures::future::try_join_all;
+use std::collections::BTreeMap;
 use std::time::Duration;
+use tokio::sync::MutexGuard;
 use tokio::time::Instant;
 use weir_core::machine::metadata::command::{CommandKind, DeclareExchange, Placement};
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::state::{Binding, ExchangeSpec, MetadataState, Phase, TopicSpec};
-use weir_core::pattern::name::short_text;
+use weir_core::pattern::name::{namespace, short_text};
 use weir_security::Session;
 
 /// Limit of the commands of one request that are under way.
@@ -32,15 +34,24 @@ pub struct Definitions {
 }
 
 impl Queues {
-    /// Checks all grants, and tries the exchanges and queues on a copy of the metadata. Returns the
+    /// Lets one large check run at a time, because its definitions and its copy of the metadata are
+    /// in no memory budget. Others are refused, or they would hold the budget of calls while waiting.
+    pub fn admit_large_check(&self) -> Result<MutexGuard<'_, ()>, Error> {
+        let busy = |_| Error::new(ErrorKind::Overloaded, "another import is being checked; retry");
+        self.checking_definitions.try_lock().map_err(busy)
+    }
+
+    /// Checks all grants and quotas, and tries the objects on a copy of the metadata. Returns the
     /// version of the metadata.
     pub async fn check_definitions(
         &self,
         session: &Session,
         all: &Definitions,
     ) -> Result<u64, Error> {
+        self.catch_up().await?;
         for binding in &all.bindings {
             self.authorize_listed(session, binding)?;
+            tokio::task::consume_budget().await;
         }
 
         let meta = self.engine.view.metadata();
@@ -54,6 +65,7 @@ impl Queues {
             tokio::task::consume_budget().await;
         }
 
+        let mut new_queues = BTreeMap::new();
         for spec in &all.queues {
             let name = &spec.subscription.topic;
             self.authorize_declaration(session, spec)?;
@@ -61,16 +73,65 @@ impl Queues {
                 let text = format!("{name} has the reserved prefix amq.; choose another name");
                 return Err(Error::new(ErrorKind::InvalidName, text));
             }
-            self.engine.admit_declaration(session, name, "", Object::Queue).await?;
-
             if !meta.subscriptions.contains_key(name) {
-                trial.apply(
-                    &CommandKind::DeclareQueue(self.declaration(&meta, spec, None)?).into(),
-                )?;
+                new_queues.entry(name).or_insert(spec);
             }
             tokio::task::consume_budget().await;
         }
+
+        let new_queues = Vec::from_iter(new_queues.into_values());
+        self.check_room(session, &new_queues).await?;
+        for spec in new_queues {
+            trial.apply(&CommandKind::DeclareQueue(self.declaration(&meta, spec, None)?).into())?;
+            tokio::task::consume_budget().await;
+        }
+
+        for binding in &all.bindings {
+            self.try_binding(session, &mut trial, binding)?;
+            tokio::task::consume_budget().await;
+        }
         Ok(meta.version)
+    }
+
+    /// Checks that new queues together fit the quotas of their namespaces, and the brokers.
+    async fn check_room(&self, session: &Session, queues: &[&QueueSpec]) -> Result<(), Error> {
+        let Some(first) = queues.first() else { return Ok(()) };
+
+        let mut by_namespace = BTreeMap::<&str, Vec<&str>>::new();
+        for spec in queues {
+            let name = &spec.subscription.topic;
+            by_namespace.entry(namespace(name)).or_default().push(name);
+        }
+        for names in by_namespace.into_values() {
+            let object = Object::NewQueues(names.len());
+            self.engine.admit_declaration(session, names[0], "", object).await?;
+        }
+
+        self.place_together(first, queues.len()).map(drop)
+    }
+
+    fn try_binding(
+        &self,
+        session: &Session,
+        trial: &mut MetadataState,
+        binding: &Binding,
+    ) -> Result<(), Error> {
+        let Binding { source, destination, to_exchange, .. } = binding;
+        let queue = trial.subscriptions.get(destination).filter(|_| !to_exchange);
+        if queue
+            .and_then(|queue| queue.spec.backlog_quota)
+            .is_some_and(|quota| quota.refuse_publish)
+        {
+            self.authorize_blocking(session, binding)?;
+        }
+
+        let tried = trial.apply(&CommandKind::Bind(binding.clone()).into()).map_err(Error::from);
+        tried.map(drop).map_err(|error| {
+            Error::new(
+                error.kind,
+                format!("binding of {source} to {destination}: {}", error.message),
+            )
+        })
     }
 
     /// Creates the objects. Returns a version of the metadata that has them.
@@ -79,7 +140,6 @@ impl Queues {
         session: &Session,
         mut all: Definitions,
     ) -> Result<u64, Error> {
-        self.catch_up().await?;
         self.check_definitions(session, &all).await?;
 
         let meta = self.engine.view.metadata();
@@ -94,7 +154,7 @@ impl Queues {
             .await?;
         }
         for part in all.queues.chunks(CONCURRENT_MAX) {
-            let placed = part.iter().zip(self.place_together(part)?);
+            let placed = part.iter().zip(self.place_together(&part[0], part.len())?);
             try_join_all(placed.map(|(spec, placement)| self.declare_at(session, spec, placement)))
                 .await?;
             self.await_leaders(part).await;
@@ -129,10 +189,10 @@ impl Queues {
 
     /// Places queues like the partitions of one topic. Placed one by one, all would get the brokers
     /// that have the lowest load now.
-    fn place_together(&self, queues: &[QueueSpec]) -> Result<Vec<Placement>, Error> {
+    fn place_together(&self, first: &QueueSpec, count: usize) -> Result<Vec<Placement>, Error> {
         let meta = self.engine.view.metadata();
-        let topic = self.declaration(&meta, &queues[0], None)?.topic;
-        let topic = TopicSpec { partitions: queues.len() as u32, ..topic };
+        let topic = self.declaration(&meta, first, None)?.topic;
+        let topic = TopicSpec { partitions: count as u32, ..topic };
         placements(&meta, &self.engine.view.outages(), "", &topic)
     }
 

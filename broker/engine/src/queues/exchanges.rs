@@ -42,12 +42,13 @@ impl Queues {
 
     /// Finds an exchange, also a predefined one.
     pub fn exchange(&self, session: &Session, name: &str) -> Result<Option<Exchange>, Error> {
+        let stored = self.engine.view.metadata().routes.exchanges().get(name).cloned();
         if let Some(kind) = predefined(name) {
             let spec = ExchangeSpec { kind: kind.into(), ..Default::default() };
-            return Ok(Some(Exchange { name: name.into(), spec, ..Default::default() }));
+            return Ok(Some(Exchange { name: name.into(), spec, ..stored.unwrap_or_default() }));
         }
         self.engine.authorize(session, Action::Describe, Resource::Topic(name))?;
-        Ok(self.engine.view.metadata().routes.exchanges().get(name).cloned())
+        Ok(stored)
     }
 
     pub(super) fn authorize_exchange(
@@ -116,11 +117,20 @@ impl Queues {
             authorize(Action::Manage, destination)?;
             authorize(Action::Publish, destination)?;
         }
-        // its full backlog would make the publishers of the source fail
         if topic.is_some_and(|topic| meta.may_refuse(TopicId(topic.id))) {
-            authorize(Action::Manage, &selected_by(source, key))?;
+            self.authorize_blocking(session, binding)?;
         }
         Ok(())
+    }
+
+    /// Authorizes a binding to a queue whose full backlog makes the publishers of the source fail.
+    pub(super) fn authorize_blocking(
+        &self,
+        session: &Session,
+        binding: &Binding,
+    ) -> Result<(), Error> {
+        let source = selected_by(&binding.source, &binding.key);
+        self.engine.authorize(session, Action::Manage, Resource::Topic(&source))
     }
 
     /// Adds a binding, or with `is_wanted` false removes it. Adding fails with
@@ -324,6 +334,7 @@ impl Queues {
             next = Binding { source: format!("{}\0", first.source), ..Default::default() };
         }
         all.sort_by(|a, b| a.name.cmp(&b.name));
+        all.dedup_by(|a, b| a.name == b.name);
         all.truncate(count);
         all
     }

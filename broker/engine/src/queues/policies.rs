@@ -3,6 +3,7 @@
 use super::state::Queues;
 use crate::declarations::Object;
 use crate::error::{Error, ErrorKind};
+use std::collections::BTreeSet;
 use weir_core::machine::metadata::command::{
     ApplyQueuePolicy, CommandKind, Delete, DeleteQueuePolicy,
 };
@@ -13,6 +14,14 @@ use weir_security::{Action, Resource, Session};
 /// The pattern of all names in the namespace of a policy.
 fn scope_of(policy: &str) -> String {
     format!("{}/#", namespace(policy))
+}
+
+/// Applies the change of a policy to a copy of the metadata, which can take long.
+async fn try_on(mut copy: MetadataState, command: CommandKind) -> Result<MetadataState, Error> {
+    let trial = tokio::task::spawn_blocking(move || copy.apply(&command.into()).map(|_| copy));
+    let ended =
+        |_| Error::new(ErrorKind::NotReady, "the check of the policy has ended early; retry");
+    Ok(trial.await.map_err(ended)??)
 }
 
 impl Queues {
@@ -36,23 +45,53 @@ impl Queues {
         self.engine.authorize(session, Action::Administer, Resource::Cluster)
     }
 
+    /// Returns the command that applies a policy, if the session may apply it.
+    async fn admit_policy(
+        &self,
+        session: &Session,
+        policy: QueuePolicy,
+    ) -> Result<CommandKind, Error> {
+        let QueuePolicy { name, owner_uid, .. } = &policy;
+        self.authorize_policy(session, name, owner_uid)?;
+        policy.check().map_err(|why| Error::new(ErrorKind::InvalidSpec, why))?;
+        self.engine.admit_declaration(session, name, owner_uid, Object::QueuePolicy).await?;
+
+        let at_ms = self.engine.view.stamp_ms();
+        Ok(CommandKind::ApplyQueuePolicy(ApplyQueuePolicy { policy, at_ms }))
+    }
+
     /// Creates or replaces a policy.
     pub async fn apply_policy(&self, session: &Session, policy: QueuePolicy) -> Result<u64, Error> {
         let name = policy.name.clone();
-        self.authorize_policy(session, &name, &policy.owner_uid)?;
-        policy.check().map_err(|why| Error::new(ErrorKind::InvalidSpec, why))?;
-        self.engine
-            .admit_declaration(session, &name, &policy.owner_uid, Object::QueuePolicy)
-            .await?;
+        let command = self.admit_policy(session, policy).await?;
+        self.change_policy(session, "ApplyQueuePolicy", &name, command).await
+    }
 
-        let change = ApplyQueuePolicy { policy, at_ms: self.engine.view.stamp_ms() };
-        self.change_policy(
-            session,
-            "ApplyQueuePolicy",
-            &name,
-            CommandKind::ApplyQueuePolicy(change),
-        )
-        .await
+    /// Checks that policies could be applied in this order. The iterator may compile patterns, so it
+    /// is read only up to the first refusal. Returns the version of the metadata.
+    pub async fn check_policies(
+        &self,
+        session: &Session,
+        policies: impl Iterator<Item = Result<QueuePolicy, Error>>,
+    ) -> Result<u64, Error> {
+        self.catch_up().await?;
+        let mut trial = MetadataState::clone(&self.engine.view.metadata());
+        let version = trial.version;
+
+        let mut names = BTreeSet::new();
+        for policy in policies {
+            let policy = policy?;
+            // With distinct names, the limits of policies also bound the work of a request.
+            if !names.insert(policy.name.clone()) {
+                let text = format!("policy {} is listed twice; list it once", policy.name);
+                return Err(Error::new(ErrorKind::InvalidSpec, text));
+            }
+
+            let command = self.admit_policy(session, policy).await?;
+            let _turn = self.changing_policy.lock().await;
+            trial = try_on(trial, command).await?;
+        }
+        Ok(version)
     }
 
     /// Deletes a policy, or removes its owner. Fails with [`ErrorKind::NotFound`].
@@ -82,11 +121,8 @@ impl Queues {
         self.catch_up().await?;
         let _turn = self.changing_policy.lock().await;
 
-        let mut copy = MetadataState::clone(&self.engine.view.metadata());
-        let trial = command.clone().into();
-        if let Ok(outcome) = tokio::task::spawn_blocking(move || copy.apply(&trial)).await {
-            outcome?;
-        }
+        let copy = MetadataState::clone(&self.engine.view.metadata());
+        try_on(copy, command.clone()).await?;
 
         self.audited(session, action, name, command).await?;
         Ok(self.engine.view.metadata().version)

@@ -39,6 +39,8 @@ pub struct Queues {
     pub(super) is_any_disk_low: Arc<AtomicBool>,
     /// Held while this broker proposes the change of a policy.
     pub(super) changing_policy: Arc<tokio::sync::Mutex<()>>,
+    /// Held while this broker checks a large number of definitions.
+    pub(super) checking_definitions: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Queues {
@@ -49,6 +51,7 @@ impl Queues {
             visibility: Arc::default(),
             is_any_disk_low: Arc::default(),
             changing_policy: Arc::default(),
+            checking_definitions: Arc::default(),
         }
     }
 

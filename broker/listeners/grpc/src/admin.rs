@@ -42,7 +42,7 @@ pub(crate) fn subscription(
         spec: declare::subscription(request.spec.map(|spec| names.qualify(spec)))?,
         owner_uid: declare::owner_uid(request.owner_uid)?,
         generation: request.generation,
-        queue: None,
+        ..Default::default()
     })
 }
 

@@ -72,7 +72,7 @@ pub(crate) fn needs(path: &str) -> Option<Needs> {
         | ("weir.v1.Session", "WhoAmI" | "Renew")
         | ("weir.v1.Security", "ApplyPolicy" | "DeletePolicy" | "ApplyUser" | "DeleteUser"
             | "ApplyIssuer" | "DeleteIssuer" | "Revoke" | "GetPolicy" | "GetUser" | "ListObjects"
-            | "ListIssuers" | "GetSecurity")
+            | "ListIssuers" | "GetSecurity" | "CheckPolicies")
         | ("weir.v1.Access", "Check" | "WhoCan" | "ListDenials") => Needs::SessionAtStart,
 
         _ => return None,

@@ -5,7 +5,7 @@ use crate::{GrpcContext, pages};
 use tonic::{Request, Response};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::queues::Definitions;
-use weir_proto::queues::{DEFINITIONS_MAX, arguments};
+use weir_proto::queues::{CHECKED_DEFINITIONS_MAX, CHECKED_QUEUES_MAX, DEFINITIONS_MAX, arguments};
 use weir_proto::v1;
 use weir_proto::v1::queues_server::Queues;
 use weir_rpc::api::RpcResult;
@@ -16,29 +16,43 @@ use weir_rpc::status::OrStatus as _;
 /// Policies of a page. That many of the largest have 2 MiB.
 const PAGE_LENGTH: usize = 500;
 
-fn definitions(
+/// Returns the number of definitions in a request, unless it has too many.
+fn count(request: &v1::DeclareDefinitionsRequest) -> Result<usize, Error> {
+    let count = request.exchanges.len() + request.queues.len() + request.bindings.len();
+    let text = if !request.validate_only && count > DEFINITIONS_MAX {
+        format!("a request may have {DEFINITIONS_MAX} definitions; send several")
+    } else if count > CHECKED_DEFINITIONS_MAX || request.queues.len() > CHECKED_QUEUES_MAX {
+        format!(
+            "a check may have {CHECKED_DEFINITIONS_MAX} definitions with {CHECKED_QUEUES_MAX} \
+             queues; take one virtual host at a time"
+        )
+    } else {
+        return Ok(count);
+    };
+    Err(Error::new(ErrorKind::InvalidSpec, text))
+}
+
+async fn definitions(
     names: Names<'_>,
     request: v1::DeclareDefinitionsRequest,
 ) -> Result<Definitions, Error> {
-    if request.exchanges.len() + request.queues.len() + request.bindings.len() > DEFINITIONS_MAX {
-        let text = format!("a request may have {DEFINITIONS_MAX} definitions; send several");
-        return Err(Error::new(ErrorKind::InvalidSpec, text));
-    }
-
     let mut all = Definitions::default();
     for exchange in request.exchanges {
         let name = names.full(&exchange.name)?;
         let spec = queues::exchange(&name, exchange.spec)?;
         all.exchanges.push((name, spec));
+        tokio::task::consume_budget().await;
     }
     for queue in request.queues {
         let name = names.full(&queue.name)?;
         let invalid = |why| Error::new(ErrorKind::InvalidSpec, format!("queue {name}: {why}"));
         let arguments = arguments(queue.arguments).map_err(invalid)?;
         all.queues.push(declare::queue_spec(&name, &arguments, false)?);
+        tokio::task::consume_budget().await;
     }
     for binding in request.bindings {
         all.bindings.push(queues::binding(names, binding)?);
+        tokio::task::consume_budget().await;
     }
     Ok(all)
 }
@@ -50,8 +64,11 @@ impl Queues for GrpcContext {
         request: Request<v1::DeclareDefinitionsRequest>,
     ) -> RpcResult<v1::ApplyResponse> {
         let session = self.session(&request);
+        let is_large = count(request.get_ref()).or_status()? > DEFINITIONS_MAX;
+        let _turn = is_large.then(|| self.queues.admit_large_check()).transpose().or_status()?;
+
         let validate_only = request.get_ref().validate_only;
-        let all = definitions(Names(&session.namespace), request.into_inner()).or_status()?;
+        let all = definitions(Names(&session.namespace), request.into_inner()).await.or_status()?;
         if validate_only {
             return applied(self.queues.check_definitions(&session, &all).await);
         }
@@ -60,11 +77,22 @@ impl Queues for GrpcContext {
 
     async fn apply_queue_policy(
         &self,
-        request: Request<v1::QueuePolicy>,
+        request: Request<v1::ApplyQueuePolicyRequest>,
     ) -> RpcResult<v1::ApplyResponse> {
         let session = self.session(&request);
-        let policy = queues::policy(Names(&session.namespace), request.into_inner()).or_status()?;
-        applied(self.queues.apply_policy(&session, policy).await)
+        let v1::ApplyQueuePolicyRequest { policy, validate_only, preceding } = request.into_inner();
+        let policy = policy.unwrap_or_default();
+        let convert = |policy| queues::policy(Names(&session.namespace), policy);
+
+        if validate_only {
+            let all = preceding.into_iter().chain([policy]).map(convert);
+            return applied(self.queues.check_policies(&session, all).await);
+        }
+        if !preceding.is_empty() {
+            let text = "preceding needs validate_only; apply one policy in each request";
+            return applied(Err(Error::new(ErrorKind::InvalidSpec, text)));
+        }
+        applied(self.queues.apply_policy(&session, convert(policy).or_status()?).await)
     }
 
     async fn delete_queue_policy(

@@ -50,10 +50,15 @@ fn page(
     Ok(page)
 }
 
+fn policies(request: v1::CheckPoliciesRequest) -> Result<Vec<model::Policy>, Error> {
+    request.policies.into_iter().map(declare::policy).collect()
+}
+
 service! {
     Security,
     changes {
         apply_policy(ApplyPolicyRequest) = |_, request| declare::policy(request),
+        check_policies(CheckPoliciesRequest) = |_, request| policies(request),
         delete_policy(DeleteRequest) = |_, request| delete(request, declare::owned_name),
         apply_user(ApplyUserRequest) = |_, request| declare::user(request),
         delete_user(DeleteRequest) = |_, request| delete(request, declare::owned_name),

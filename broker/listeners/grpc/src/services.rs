@@ -82,11 +82,13 @@ impl GrpcContext {
     /// Adds the services of every listener.
     fn common_services(&self, first: Routes, requests: &Requests) -> Routes {
         let (_, health) = tonic_health::server::health_reporter();
+        let queues = QueuesServer::new(self.clone())
+            .max_decoding_message_size(weir_proto::REQUEST_BYTES_MAX);
         first
             .add_service(health.max_decoding_message_size(SMALL_REQUEST_BYTES_MAX))
             .add_service(self.layered(AdminServer::new(self.clone()), requests))
             .add_service(self.layered(ExchangesServer::new(self.clone()), requests))
-            .add_service(self.layered(QueuesServer::new(self.clone()), requests))
+            .add_service(self.layered(queues, requests))
             .add_service(self.layered(SecurityServer::new(self.clone()), requests))
             .add_service(self.layered(AccessServer::new(self.clone()), requests))
             .add_service(self.layered(MetadataServer::new(self.clone()), requests))

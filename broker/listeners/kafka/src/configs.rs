@@ -251,7 +251,10 @@ async fn alter_group(
     };
     let group =
         GroupName::new(&cx.session.namespace, &resource.resource_name).map_err(group_error)?;
-    cx.broker.groups.configure(&cx.session, &group, validate_only, &edit).await.map_err(group_error)
+    let is_named = |name: &str| resource.configs.iter().any(|config| *config.name == *name);
+    let named = group_configs::named_limits(is_named);
+    let configured = cx.broker.groups.configure(&cx.session, &group, validate_only, named, &edit);
+    configured.await.map_err(group_error)
 }
 
 fn edit_all(

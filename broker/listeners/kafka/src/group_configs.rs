@@ -5,7 +5,7 @@ use crate::topic_configs::{Config, Type};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use weir_engine::error::{Error, ErrorKind};
-use weir_engine::groups::{GroupConfig, GroupLimits, MemberTiming};
+use weir_engine::groups::{GroupConfig, GroupLimits, MemberTiming, NamedLimits};
 use weir_proto::limits::{DELIVERIES, IN_FLIGHT};
 
 /// The bounds include those of Kafka's brokers, which an administrator can widen there.
@@ -51,6 +51,15 @@ pub(crate) fn all(config: &GroupConfig) -> Vec<Config> {
         row("share.renew.acknowledge.enable", Type::Boolean, "true"),
         int("share.session.timeout.ms", limits.consumer_session_ms),
     ]
+}
+
+/// Returns which limits of a group's subscriptions a request names.
+pub(crate) fn named_limits(is_named: impl Fn(&str) -> bool) -> NamedLimits {
+    NamedLimits {
+        ack_deadline: is_named("share.record.lock.duration.ms"),
+        deliveries: is_named("share.delivery.count.limit"),
+        in_flight: is_named("share.partition.max.record.locks"),
+    }
 }
 
 /// Checks and converts the values of a group.

@@ -74,8 +74,14 @@ pub fn policy(request: v1::ApplyPolicyRequest) -> Result<Policy, Error> {
 }
 
 fn rule(rule: v1::AccessRule) -> Result<Rule, Error> {
-    let v1::AccessRule { subjects, actions, topics, subscriptions, transactional_id_prefixes } =
-        rule;
+    let v1::AccessRule {
+        subjects,
+        actions,
+        topics,
+        subscriptions,
+        transactional_id_prefixes,
+        without_temporary_queues,
+    } = rule;
     require(!subjects.is_empty(), "it needs a subject")?;
     require(
         !topics.is_empty() || !subscriptions.is_empty() || !transactional_id_prefixes.is_empty(),
@@ -93,7 +99,14 @@ fn rule(rule: v1::AccessRule) -> Result<Rule, Error> {
     for prefix in &transactional_id_prefixes {
         names::check_id_prefix(prefix).map_err(invalid)?;
     }
-    Ok(Rule { subjects, actions, topics, subscriptions, transactional_id_prefixes })
+    Ok(Rule {
+        subjects,
+        actions,
+        topics,
+        subscriptions,
+        transactional_id_prefixes,
+        without_temporary_queues,
+    })
 }
 
 fn name_or_pattern(text: &str) -> Result<(), Error> {
@@ -108,8 +121,13 @@ fn name_or_pattern(text: &str) -> Result<(), Error> {
 
 /// Converts a policy back to its request.
 pub fn policy_declared(policy: &Policy) -> v1::ApplyPolicyRequest {
-    let rule = |Rule { subjects, actions, topics, subscriptions, transactional_id_prefixes }| {
-        v1::AccessRule { subjects, actions, topics, subscriptions, transactional_id_prefixes }
+    let rule = |rule: Rule| v1::AccessRule {
+        subjects: rule.subjects,
+        actions: rule.actions,
+        topics: rule.topics,
+        subscriptions: rule.subscriptions,
+        transactional_id_prefixes: rule.transactional_id_prefixes,
+        without_temporary_queues: rule.without_temporary_queues,
     };
     v1::ApplyPolicyRequest {
         name: policy.name.clone(),
@@ -290,6 +308,7 @@ mod tests {
             topics: vec!["Orders_1.*".into()],
             subscriptions: vec!["#".into()],
             transactional_id_prefixes: vec!["billing-".into(), "app.".into()],
+            without_temporary_queues: true,
         }];
         let (name, owner_uid) = ("shop/p".into(), "uid".into());
         let valid = v1::ApplyPolicyRequest { name, rules, owner_uid, generation: 2 };

@@ -37,13 +37,16 @@ pub(super) fn of(
         )
     });
 
-    let exchanges = meta.routes.exchanges().values().map(|exchange| {
+    // A backup has no predefined exchanges. Their manifests list the bindings again.
+    let is_saved = |exchange: &str| state::predefined(exchange).is_none();
+    let exchanges = meta.routes.exchanges().values().filter(|exchange| is_saved(&exchange.name));
+    let exchanges = exchanges.map(|exchange| {
         let v1::Exchange { name, spec, applied, .. } = queues::exchange_declared(exchange.clone());
         Exchange { name, spec: spec.unwrap_or_default(), is_applied: applied }
     });
     let bindings = meta.routes.bindings().iter().map(|(binding, by)| Binding {
         binding: queues::binding_declared(state::Binding::clone(binding)),
-        is_listed: *by == BoundBy::List,
+        is_listed: *by == BoundBy::List && is_saved(&binding.source),
     });
 
     let mut catalog = Catalog {

@@ -15,7 +15,9 @@ pub(super) async fn add(client: &Client, catalog: &mut Catalog) -> Result<(), Er
         // An exchange may have been created meanwhile. Only predefined ones have this prefix.
         let to = &binding.destination;
         if !binding.to_exchange || known.contains(to) || to.contains("/amq.") {
-            catalog.bindings.push(Binding { binding, is_listed: listed });
+            // A backup has no predefined exchanges. Their manifests list the bindings again.
+            let is_listed = listed && !binding.source.contains("/amq.");
+            catalog.bindings.push(Binding { binding, is_listed });
         }
     }
     for v1::Exchange { name, spec, applied, .. } in found.into_iter().filter(|e| !e.predefined) {

@@ -122,7 +122,7 @@ fn check_other_queues(
 pub(super) async fn create(client: &Client, policies: &[v1::QueuePolicy]) -> anyhow::Result<()> {
     for policy in policies {
         let applied = calls::anywhere(client, |channel| {
-            let policy = policy.clone();
+            let policy = v1::ApplyQueuePolicyRequest::from(policy.clone());
             async move { QueuesClient::new(channel).apply_queue_policy(policy).await }
         });
         applied.await.with_context(|| format!("cannot restore queue policy {}", policy.name))?;

@@ -2,22 +2,24 @@
 
 use super::existing::Existing;
 use super::plan::Plan;
+use super::precedence::by_priority;
 use super::topology::Topology;
+use crate::admin::caller::Caller;
 use crate::admin::common::found;
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
+use prost::Message as _;
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
-use tonic::{Response, Status};
-use weir_client::transport::Transport;
+use std::time::Duration;
 use weir_client::{Client, Error};
 use weir_proto::queues::DEFINITIONS_MAX;
-use weir_proto::v1::access_client::AccessClient;
+use weir_proto::v1;
 use weir_proto::v1::queues_client::QueuesClient;
 use weir_proto::v1::security_client::SecurityClient;
-use weir_proto::{names, v1};
 
-/// Time within which a broker must answer a call.
-const CALL_TIMEOUT: Duration = Duration::from_secs(120);
+/// Size of the AccessPolicies that are checked together, in bytes. A request may have 4 MiB.
+const CHECKED_BYTES_MAX: usize = 3 << 20;
+/// Time for which a check is repeated. Giving up leaves nothing half done.
+const CHECK_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time for which a call is repeated. Each attempt keeps what earlier ones have created.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -57,39 +59,47 @@ pub(super) async fn read_existing(client: &Client, plan: &Plan) -> anyhow::Resul
     Ok(existing)
 }
 
-/// Lets the brokers check a plan.
+/// Lets a broker check a plan. Objects that count for the same limits are checked together.
 pub(super) async fn check(client: &Client, plan: &Plan) -> anyhow::Result<()> {
-    let mut caller = Caller::new(client).await?;
-    for request in batches(&plan.topology) {
-        caller.declare(v1::DeclareDefinitionsRequest { validate_only: true, ..request }).await?;
+    let caller = Caller::new(client, CHECK_RETRY_TIMEOUT).await?;
+    if let Some(whole) = batches(&plan.topology, usize::MAX).pop() {
+        declare(&caller, &v1::DeclareDefinitionsRequest { validate_only: true, ..whole }).await?;
     }
 
-    let namespaces = BTreeSet::from_iter(plan.policies.keys().map(|name| names::namespace(name)));
-    for namespace in namespaces {
-        check_policy_grants(&caller.channel, namespace).await?;
+    let mut preceding = by_priority(&plan.policies);
+    if let policy @ Some(_) = preceding.pop() {
+        let request = v1::ApplyQueuePolicyRequest { policy, validate_only: true, preceding };
+        send_policy(&caller, &request).await.context("the policies are refused")?;
+    }
+
+    for request in &grant_checks(plan) {
+        let call =
+            |at| async move { SecurityClient::new(at).check_policies(request.clone()).await };
+        let checked = caller.send(call).await;
+        checked.context("cannot import permissions; --no-permissions leaves them out")?;
     }
     Ok(())
 }
 
-/// A policy needs grants on all names of its namespace. Brokers answer only for single names, so a
-/// random one stands for them.
-async fn check_policy_grants(channel: &Transport, namespace: &str) -> anyhow::Result<()> {
-    use v1::Action::{Consume, Manage, Publish, Read};
-    use v1::permission::Object::{Subscription, Topic};
-
-    let name = format!("{namespace}/{}", uuid::Uuid::new_v4().to_string().replace('-', "."));
-    let on_topics = [Manage, Read, Publish].map(|action| (action, Topic(name.clone())));
-    let on_subscriptions = [Manage, Consume].map(|action| (action, Subscription(name.clone())));
-
-    let mut access = AccessClient::new(channel.clone());
-    for (action, object) in on_topics.into_iter().chain(on_subscriptions) {
-        let permission =
-            v1::Permission { action: action.into(), object: Some(object), ..Default::default() };
-        let request = v1::CheckAccessRequest { permission: Some(permission), ..Default::default() };
-        let answer = access.check(request).await.map_err(Error::from)?.into_inner();
-        ensure!(answer.refusal.is_empty(), "policies need the grant {action:?} on {namespace}/#");
+/// Returns as few requests as hold all AccessPolicies.
+fn grant_checks(plan: &Plan) -> Vec<v1::CheckPoliciesRequest> {
+    let mut requests = Vec::<v1::CheckPoliciesRequest>::new();
+    let mut used = 0;
+    for grants in &plan.grants {
+        let policy = grants.request.clone();
+        let bytes = policy.encoded_len();
+        match requests.last_mut() {
+            Some(last) if used + bytes <= CHECKED_BYTES_MAX => {
+                last.policies.push(policy);
+                used += bytes;
+            }
+            _ => {
+                requests.push(v1::CheckPoliciesRequest { policies: vec![policy] });
+                used = bytes;
+            }
+        }
     }
-    Ok(())
+    requests
 }
 
 pub(super) async fn create(
@@ -98,30 +108,32 @@ pub(super) async fn create(
     existing: &Existing,
 ) -> anyhow::Result<()> {
     let (early, late) = existing.schedule_policies(plan);
-    let mut caller = Caller::new(client).await?;
+    let caller = Caller::new(client, RETRY_TIMEOUT).await?;
+    let mut version: u64 = 0;
 
     for policy in early {
-        caller.apply_policy(policy).await?;
+        version = version.max(apply_policy(&caller, policy).await?);
     }
-    for request in batches(&plan.topology) {
-        caller.declare(request).await?;
+    for request in batches(&plan.topology, DEFINITIONS_MAX) {
+        version = version.max(declare(&caller, &request).await?);
     }
     for policy in late {
-        caller.apply_policy(policy).await?;
+        version = version.max(apply_policy(&caller, policy).await?);
     }
 
     for grants in &plan.grants {
         let request = &grants.request;
         let call = |at| async move { SecurityClient::new(at).apply_policy(request.clone()).await };
-        caller.send(call).await.with_context(|| format!("AccessPolicy {}", request.name))?;
+        let applied = caller.send(call).await;
+        version = version.max(applied.with_context(|| format!("AccessPolicy {}", request.name))?);
     }
 
-    weir_admin::change::spread(client, caller.version).await;
+    weir_admin::change::spread(client, version).await;
     Ok(())
 }
 
-/// Returns requests in which both ends of a binding precede it.
-fn batches(topology: &Topology) -> Vec<v1::DeclareDefinitionsRequest> {
+/// Returns requests of up to `size` definitions, in which both ends of a binding precede it.
+fn batches(topology: &Topology, size: usize) -> Vec<v1::DeclareDefinitionsRequest> {
     let mut exchanges = (topology.exchanges.clone().into_iter())
         .map(|(name, spec)| v1::ExchangeDefinition { name, spec: Some(spec) });
     let mut queues = topology.queues.clone().into_iter().map(|(name, arguments)| {
@@ -130,8 +142,8 @@ fn batches(topology: &Topology) -> Vec<v1::DeclareDefinitionsRequest> {
     let mut bindings = topology.bindings.iter().cloned();
 
     let next = || {
-        let exchanges = Vec::from_iter(exchanges.by_ref().take(DEFINITIONS_MAX));
-        let room = DEFINITIONS_MAX - exchanges.len();
+        let exchanges = Vec::from_iter(exchanges.by_ref().take(size));
+        let room = size - exchanges.len();
         let queues = Vec::from_iter(queues.by_ref().take(room));
         let bindings = Vec::from_iter(bindings.by_ref().take(room - queues.len()));
         v1::DeclareDefinitionsRequest { exchanges, queues, bindings, ..Default::default() }
@@ -140,61 +152,23 @@ fn batches(topology: &Topology) -> Vec<v1::DeclareDefinitionsRequest> {
     std::iter::repeat_with(next).take_while(|request| *request != empty).collect()
 }
 
-struct Caller<'a> {
-    client: &'a Client,
-    /// Takes the calls until one fails. Choosing a broker for each call would read all metadata.
-    channel: Transport,
-    /// A version of the metadata that contains all changes.
-    version: u64,
+async fn declare(
+    caller: &Caller<'_>,
+    request: &v1::DeclareDefinitionsRequest,
+) -> Result<u64, Error> {
+    let call = |at| async move { QueuesClient::new(at).declare_definitions(request.clone()).await };
+    caller.send(call).await
 }
 
-impl<'a> Caller<'a> {
-    async fn new(client: &'a Client) -> Result<Self, Error> {
-        Ok(Self { client, channel: client.any_broker().await?, version: 0 })
-    }
+async fn apply_policy(caller: &Caller<'_>, policy: v1::QueuePolicy) -> anyhow::Result<u64> {
+    let subject = format!("policy {}", policy.name);
+    send_policy(caller, &policy.into()).await.context(subject)
+}
 
-    async fn declare(&mut self, request: v1::DeclareDefinitionsRequest) -> Result<(), Error> {
-        let request = &request;
-        self.send(
-            |at| async move { QueuesClient::new(at).declare_definitions(request.clone()).await },
-        )
-        .await
-    }
-
-    async fn apply_policy(&mut self, policy: v1::QueuePolicy) -> anyhow::Result<()> {
-        let policy = &policy;
-        let call =
-            |at| async move { QueuesClient::new(at).apply_queue_policy(policy.clone()).await };
-        self.send(call).await.with_context(|| format!("policy {}", policy.name))
-    }
-
-    async fn send<Sent>(&mut self, call: impl Fn(Transport) -> Sent) -> Result<(), Error>
-    where
-        Sent: Future<Output = Result<Response<v1::ApplyResponse>, Status>>,
-    {
-        let client = self.client;
-        let call = &call;
-        let attempt = |channel: Transport| async move {
-            let late = |_| Status::deadline_exceeded("the broker does not answer");
-            let sent = tokio::time::timeout(CALL_TIMEOUT, call(channel.clone())).await;
-            Ok::<_, Status>((channel, sent.map_err(late)??.into_inner().version))
-        };
-        let attempt_at = |address: String| async move {
-            attempt(client.channel(&address).map_err(|e| Status::internal(e.to_string()))?).await
-        };
-
-        let deadline = Instant::now() + RETRY_TIMEOUT;
-        let (channel, version) = match attempt(self.channel.clone()).await {
-            Ok(answer) => answer,
-            Err(_) => loop {
-                match client.anywhere(attempt_at).await {
-                    Err(Error::Deadline { .. }) if Instant::now() < deadline => {}
-                    answer => break answer?,
-                }
-            },
-        };
-        self.channel = channel;
-        self.version = self.version.max(version);
-        Ok(())
-    }
+async fn send_policy(
+    caller: &Caller<'_>,
+    request: &v1::ApplyQueuePolicyRequest,
+) -> Result<u64, Error> {
+    let call = |at| async move { QueuesClient::new(at).apply_queue_policy(request.clone()).await };
+    caller.send(call).await
 }

@@ -71,6 +71,10 @@ impl Expression {
         Self { pattern: Some(pattern), matched, is_exact }
     }
 
+    pub(super) fn is_unreadable(&self) -> bool {
+        self.pattern.is_none() && !self.is_exact
+    }
+
     /// Returns true only if it matches all of these names.
     pub(super) fn covers(&self, names: &Names) -> bool {
         let (Names::StartingWith(text) | Names::Exactly(text)) = names;

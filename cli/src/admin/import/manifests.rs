@@ -28,6 +28,8 @@ pub(super) fn resources(
 
     let mut resources = queue_resources(&plan.topology, findings);
     resources.extend(exchange_resources(&plan.topology, findings));
+    // Bindings need their topics, and the limits of a queue need the bindings of its dead letters.
+    resources.sort_by_key(|resource| resource.get("kind") == "Subscription");
     resources.extend(by_priority(&plan.policies).iter().map(Resource::of_queue_policy));
     resources.extend(plan.grants.iter().map(|grants| {
         let resource = Resource::new("AccessPolicy", &grants.request.name);
@@ -56,7 +58,7 @@ fn left_out(reason: &str) -> String {
     format!("{reason}; after applying the manifests, import again without -o yaml")
 }
 
-/// No resource deletes itself with its last consumer, or expires within an hour.
+/// Such a queue relies on its client to declare it again, which no client can do for a resource.
 fn is_short_lived(arguments: &Arguments) -> bool {
     let expires_ms = arguments.get("x-expires").and_then(|text| text.parse::<u64>().ok());
     arguments["auto_delete"] == "true" || expires_ms.is_some_and(|ms| ms < EXPIRE_AFTER_MS_MIN)
@@ -91,23 +93,27 @@ fn exchange_resources(topology: &Topology, findings: &mut Findings) -> Vec<Resou
     let mut lists = HashMap::<&String, Vec<v1::Binding>>::new();
     for binding in &topology.bindings {
         let list = lists.entry(&binding.source).or_default();
-        let obstacle = if !topology.exchanges.contains_key(&binding.source) {
-            "a predefined exchange has no manifest"
-        } else if !binding.to_exchange && is_short_lived(&topology.queues[&binding.destination]) {
-            "its queue has no manifest"
-        } else if binding.arguments.iter().any(|argument| argument.value.is_none()) {
-            "a manifest cannot have an argument without a value"
-        } else if list.len() == weir_crds::BINDINGS_MAX {
-            "the exchange has too many bindings for a manifest"
-        } else {
-            list.push(binding.clone());
-            continue;
-        };
+        let obstacle =
+            if !binding.to_exchange && is_short_lived(&topology.queues[&binding.destination]) {
+                "its queue has no manifest"
+            } else if binding.arguments.iter().any(|argument| argument.value.is_none()) {
+                "a manifest cannot have an argument without a value"
+            } else if list.len() == weir_crds::BINDINGS_MAX {
+                "the exchange has too many bindings for a manifest"
+            } else {
+                list.push(binding.clone());
+                continue;
+            };
         findings.difference(subject_of(binding), left_out(obstacle));
     }
 
+    let mut exchanges = topology.exchanges.clone();
+    for (name, _) in lists.iter().filter(|(_, list)| !list.is_empty()) {
+        exchanges.extend(queues::predefined(name).map(|spec| ((*name).clone(), spec)));
+    }
+
     let mut resources = Vec::new();
-    for (name, spec) in &topology.exchanges {
+    for (name, spec) in &exchanges {
         if spec.auto_delete {
             findings.note(format!("exchange {name}"), "as a resource, it does not delete itself");
         }

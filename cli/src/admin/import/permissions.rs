@@ -51,6 +51,11 @@ pub(super) fn translate(export: &Export, host: &Host, findings: &mut Findings) -
 
         let subject = subject(&permission.user);
         let rules = rules(export, host, permission, &subject, findings);
+        if rules.is_empty() {
+            findings.note(subject, "not imported, because no grant remains");
+            continue;
+        }
+
         match access_policy(host, &name, rules) {
             Ok((spec, request)) => {
                 findings.note(
@@ -59,7 +64,7 @@ pub(super) fn translate(export: &Export, host: &Host, findings: &mut Findings) -
                 );
                 all.push(UserGrants { user, spec, request });
             }
-            Err(why) => findings.note(subject, format!("not imported, because {why}")),
+            Err(why) => findings.difference(subject, format!("not imported, because {why}")),
         }
     }
     all
@@ -71,10 +76,9 @@ fn access_policy(
     mut rules: Vec<AccessRule>,
 ) -> Result<(AccessPolicySpec, v1::ApplyPolicyRequest), String> {
     let granted = rules.iter().flat_map(|rule| rule.topics.iter().chain(&rule.subscriptions));
-    match granted.map(|name| if is_pattern(name) { PATTERN_NAMES } else { 1 }).sum::<u32>() {
-        0 => return Err("no grant remains".to_owned()),
-        1..=NAMES_MAX => {}
-        _ => return Err(format!("the grants would list more than {NAMES_MAX} names")),
+    let cost: u32 = granted.map(|name| if is_pattern(name) { PATTERN_NAMES } else { 1 }).sum();
+    if cost > NAMES_MAX {
+        return Err(format!("the grants would list more than {NAMES_MAX} names"));
     }
 
     for rule in &mut rules {
@@ -99,7 +103,12 @@ fn rules(
     let [configure, write, read] = [&permission.configure, &permission.write, &permission.read]
         .map(|text| {
             let expression = Expression::new(text);
-            if !expression.is_exact {
+            if expression.is_unreadable() {
+                findings.difference(
+                    subject,
+                    format!("Weir cannot read '{text}', so it grants nothing"),
+                );
+            } else if !expression.is_exact {
                 findings.note(
                     subject,
                     format!("no pattern equals '{text}', so new names may need further grants"),
@@ -141,7 +150,7 @@ fn rules(
             ),
         );
     } else if may_use_keys && publish != ["#"] {
-        findings.note(
+        findings.difference(
             subject,
             "amq.default and amq.topic accept only the granted names as routing keys",
         );
@@ -181,8 +190,14 @@ fn rules(
     let manage_queues =
         if manage == ["#"] && !is_policymaker { vec!["*.#".to_owned()] } else { manage.clone() };
 
+    let without_temporary_queues = !allows_temporary_queues(&configure, &read, subject, findings);
+
     use RuleAction::{Consume, Manage, Publish, Read, Seek};
-    let rule = |allow: &[RuleAction]| AccessRule { allow: allow.to_vec(), ..Default::default() };
+    let rule = |allow: &[RuleAction]| AccessRule {
+        allow: allow.to_vec(),
+        without_temporary_queues,
+        ..Default::default()
+    };
     let mut rules = Vec::new();
     for (action, topics) in [(Publish, publish), (Read, bind), (Manage, manage)] {
         let chunks = topics.chunks(ITEMS_MAX).map(<[String]>::to_vec);
@@ -193,6 +208,25 @@ fn rules(
         rules.extend(chunks.map(|subscriptions| AccessRule { subscriptions, ..rule(actions) }));
     }
     rules
+}
+
+/// Whoever creates a server-named queue may also consume from it, so both expressions must match.
+fn allows_temporary_queues(
+    configure: &Expression,
+    read: &Expression,
+    subject: &str,
+    findings: &mut Findings,
+) -> bool {
+    let all = Names::StartingWith(SERVER_NAMED.to_owned());
+    let is_allowed = configure.covers(&all) && read.covers(&all);
+
+    let example = Names::Exactly(format!("{SERVER_NAMED}JzTY20BRgKO-HjmUJj0wLg"));
+    if !is_allowed && configure.covers(&example) {
+        let message = "server-named queues are not granted, because configure and read may not \
+            match all their names";
+        findings.note(subject, message);
+    }
+    is_allowed
 }
 
 /// Returns the names for which grants are considered: those in the expressions and in the export.

@@ -59,6 +59,7 @@ fn a_real_export_is_planned_and_all_that_is_left_out_is_named() {
     let differences = [
         "operator policy my-app/cap",
         "Publish on orders is not granted",
+        "only the granted names as routing keys",
         "orders gets no Publish",
         "queue prod/history",
         "shovel default/move",
@@ -242,8 +243,12 @@ fn manifests_are_read_again_with_the_settings_of_the_plan() {
     let mut findings = Findings::default();
     let resources = manifests::resources(&plan, Some("weir/default"), &mut findings);
     assert_lines(&findings, Error, &[]);
-    assert_lines(&findings, Difference, &["a predefined exchange has no manifest"]);
-    assert_eq!(resources.len(), 2 * 7 + 5 + 4 + 3);
+    assert_lines(&findings, Difference, &[]);
+    assert_eq!(resources.len(), 2 * 7 + 6 + 4 + 3);
+
+    let mut kinds = Vec::from_iter(resources.iter().filter_map(|found| found.get("kind").as_str()));
+    kinds.dedup();
+    assert_eq!(kinds, ["Topic", "Exchange", "Subscription", "QueuePolicy", "AccessPolicy"]);
 
     for resource in resources {
         assert_eq!(resource.get("spec.clusterRef.namespace"), "weir");

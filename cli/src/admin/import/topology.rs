@@ -12,14 +12,7 @@ use weir_proto::{names, policy, queues, v1};
 /// Beginning of the names that a broker gives to queues.
 pub(super) const SERVER_NAMED: &str = "amq.gen-";
 pub(super) const QUEUE_TYPE: &str = "x-queue-type";
-/// The exchanges that exist in every namespace.
-pub(super) const PREDEFINED: [(&str, v1::ExchangeType); 5] = [
-    ("amq.direct", v1::ExchangeType::Direct),
-    ("amq.fanout", v1::ExchangeType::Fanout),
-    ("amq.topic", v1::ExchangeType::Topic),
-    ("amq.headers", v1::ExchangeType::Headers),
-    ("amq.match", v1::ExchangeType::Headers),
-];
+pub(super) use weir_proto::queues::PREDEFINED;
 
 /// The flags and arguments of a queue, as brokers store them.
 pub(super) type Arguments = BTreeMap<String, String>;

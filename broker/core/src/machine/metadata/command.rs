@@ -75,6 +75,9 @@ pub struct ApplySubscription {
     /// Makes a new subscription a queue, as a restore does. Feature level 10.
     #[prost(message, optional, boxed, tag = "70")]
     pub queue: Option<Box<Queue>>,
+    /// Log time, ms. A policy's lifetime that the change brings spares older messages. Feature level 11.
+    #[prost(uint64, tag = "71")]
+    pub at_ms: u64,
 }
 
 /// Saves the cursors of a subscription under a name.
@@ -220,6 +223,23 @@ pub struct ConfigureGroup {
     /// The new configuration.
     #[prost(message, required, tag = "3")]
     pub config: GroupConfig,
+    /// Limits that the subscriptions receive even if both configurations agree on them.
+    #[prost(message, required, tag = "4")]
+    pub named: NamedLimits,
+}
+
+/// The limits of a [`GroupConfig`] that a request sets or deletes.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct NamedLimits {
+    /// See [`GroupConfig::ack_deadline_ms`].
+    #[prost(bool, tag = "1")]
+    pub ack_deadline: bool,
+    /// See [`GroupConfig::deliveries_max`].
+    #[prost(bool, tag = "2")]
+    pub deliveries: bool,
+    /// See [`GroupConfig::in_flight_max`].
+    #[prost(bool, tag = "3")]
+    pub in_flight: bool,
 }
 
 /// Steps of a restore.

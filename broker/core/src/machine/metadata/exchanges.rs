@@ -41,6 +41,12 @@ fn check_exchange(
     level: FeatureLevel,
 ) -> Result<(), MetadataError> {
     check_neighbour(name, name)?;
+    if let Some(kind) = predefined(name).filter(|_| level >= LEVEL_SAFEGUARDS) {
+        if *spec == (ExchangeSpec { kind: kind.into(), ..Default::default() }) {
+            return Ok(());
+        }
+        return Err(invalid(format!("{name} is predefined; give it only its type and bindings")));
+    }
     if name[namespace(name).len()..].starts_with("/amq.") {
         return Err(invalid(format!("{name} has the reserved prefix amq.; choose another name")));
     }
@@ -135,14 +141,17 @@ impl MetadataState {
 
     pub(super) fn delete_exchange(&mut self, change: &Delete) -> Result<Answer, MetadataError> {
         let name = &change.name;
-        // a resource of that name has created nothing, and must be able to end
-        if predefined(name).is_some() && change.owner_uid.is_empty() {
+        let is_predefined = predefined(name).is_some();
+        // a resource of that name may have created nothing, and must be able to end
+        if is_predefined && change.owner_uid.is_empty() {
             return Err(invalid(format!("exchange {name} is predefined, and cannot be deleted")));
         }
         let found = self.routes.exchanges().get(name).ok_or_else(|| not_found("exchange", name))?;
         check_owner(name, &found.owner_uid, &change.owner_uid)?;
         if change.release {
             self.routes.set_exchange(Exchange { owner_uid: String::new(), ..found.clone() });
+        } else if is_predefined {
+            self.routes.remove_list(name);
         } else {
             self.routes.remove_exchange(name);
         }

@@ -1,7 +1,7 @@
 //! The configurations of Kafka's groups, and the subscriptions of share groups.
 
 use super::command::{Answer, ConfigureGroup, MetadataError, invalid};
-use super::state::{MetadataState, Mode, Subscription};
+use super::state::{MetadataState, Mode, Subscription, SubscriptionSpec};
 use crate::pattern::name::namespace;
 use crate::pattern::share;
 
@@ -17,6 +17,24 @@ impl Subscription {
             && namespace(&self.spec.topic) == namespace(group)
             && share::subscription(group, &self.spec.topic) == self.name;
         fits.then_some(group)
+    }
+}
+
+impl ConfigureGroup {
+    /// Applies the limits that are named or changed. An administrator may have set the others.
+    fn update(&self, spec: &mut SubscriptionSpec) {
+        let Self { before, config, named, .. } = self;
+        let new = config.subscription(&spec.topic, 0);
+
+        if named.ack_deadline || config.ack_deadline_ms != before.ack_deadline_ms {
+            spec.ack_deadline_ms = new.ack_deadline_ms;
+        }
+        if named.deliveries || config.deliveries_max != before.deliveries_max {
+            spec.deliveries_max = new.deliveries_max;
+        }
+        if named.in_flight || config.in_flight_max != before.in_flight_max {
+            spec.in_flight_max = new.in_flight_max;
+        }
     }
 }
 
@@ -37,7 +55,7 @@ impl MetadataState {
         &mut self,
         change: &ConfigureGroup,
     ) -> Result<Answer, MetadataError> {
-        let ConfigureGroup { name, before, config } = change;
+        let ConfigureGroup { name, before, config, .. } = change;
         let stored = self.group_configs.get(name);
         if stored.cloned().unwrap_or_default() != *before {
             return Err(MetadataError::Stale);
@@ -59,7 +77,7 @@ impl MetadataState {
         let mut updated = Vec::new();
         for old in self.share_subscriptions(name) {
             let mut new = old.clone();
-            config.update(before, &mut new.spec);
+            change.update(&mut new.spec);
             if new.spec != old.spec && !old.owner_uid.is_empty() {
                 let text = format!("a resource declares {}; change that resource", old.name);
                 return Err(invalid(text));

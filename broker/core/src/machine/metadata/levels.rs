@@ -109,12 +109,15 @@ impl CommandKind {
 }
 
 fn of_applied(change: &ApplySubscription) -> FeatureLevel {
-    let ApplySubscription { name, spec, owner_uid: _, generation: _, queue } = change;
-    let level = of_subscription(spec).max(of_name(name));
+    let ApplySubscription { name, spec, owner_uid: _, generation: _, queue, at_ms } = change;
+    let of_time = if *at_ms == 0 { LEVEL_BASE } else { LEVEL_SAFEGUARDS };
+    let level = of_subscription(spec).max(of_name(name)).max(of_time);
     level.max(queue.as_deref().map_or(LEVEL_BASE, of_properties))
 }
 
-fn of_group(ConfigureGroup { name: _, before: _, config }: &ConfigureGroup) -> FeatureLevel {
+fn of_group(change: &ConfigureGroup) -> FeatureLevel {
+    let ConfigureGroup { name: _, before: _, config, named } = change;
+    let super::command::NamedLimits { ack_deadline: _, deliveries: _, in_flight: _ } = named;
     let super::state::GroupConfig {
         given: _,
         consumer: super::state::MemberTiming { session_ms: _, heartbeat_ms: _ },
@@ -190,9 +193,16 @@ fn of_policy(policy: &Policy) -> FeatureLevel {
 }
 
 fn of_rule(rule: &Rule) -> FeatureLevel {
-    let Rule { subjects: _, actions: _, topics: _, subscriptions: _, transactional_id_prefixes } =
-        rule;
-    if transactional_id_prefixes.is_empty() { LEVEL_SECURITY } else { LEVEL_SAFEGUARDS }
+    let Rule {
+        subjects: _,
+        actions: _,
+        topics: _,
+        subscriptions: _,
+        transactional_id_prefixes,
+        without_temporary_queues,
+    } = rule;
+    let is_new = !transactional_id_prefixes.is_empty() || *without_temporary_queues;
+    if is_new { LEVEL_SAFEGUARDS } else { LEVEL_SECURITY }
 }
 
 fn of_verifier(verifier: &Verifier) -> FeatureLevel {

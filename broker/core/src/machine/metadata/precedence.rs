@@ -105,8 +105,8 @@ impl Subscription {
         }
     }
 
-    /// Carries over the last use and the lifetimes of stored messages, after [`Self::set_policy`]. With
-    /// an `at_ms` of 0, a new lifetime also applies to stored messages.
+    /// Carries over the last use and the lifetimes of stored messages, after [`Self::set_policy`]. A
+    /// declared lifetime also applies to stored messages, and that of a policy only after `at_ms`.
     pub(super) fn keep_times_of(&mut self, old: &Self, at_ms: u64) {
         // The time to expire starts anew when it changes, and after a pause.
         let expiry = |of: &Self| {
@@ -118,12 +118,21 @@ impl Subscription {
         let is_unchanged = expiry(old) == expiry(self) && !old.spec.paused;
         self.used_ms = if is_unchanged { old.used_ms } else { 0 };
 
-        let (Some(queue), Some(old_queue)) = (&mut self.queue, &old.queue) else { return };
+        let declared_ms = self.declared_spec().message_ttl_ms;
+        let Some(queue) = &mut self.queue else { return };
         let lifetimes = &mut queue.earlier_lifetimes;
-        lifetimes.clone_from(&old_queue.earlier_lifetimes);
+        if let Some(old_queue) = &old.queue {
+            lifetimes.clone_from(&old_queue.earlier_lifetimes);
+        }
         match old.spec.message_ttl_ms {
             ttl_ms if ttl_ms == self.spec.message_ttl_ms => {}
             _ if at_ms == 0 => lifetimes.clear(),
+            _ if declared_ms != old.declared_spec().message_ttl_ms => {
+                lifetimes.clear();
+                if declared_ms != self.spec.message_ttl_ms {
+                    lifetimes.push(EarlierLifetime { until_ms: at_ms, ttl_ms: declared_ms });
+                }
+            }
             ttl_ms => lifetimes.push(EarlierLifetime { until_ms: at_ms, ttl_ms }),
         }
 

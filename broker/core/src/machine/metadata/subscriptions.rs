@@ -73,7 +73,7 @@ impl MetadataState {
         };
         subscription.set_policy(policy.as_ref());
         if let Some(old) = &existing {
-            subscription.keep_times_of(old, 0);
+            subscription.keep_times_of(old, change.at_ms);
         }
         self.subscriptions.insert(change.name.clone(), subscription);
         Ok(Answer::Done)

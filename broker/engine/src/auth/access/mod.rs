@@ -100,7 +100,9 @@ fn denied(by: &Principal, action: Action, on: Resource<'_>) -> Error {
         }
         None if on == Resource::Metrics => "an entry in monitoring.readers".to_owned(),
         None if matches!(on, Resource::TemporaryQueues(_)) => {
-            "an AccessPolicy there that grants it any action".to_owned()
+            "an AccessPolicy there that grants it any action, in a rule that does not set \
+             withoutTemporaryQueues"
+                .to_owned()
         }
         None => "an AccessPolicy that grants it any action".to_owned(),
     };

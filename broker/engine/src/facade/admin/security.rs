@@ -7,6 +7,7 @@ use weir_core::machine::metadata::command::{CommandKind, Delete};
 use weir_core::machine::metadata::security::{
     Issuer, OWNED_BYTES_MAX, OWNED_MAX, Policy, Revocation, Revoked, Security, Usage, User,
 };
+use weir_core::machine::metadata::state::MetadataState;
 use weir_security::{Action, Resource, Session};
 
 /// One namespace may use 1/4 of the cluster's capacity for policies and users.
@@ -32,13 +33,35 @@ impl Broker {
         self.engine.authorize(session, Action::Administer, Resource::Cluster)
     }
 
+    fn check_policy_fits(&self, stored: &Security, policy: &Policy) -> Result<(), Error> {
+        self.check_cost(policy)?;
+        let used = stored.usage_beside(&policy.name);
+        check_share(used, used.with(policy, stored.policies.get(&policy.name)))
+    }
+
+    /// Tries policies on a copy of the metadata, and returns the version of the metadata. The names
+    /// that each lists for a subject are added only to those of the stored policies.
+    pub async fn check_policies(
+        &self,
+        session: &Session,
+        policies: Vec<Policy>,
+    ) -> Result<u64, Error> {
+        self.authorize_administrator(session)?;
+        let mut trial = MetadataState::clone(&self.engine.view.metadata());
+        let version = trial.version;
+
+        for policy in policies {
+            self.check_policy_fits(&trial.security, &policy)?;
+            trial.apply(&CommandKind::ApplyPolicy(policy).into())?;
+            tokio::task::consume_budget().await;
+        }
+        Ok(version)
+    }
+
     /// Creates or changes a policy.
     pub async fn apply_policy(&self, session: &Session, policy: Policy) -> Result<u64, Error> {
         self.authorize_administrator(session)?;
-        self.check_cost(&policy)?;
-        let stored = self.engine.view.metadata().security.clone();
-        let used = stored.usage_beside(&policy.name);
-        check_share(used, used.with(&policy, stored.policies.get(&policy.name)))?;
+        self.check_policy_fits(&self.engine.view.metadata().security, &policy)?;
         let act = self.act(session, "ApplyPolicy", &policy.name);
         act.end(self.change(CommandKind::ApplyPolicy(policy)).await)
     }

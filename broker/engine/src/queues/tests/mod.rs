@@ -2,6 +2,7 @@
 
 mod copies;
 mod dead_letters;
+mod definitions;
 mod delays;
 mod deletion;
 mod policies;

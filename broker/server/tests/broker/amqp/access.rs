@@ -276,3 +276,22 @@ async fn the_limits_of_what_a_reader_has_bound_fail_no_message_that_another_queu
     assert_eq!(code(owner.store(("x", ""), Properties::default(), &large).await), 406);
     trio.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rule_can_withhold_server_named_queues() {
+    let trio = Trio::start(with_amqp(secured::settings(&[Mechanism::Certificate]))).await;
+    let usual = rule("worker", &[Action::Manage, Action::Consume], &["q"]);
+    let narrow = v1::AccessRule { without_temporary_queues: true, ..usual.clone() };
+    trio.grant("default/p", vec![narrow]).await;
+
+    let mut worker = log_in(&trio.brokers[0], &trio.files, "worker", None).await.unwrap();
+    worker.declare("q", &[]).await.unwrap();
+    assert_eq!(code(worker.declare_temporary("").await), 403);
+
+    trio.grant("default/more", vec![usual]).await;
+    worker = log_in(&trio.brokers[1], &trio.files, "worker", None).await.unwrap();
+    worker.declare_temporary("").await.unwrap();
+
+    drop(worker);
+    trio.stop().await;
+}

@@ -239,7 +239,8 @@ async fn refusals(channel: Channel) -> BTreeMap<String, Vec<u8>> {
     let spec = v1::QueuePolicySpec { apply_to: "all".into(), definition, ..Default::default() };
     let queue = v1::QueueDefinition { name: name(), ..Default::default() };
     denied!(queues.declare_definitions(DeclareDefinitionsRequest { queues: vec![queue] }));
-    denied!(queues.apply_queue_policy(QueuePolicy { name: name(), spec: Some(spec) }));
+    let policy = message!(QueuePolicy { name: name(), spec: Some(spec) });
+    denied!(queues.apply_queue_policy(ApplyQueuePolicyRequest { policy: Some(policy) }));
     denied!(queues.delete_queue_policy(DeleteRequest { name: name() }));
     denied!(queues.get_queue_policy(GetQueuePolicyRequest { name: name() }));
     let listed = queues.list_queue_policies(message!(ListQueuePoliciesRequest {})).await.unwrap();
@@ -253,6 +254,7 @@ async fn refusals(channel: Channel) -> BTreeMap<String, Vec<u8>> {
 
     let (mut security, full) = (SecurityClient::new(channel.clone()), || "a/a".to_owned());
     denied!(security.apply_policy(ApplyPolicyRequest { name: full() }));
+    denied!(security.check_policies(CheckPoliciesRequest {}));
     denied!(security.delete_policy(DeleteRequest { name: full() }));
     denied!(security.get_policy(GetRequest { name: full() }));
     let verifier = message!(ScramVerifier {

@@ -1,6 +1,6 @@
 //! Tests that grants allow nothing that RabbitMQ's permissions deny.
 
-use super::plan;
+use super::{Difference, Note, assert_lines, plan};
 use regex::Regex;
 use serde_json::{Value, json};
 use weir_crds::access::RuleAction::{Consume, Describe, Manage, Publish, Read, Seek};
@@ -90,6 +90,9 @@ fn no_grant_is_wider_than_its_permission() {
         };
 
         for rule in plan(export.clone()).0.grants.into_iter().flat_map(|grants| grants.spec.rules) {
+            let may_create = configure("amq.gen-x") && read("amq.gen-x");
+            assert!(rule.without_temporary_queues || may_create, "seed {seed}: {export}");
+
             let granted = [rule.topics, rule.subscriptions].concat();
             let is_granted = |name: &&String| {
                 granted.iter().any(|pattern| weir_pattern::covers(pattern, &encode(name)))
@@ -102,4 +105,43 @@ fn no_grant_is_wider_than_its_permission() {
         }
     }
     assert!(checked > 1_000, "only {checked} grants were checked");
+}
+
+#[test]
+fn server_named_queues_need_configure_and_read() {
+    for (configure, read, is_allowed, is_reported) in [
+        (".*", ".*", true, false),
+        ("^amq.gen.*", r"^(amq\.gen-.*|a)$", true, false),
+        ("", ".*", false, false),
+        ("^a$", ".*", false, false),
+        (".*", "^a$", false, true),
+        ("^[^z]", ".*", false, true),
+    ] {
+        let permission = permission("u", [configure, ".*", read]);
+        let (plan, findings) = plan(json!({"permissions": [permission]}));
+
+        let rules = &plan.grants[0].request.rules;
+        assert!(
+            rules.iter().all(|rule| rule.without_temporary_queues != is_allowed),
+            "{configure}"
+        );
+        let notes = findings.lines(Note).concat();
+        assert_eq!(notes.contains("queues are not granted"), is_reported, "{notes}");
+    }
+}
+
+#[test]
+fn a_permission_that_is_too_large_for_a_policy_is_a_difference() {
+    let queues = Vec::from_iter((0..4_097).map(|n| json!({"name": format!("q{n}")})));
+    let permissions = [permission("u", ["", ".*", r"^q\d"]), permission("idle", [""; 3])];
+    let (_, findings) = plan(json!({"permissions": permissions, "queues": queues}));
+    assert_lines(&findings, Difference, &["permissions of u in v: not imported"]);
+}
+
+#[test]
+fn a_lost_permission_to_publish_is_a_difference() {
+    for (write, expected) in [(r"^amq\.", "as routing keys"), (r"^(a)(?1)|", "cannot read")] {
+        let (_, findings) = plan(json!({"permissions": [permission("u", ["", write, ""])]}));
+        assert_lines(&findings, Difference, &[expected]);
+    }
 }

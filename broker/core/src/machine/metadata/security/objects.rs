@@ -40,6 +40,9 @@ pub struct Rule {
     /// Beginnings of transactional ids, without a namespace; feature level 11.
     #[prost(string, repeated, tag = "5")]
     pub transactional_id_prefixes: Vec<String>,
+    /// True if the rule does not allow server-named queues; feature level 11.
+    #[prost(bool, tag = "6")]
+    pub without_temporary_queues: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

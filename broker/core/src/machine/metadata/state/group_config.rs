@@ -67,18 +67,4 @@ impl GroupConfig {
             ..Default::default()
         }
     }
-
-    /// Applies the values that differ from `before`. An administrator may have set the others.
-    pub(crate) fn update(&self, before: &Self, spec: &mut SubscriptionSpec) {
-        let new = self.subscription(&spec.topic, 0);
-        if self.ack_deadline_ms != before.ack_deadline_ms {
-            spec.ack_deadline_ms = new.ack_deadline_ms;
-        }
-        if self.deliveries_max != before.deliveries_max {
-            spec.deliveries_max = new.deliveries_max;
-        }
-        if self.in_flight_max != before.in_flight_max {
-            spec.in_flight_max = new.in_flight_max;
-        }
-    }
 }

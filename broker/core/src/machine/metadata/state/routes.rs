@@ -179,7 +179,7 @@ pub fn predefined(full_name: &str) -> Option<ExchangeKind> {
 }
 
 impl Routes {
-    /// The exchanges by full name, without the [`predefined`] ones.
+    /// The exchanges by full name. A [`predefined`] one is among them only if it was applied.
     pub fn exchanges(&self) -> &OrdMap<String, Exchange> {
         &self.exchanges
     }
@@ -314,6 +314,16 @@ impl Routes {
     pub(crate) fn remove_exchange(&mut self, name: &str) {
         let bindings = self.take_exchange(name);
         self.unbind(bindings);
+    }
+
+    /// Undoes the application of a predefined exchange. Its policy and all other bindings stay.
+    pub(crate) fn remove_list(&mut self, name: &str) {
+        self.bytes -= self.exchanges.remove(name).map_or(0, |old| old.encoded_len());
+
+        let all = self.bindings_from(name, "");
+        let listed = all.filter(|binding| self.bindings[*binding] == BoundBy::List);
+        let listed = listed.cloned().collect();
+        self.unbind(listed);
     }
 
     /// Removes the bindings to a topic.

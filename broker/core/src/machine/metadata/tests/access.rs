@@ -203,3 +203,12 @@ fn a_policy_with_prefixes_of_transactional_ids_needs_feature_level_11() {
     assert!(Command::read(&command, LEVEL_QUEUES).is_err());
     assert!(Command::read(&command, LEVEL_SAFEGUARDS).is_ok());
 }
+
+#[test]
+fn a_policy_without_temporary_queues_needs_feature_level_11() {
+    let rule = Rule { without_temporary_queues: true, ..Default::default() };
+    let command =
+        Command::from(CommandKind::ApplyPolicy(Policy::new("a/p", vec![rule]))).to_bytes();
+    assert!(Command::read(&command, LEVEL_QUEUES).is_err());
+    assert!(Command::read(&command, LEVEL_SAFEGUARDS).is_ok());
+}

@@ -13,7 +13,7 @@ fn declare(spec: SubscriptionSpec, uid: &str, generation: u64) -> CommandKind {
         spec,
         owner_uid: uid.into(),
         generation,
-        queue: None,
+        ..Default::default()
     })
 }
 

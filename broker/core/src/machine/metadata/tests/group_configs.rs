@@ -12,7 +12,12 @@ fn lock(ack_deadline_ms: Option<u32>) -> GroupConfig {
 }
 
 fn configure(group: &str, before: Option<u32>, after: Option<u32>) -> CommandKind {
-    let change = ConfigureGroup { name: group.into(), before: lock(before), config: lock(after) };
+    let change = ConfigureGroup {
+        name: group.into(),
+        before: lock(before),
+        config: lock(after),
+        ..Default::default()
+    };
     CommandKind::ConfigureGroup(Box::new(change))
 }
 
@@ -58,6 +63,17 @@ proptest! {
             }
         }
     }
+}
+
+#[test]
+fn a_named_limit_reaches_the_subscriptions_although_the_configuration_is_unchanged() {
+    let mut state = subscribed("");
+    let mut change = ConfigureGroup { name: GROUPS[0].into(), ..Default::default() };
+    change.named.deliveries = true;
+    apply(&mut state, CommandKind::ConfigureGroup(Box::new(change))).unwrap();
+
+    let limit = |group| state.share_subscriptions(group).next().unwrap().spec.deliveries_max;
+    assert_eq!(GROUPS.map(limit), [GroupConfig::DELIVERIES_MAX, 9]);
 }
 
 #[test]

@@ -151,6 +151,35 @@ fn no_change_of_a_policy_shortens_the_lifetime_of_a_stored_message() {
 }
 
 #[test]
+fn a_spec_that_brings_a_policy_gives_stored_messages_only_its_own_lifetime() {
+    let (topic, plain) = declaration(QUEUE).parts();
+    let of_quorum = QueuePolicy { apply_to: "quorum_queues".into(), ..policy("message-ttl=5") };
+
+    for before in [applied(plain.spec.clone()), manifest()] {
+        for (declared_ms, expected) in [(0, [0, 5]), (60, [60, 5]), (3, [3, 3])] {
+            let mut change = ApplySubscription { at_ms: 100, ..plain.clone() };
+            change.spec.message_ttl_ms = declared_ms;
+            change.spec.queue.get_or_insert_default().quorum = true;
+            let state = after([
+                CommandKind::ApplyTopic(topic.clone()),
+                before.clone(),
+                set(of_quorum.clone(), 1),
+                CommandKind::ApplySubscription(change.clone()),
+                CommandKind::ApplySubscription(ApplySubscription { at_ms: 200, ..change }),
+            ]);
+
+            let found = &state.subscriptions[QUEUE];
+            let queue = found.queue.as_ref().unwrap();
+            let lifetime = |ms| queue.earlier_ttl_ms(ms).unwrap_or(found.spec.message_ttl_ms);
+            assert_eq!([100, 101].map(lifetime), expected);
+        }
+    }
+
+    let timed = CommandKind::ApplySubscription(ApplySubscription { at_ms: 1, ..plain });
+    assert!(Command::read(&Command::from(timed).to_bytes(), LEVEL_QUEUES).is_err());
+}
+
+#[test]
 fn a_subscription_has_a_policy_only_while_its_spec_makes_it_a_queue() {
     let (topic, plain) = declaration(QUEUE).parts();
     let mut state = after([

@@ -56,6 +56,33 @@ fn keys(state: &MetadataState) -> Vec<&str> {
 }
 
 #[test]
+fn a_resource_owns_only_the_listed_bindings_of_a_predefined_exchange() {
+    let name = full("amq.topic");
+    let list = |spec| {
+        let listed = listing(vec![binding("amq.topic", "listed", "q")]);
+        CommandKind::ApplyExchange(ApplyExchange { name: name.clone(), spec, ..listed })
+    };
+    let inbound = Binding { to_exchange: true, ..binding("amq.direct", "in", "amq.topic") };
+    let mut state = after([binding("amq.topic", "client", "q"), inbound].map(CommandKind::Bind));
+    state.feature_level = LEVEL_QUEUES.stored();
+    assert!(without_effect(&state, list(spec(Topic))).is_err());
+
+    state.feature_level = LEVEL_SAFEGUARDS.stored();
+    for changed in [spec(Direct), ExchangeSpec { internal: true, ..spec(Topic) }] {
+        assert!(without_effect(&state, list(changed)).is_err());
+    }
+
+    let before = state.routes.clone();
+    apply(&mut state, list(spec(Topic))).unwrap();
+    assert_eq!(keys(&state), ["in", "client", "listed"]);
+    assert_eq!(MetadataState::decode(&state.encode_to_vec()[..]).unwrap(), state);
+
+    let deletion = Delete { name, owner_uid: "uid".into(), release: false };
+    apply(&mut state, CommandKind::DeleteExchange(deletion)).unwrap();
+    assert_eq!(state.routes, before);
+}
+
+#[test]
 fn a_topic_is_delayed_if_every_way_to_it_passes_a_delaying_exchange() {
     let link = |from, to| CommandKind::Bind(Binding { to_exchange: true, ..binding(from, "", to) });
     let mut state = after([

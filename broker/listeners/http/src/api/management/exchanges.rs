@@ -66,6 +66,7 @@ impl Call<'_> {
         }
 
         all.sort_by(|a, b| a.name.cmp(&b.name));
+        all.dedup_by(|a, b| a.name == b.name);
         self.reserve(size_of_val(all.as_slice()))?;
         Ok(all)
     }

@@ -235,7 +235,7 @@ async fn a_group_that_has_only_a_subscription_is_listed_and_shows_its_limits() {
     let restored =
         v1::ApplySubscriptionRequest { name: OF_T.into(), spec: Some(spec), ..Default::default() };
     let mut admin = v1::admin_client::AdminClient::new(broker.operator().await);
-    admin.apply_subscription(restored).await.unwrap();
+    admin.apply_subscription(restored.clone()).await.unwrap();
 
     let listed = Client::of(&broker.running).await.call(5, &ListGroupsRequest::default()).await;
     assert_eq!(&*listed.groups[0].group_id, GROUP);
@@ -244,6 +244,14 @@ async fn a_group_that_has_only_a_subscription_is_listed_and_shows_its_limits() {
     let shown = configs(&broker.running).await.configs;
     let lock = shown.iter().find(|row| &*row.name == "share.record.lock.duration.ms").unwrap();
     assert_eq!((lock.value.as_deref(), lock.config_source), (Some("7000"), 8));
+
+    // The second request repeats the stored configuration, from which the subscription differs.
+    for _ in 0..2 {
+        admin.apply_subscription(restored.clone()).await.unwrap();
+        assert_eq!(configure(&broker.running, &lock.name, "9000").await, Code::NONE);
+        let shown = configs(&broker.running).await.configs;
+        assert!(shown.iter().any(|row| row.value.as_deref() == Some("9000")));
+    }
     broker.running.stop().await;
 }
 

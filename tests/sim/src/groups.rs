@@ -2,6 +2,7 @@
 //! the answers of their coordinator must have.
 
 mod consumers;
+mod shares;
 
 use crate::state::{Asked, CLIENTS, Client, Consumers, SHARED, Sent, Stage};
 use crate::{Faults, TOPIC, World, first_state, small_limits};
@@ -11,7 +12,7 @@ use weir_core::effects::Reply;
 use weir_core::features::LEVEL_MAX;
 use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::limits::{GroupLimits, Limits};
-use weir_core::machine::coordinator::records::{Group, MemberRecord, Offset, Protocol};
+use weir_core::machine::coordinator::records::{Group, GroupType, MemberRecord, Offset, Protocol};
 use weir_core::machine::coordinator::requests::*;
 use weir_core::machine::metadata::command::CommandKind;
 use weir_core::machine::metadata::state::TopicSpec;
@@ -31,9 +32,17 @@ impl Consumers {
 impl World {
     /// Creates a cluster with a coordinator, whose log is short, and with a consumer group.
     pub fn with_consumer_group(seed: u64, brokers: u64) -> Self {
+        Self::with_group(seed, brokers, GroupType::Classic)
+    }
+
+    fn with_group(seed: u64, brokers: u64, group_type: GroupType) -> Self {
         let mut meta = first_state(brokers, 3, TopicSpec::default(), LEVEL_MAX);
         let create = meta.place_coordinators(1, &Default::default()).expect("enough brokers");
         meta.apply(&CommandKind::CreateCoordinators(create).into()).expect("a right command");
+        if group_type == GroupType::Share {
+            meta.apply(&shares::subscription().into()).expect("its topic exists");
+        }
+
         let consumers = Consumers {
             coordinator: meta.coordinator_of(GROUP).expect("just made"),
             topic: meta.topics[TOPIC].id,
@@ -42,7 +51,9 @@ impl World {
             committed: [0; SHARED],
             newest: (0, 0),
             owners: BTreeMap::new(),
-            is_classic: true,
+            group_type,
+            shares: BTreeMap::new(),
+            configs: BTreeMap::new(),
             holders: Default::default(),
         };
         let groups = GroupLimits {
@@ -72,6 +83,10 @@ impl World {
             self.hosts.get_mut(&leader).expect("it leads").paused_until = self.now + 2_000;
         }
         self.read_at_replaced_leader(id);
+        if self.members().group_type == GroupType::Share {
+            self.configure_share_group(faults);
+        }
+
         for client in 0..CLIENTS {
             if self.members().clients[client].due_ms > self.now || self.now < self.lull_until {
                 continue;
@@ -81,8 +96,11 @@ impl World {
             let mut claims = self.claims_of(id);
             claims.retain(|(_, at)| self.hosts[at].paused_until <= self.now);
             let Some((_, to)) = self.dice.pick(&claims) else { continue };
-            let next = if self.members().is_classic { Self::next_request } else { Self::next_beat };
-            let Some(request) = next(self, client, faults) else { continue };
+            let request = match self.members().group_type {
+                GroupType::Classic => self.next_request(client, faults),
+                _ => self.next_beat(client, to, faults),
+            };
+            let Some(request) = request else { continue };
             let due_ms = self.now + u64::from(SESSION_MS);
             let Consumers { clients, committed, newest, holders, .. } = self.members();
             let Client { serial, caller, .. } = &mut clients[client];
@@ -94,6 +112,7 @@ impl World {
             let (serial, generation, committed) = (*serial, caller.generation, *committed);
             let sent = Sent {
                 client,
+                member_id: caller.member_id.clone(),
                 serial,
                 generation,
                 commit,
@@ -112,7 +131,7 @@ impl World {
     fn read_at_replaced_leader(&mut self, id: RaftGroupId) {
         let claims = self.claims_of(id);
         let Some(&(_, to)) = claims.iter().min().filter(|_| claims.len() > 1) else { return };
-        if !self.members().is_classic {
+        if self.members().group_type != GroupType::Classic {
             return self.beat_at_replaced_leader(id, to);
         }
         let sent =
@@ -189,13 +208,13 @@ impl World {
         if let Ok(answer) = &outcome {
             self.check_answer(broker, sent, answer);
         }
-        let Consumers { clients, is_classic, .. } = self.members();
+        let Consumers { clients, group_type, .. } = self.members();
         let client = &mut clients[sent.client];
         if client.serial != sent.serial {
             return;
         }
         client.due_ms = due_ms;
-        if !*is_classic {
+        if *group_type != GroupType::Classic {
             return client.on_beaten(outcome);
         }
         match outcome {
@@ -221,7 +240,7 @@ impl World {
         let coordinator = self.members().coordinator;
         let term = self.group_at(broker, coordinator).map_or(0, |replica| replica.term());
         let all = self.members();
-        if !all.is_classic {
+        if all.group_type != GroupType::Classic {
             all.check_beaten(sent, answer);
         }
         match (answer, sent.commit) {

@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use weir_core::compaction::{Pass, Step};
 use weir_core::ids::{BrokerId, RaftGroupId};
-use weir_core::machine::coordinator::records::TopicPartition;
+use weir_core::machine::coordinator::records::{GroupType, TopicPartition};
 use weir_core::machine::coordinator::requests::Caller;
+use weir_core::machine::metadata::state::GroupConfig;
 
 /// A producer with one batch at a time.
 pub(crate) struct Producer {
@@ -56,6 +57,7 @@ pub(crate) const SHARED: usize = 4;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sent {
     pub(crate) client: usize,
+    pub(crate) member_id: String,
     pub(crate) serial: u64,
     pub(crate) generation: i32,
     /// Partition and offset of a commit.
@@ -135,7 +137,11 @@ pub(crate) struct Consumers {
     pub(crate) newest: (u64, i32),
     /// Clients by generation and partition.
     pub(crate) owners: BTreeMap<(i32, u8), usize>,
-    pub(crate) is_classic: bool,
+    pub(crate) group_type: GroupType,
+    /// Assignments of a share group, by member and epoch.
+    pub(crate) shares: BTreeMap<(String, i32), Vec<TopicPartition>>,
+    /// Configurations of a share group that any broker has applied, by their lock limit.
+    pub(crate) configs: BTreeMap<u32, GroupConfig>,
     /// See [`Sent::holders`].
     pub(crate) holders: [(i32, usize); SHARED],
 }

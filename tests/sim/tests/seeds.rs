@@ -202,21 +202,26 @@ fn one_seed_is_one_schedule() {
 /// Has a fifth as many schedules as the test of records, and the same variables.
 #[test]
 fn a_consumer_group_keeps_its_owners_and_offsets_whatever_breaks() {
-    break_consumer_groups(World::with_consumer_group);
+    break_consumer_groups(World::with_consumer_group, World::check_consumer_group);
 }
 
 #[test]
 fn the_consumer_protocol_keeps_one_owner_for_each_partition_whatever_breaks() {
-    break_consumer_groups(World::with_consumer_protocol);
+    break_consumer_groups(World::with_consumer_protocol, World::check_consumer_group);
 }
 
-fn break_consumer_groups(create: fn(u64, u64) -> World) {
+#[test]
+fn a_share_group_keeps_its_assignments_and_its_configuration_whatever_breaks() {
+    break_consumer_groups(World::with_share_group, World::check_share_group);
+}
+
+fn break_consumer_groups(create: fn(u64, u64) -> World, check: fn(&mut World) -> i32) {
     let generations = schedules(runs().div_ceil(5), |seed| {
         let (brokers, faults) = setting(seed);
         let mut world = create(seed, brokers);
         world.run(20_000, faults);
         world.finish();
-        world.check_consumer_group()
+        check(&mut world)
     });
     println!("{} generations of a consumer group", generations.iter().sum::<i32>());
 }

@@ -1,12 +1,15 @@
 //! Members of the consumer protocol (KIP-848), which revoke slowly, leave, hang and restart while
 //! their topic grows, and the properties that the answers of their coordinator must have.
 
-use super::GROUP;
+use super::{GROUP, shares};
 use crate::state::{Asked, Client, Consumers, MemberState, SHARED, Sent};
 use crate::{Faults, World};
 use weir_core::ids::{BrokerId, RaftGroupId};
-use weir_core::machine::coordinator::records::{Assignor, Offset, TopicPartition, TopicSize};
+use weir_core::machine::coordinator::records::{
+    Assignor, GroupType, Offset, TopicPartition, TopicSize,
+};
 use weir_core::machine::coordinator::requests::*;
+use weir_core::machine::metadata::state::MemberTiming;
 
 /// Time after which the topic has one more partition, until it has [`SHARED`].
 const GROWTH_MS: u64 = 3_000;
@@ -14,12 +17,17 @@ const GROWTH_MS: u64 = 3_000;
 impl World {
     /// As [`Self::with_consumer_group`], for members of the consumer protocol.
     pub fn with_consumer_protocol(seed: u64, brokers: u64) -> Self {
-        let mut world = Self::with_consumer_group(seed, brokers);
-        world.members().is_classic = false;
-        world
+        Self::with_group(seed, brokers, GroupType::Consumer)
     }
 
-    pub(super) fn next_beat(&mut self, at: usize, faults: Faults) -> Option<GroupRequest> {
+    pub(super) fn next_beat(
+        &mut self,
+        at: usize,
+        to: BrokerId,
+        faults: Faults,
+    ) -> Option<GroupRequest> {
+        let is_share = self.members().group_type == GroupType::Share;
+        let timing = shares::checked_config(self.node(to)?.metadata()).share;
         let (roll, shift, now) = (self.dice.roll(100), self.dice.roll(12), self.now);
         // The broker's metadata may be outdated.
         let metadata = now.saturating_sub(100 * shift) / GROWTH_MS;
@@ -27,7 +35,7 @@ impl World {
         let Client { caller, member, due_ms, serial, .. } = &mut clients[at];
         let is_faulty = !matches!(faults, Faults::None);
         if caller.member_id.is_empty() || is_faulty && roll == 0 {
-            let instance_id = (at == 0).then(|| "static".to_owned());
+            let instance_id = (at == 0 && !is_share).then(|| "static".to_owned());
             *caller =
                 Caller { member_id: format!("{at}-{serial}"), instance_id, ..Default::default() };
             *member = MemberState::default(); // it restarts
@@ -39,12 +47,12 @@ impl World {
             }
             2..=3 if is_faulty => {
                 let caller = Caller { generation: 1 - roll as i32, ..std::mem::take(caller) };
-                let beat = ConsumerBeat { caller, ..Default::default() };
+                let beat = ConsumerBeat { is_share, caller, ..Default::default() };
                 return Some(GroupRequest::Beat(Box::new(beat)));
             }
             4..=24 => member.owned.clone_from(&member.assigned),
             25..=29 => return Some(GroupRequest::Read),
-            60.. if !member.owned.is_empty() => {
+            60.. if !is_share && !member.owned.is_empty() => {
                 *last_offset += 1;
                 let TopicPartition { topic, index } =
                     member.owned[shift as usize % member.owned.len()];
@@ -58,10 +66,13 @@ impl World {
         member.reporting.clone_from(&member.owned);
         let partitions = (2 + metadata).min(SHARED as u64) as u32;
         Some(GroupRequest::Beat(Box::new(ConsumerBeat {
+            is_share,
+            timing,
             caller: caller.clone(),
             rebalance_ms: reported.is_none().then_some(2_000),
-            assignor: (at == 1).then_some(Assignor::Range),
-            owned: Some(member.owned.clone()).filter(|owned| reported.as_ref() != Some(owned)),
+            assignor: (at == 1 && !is_share).then_some(Assignor::Range),
+            owned: Some(member.owned.clone())
+                .filter(|owned| !is_share && reported.as_ref() != Some(owned)),
             versions: Versions { metadata, grants: 0 },
             topics: Some(vec![TopicSize { id: *topic, partitions }]),
             ..Default::default()
@@ -80,6 +91,8 @@ impl World {
             }
             let (member_id, generation) = (member.id.clone(), state.epoch);
             let beat = ConsumerBeat {
+                is_share: group.membership.is_share(),
+                timing: MemberTiming { session_ms: Some(member.session_ms), heartbeat_ms: None },
                 caller: Caller { member_id, generation, ..Default::default() },
                 owned: Some(Vec::new()),
                 topics: Some(state.topics.clone()),
@@ -106,6 +119,10 @@ impl Consumers {
         };
         assert_ne!(sent.serial, u64::MAX, "a replaced leader assigns {assignment:?}");
         assert!(*epoch >= sent.generation, "epoch {epoch} follows {}", sent.generation);
+        if self.group_type == GroupType::Share {
+            return self.check_share(sent, *epoch, assignment);
+        }
+
         for partition in assignment {
             let key = (*epoch, partition.index as u8);
             let owner = *self.owners.entry(key).or_insert(sent.client);

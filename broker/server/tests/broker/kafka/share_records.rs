@@ -3,12 +3,14 @@
 use super::groups::{self, GROUP};
 use super::logs::{batch, batches_of, delete_topic, timed, with_topic};
 use super::metadata::of_topics;
-use super::{Client, single, topics, trio};
+use super::{Client, single, topics, trio, with_kafka};
 use crate::secured::Secured;
+use std::time::Duration;
 use weir_broker::Running;
-use weir_harness::eventually;
+use weir_harness::{SmallDisk, eventually};
 use weir_kafka::codec::*;
 use weir_records::{Compression, Record};
+use weir_security::settings::Settings;
 
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
@@ -17,6 +19,15 @@ const RENEW: i8 = 4;
 
 /// First offset, last offset and delivery count.
 type Acquired = (i64, i64, i16);
+
+fn joining(member_id: &str) -> ShareGroupHeartbeatRequest {
+    ShareGroupHeartbeatRequest {
+        group_id: GROUP.into(),
+        member_id: member_id.into(),
+        subscribed_topic_names: Some(vec!["t".into()]),
+        ..Default::default()
+    }
+}
 
 /// Creates the share group, which reads topic `t` from its start.
 pub(super) async fn create_group(brokers: &[Running]) {
@@ -29,12 +40,7 @@ pub(super) async fn create_group(brokers: &[Running]) {
     })
     .await;
 
-    let heartbeat = ShareGroupHeartbeatRequest {
-        group_id: GROUP.into(),
-        member_id: "founder".into(),
-        subscribed_topic_names: Some(vec!["t".into()]),
-        ..Default::default()
-    };
+    let heartbeat = joining("founder");
     let knows_it = |broker: &Running| {
         broker.view.metadata().subscriptions.keys().any(|name| name.contains("share-group"))
     };
@@ -339,4 +345,44 @@ async fn answered_acknowledgements_and_delivery_counts_outlast_their_leader() {
     });
     assert_eq!(redelivered.await, [(1, 1, 2)]);
     trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_disk_keeps_members_and_delays_acknowledgements_only_once_its_reserve_is_spent() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = SmallDisk::mount(folder.path().to_owned(), 512);
+    let settings = with_kafka(Settings::open());
+    let broker = Secured::start_with(settings, |config| config.data = folder.path().into()).await;
+    let mut client = with_topic(&broker, 1).await;
+    client.append(0, timed(&[7; 3], Compression::None, None)).await;
+
+    // Consumers free space, so a group can begin and work while producers are refused.
+    disk.leave(8);
+    eventually("the reserve is in use", async || !folder.path().join("reserve").exists()).await;
+    let brokers = std::slice::from_ref(&broker.running);
+    create_group(brokers).await;
+    assert_eq!(client.append(0, batch(1)).await.error_code, Code::NOT_ENOUGH_REPLICAS);
+
+    let member_epoch = client.call(1, &joining("a")).await.member_epoch;
+    let mut member = Member::connect(&broker.running, "a").await;
+    assert_eq!(member.acquire().await, [(0, 2, 1)]);
+    assert_eq!(member.acknowledge(0, &[ACCEPT]).await, Code::NONE);
+
+    disk.leave(6);
+    eventually("joins are refused", async || {
+        client.call(1, &joining("b")).await.error_code == Code::COORDINATOR_NOT_AVAILABLE
+    })
+    .await;
+    let heartbeat = ShareGroupHeartbeatRequest { member_epoch, ..joining("a") };
+    assert_eq!(client.call(1, &heartbeat).await.error_code, Code::NONE);
+
+    let mut answer = Box::pin(member.acknowledge(1, &[ACCEPT, RELEASE]));
+    let early = tokio::time::timeout(Duration::from_millis(300), &mut answer).await;
+    assert!(early.is_err(), "an acknowledgement that is not stored was answered: {early:?}");
+
+    disk.free();
+    assert_eq!(answer.await, Code::NONE);
+    assert_eq!(member.acquire().await, [(2, 2, 2)]);
+    assert_eq!(client.call(1, &joining("b")).await.error_code, Code::NONE);
+    broker.running.stop().await;
 }

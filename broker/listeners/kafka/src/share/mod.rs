@@ -205,8 +205,12 @@ async fn serve(
         }
     }
 
-    // Only records wait for the read quota. Locks could expire while acknowledgements waited.
-    if request.max_records > 0 && request.share_session_epoch != CLOSE {
+    let wants_records = request.max_records > 0 && request.share_session_epoch != CLOSE;
+    if wants_records && request.max_bytes <= 0 {
+        // As in Kafka, not even the first batch exceeds this limit. The client fetches again at once.
+        cx.stop.run_until_cancelled(sleep_until(deadline)).await;
+    } else if wants_records {
+        // Only records wait for the read quota. Locks could expire while acknowledgements waited.
         let quota_bytes_max = cx.broker.admit_reads(&cx.session).await;
         let limits = AcquireLimits {
             messages: request.max_records as u64,

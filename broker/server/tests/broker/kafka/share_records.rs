@@ -207,6 +207,9 @@ async fn acknowledgements_change_nothing_unless_the_member_holds_all_of_their_re
 async fn a_fetch_exceeds_its_limits_only_to_complete_a_batch_and_never_the_limit_of_locks() {
     let (broker, _) = start(1, &[10, 10, 10, 10, 3_000]).await;
     let mut member = Member::connect(&broker.running, "a").await;
+    member.request.max_bytes = 0;
+    assert!(member.finds_nothing().await);
+
     for (mode, records, bytes, expected) in [
         (1, 3, i32::MAX, (0, 2, 1)),
         (0, 8, i32::MAX, (3, 19, 1)),

@@ -47,17 +47,17 @@ echo "bootstrap.servers=$BROKERS" >"$work/default.conf"
 echo allow.auto.create.topics=false | cat "$work/default.conf" - >"$work/noautocreate.conf"
 
 # Prints `TEST[/PART][@consumer] SCENARIO` for each test that needs a broker. Some are divided, so that a
-# failure hides no later part. A test that subscribes runs with both protocols of consumer groups.
+# failure hides no later part. A test with a consumer group runs with both of its protocols.
 list() {
   cd "$cache/source/tests"
   sed -n '/^struct test tests/,/{NULL}/p' test.c | tr -d ' \n' | sed 's/_TEST(/\n/g' |
     grep '^0' | grep -v 'TEST_F_LOCAL\|TEST_F_MANUAL' | while IFS=, read -r test flags; do
     scenario=$(grep -o noautocreate <<<"$flags" || echo default)
     awk -v test="$test" -v scenario="$scenario" '
-      BEGIN { is_divided = test ~ /^(0081|0103|0113|0137)/; if (!is_divided) tests[name = test] }
+      BEGIN { is_divided = test ~ /^(0081|0103|0113|0137)|_share_/; if (!is_divided) tests[name = test] }
       is_divided && /^[a-z].*\(/ { name = $0; sub(/\(.*/, "", name); sub(/.* /, "", name); name = test "/" name }
       /^ *SUB_TEST(_QUICK|0)?\(/ { tests[name] }
-      /subscribe|consume_msgs_easy/ { subscribes[name] }
+      /subscribe|consume_msgs_easy/ && test !~ /_share_/ { subscribes[name] }
       END {
         for (name in tests) {
           print name, scenario

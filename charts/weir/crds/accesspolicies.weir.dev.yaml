@@ -165,6 +165,11 @@ spec:
                       maxItems: 64
                       minItems: 1
                       type: array
+                    withoutTemporaryQueues:
+                      description: |-
+                        Any rule lets its callers create server-named exclusive queues in the policy's namespace,
+                        unless this is true. Another rule may still allow them. Needs feature level 11.
+                      type: boolean
                   required:
                   - allow
                   - from

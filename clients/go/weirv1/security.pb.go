@@ -580,8 +580,11 @@ type AccessRule struct {
 	// Beginnings of transactional ids, without a namespace or wildcards. They grant nothing on
 	// topics or producer groups. Needs feature level 11.
 	TransactionalIdPrefixes []string `protobuf:"bytes,5,rep,name=transactional_id_prefixes,json=transactionalIdPrefixes,proto3" json:"transactional_id_prefixes,omitempty"`
-	unknownFields           protoimpl.UnknownFields
-	sizeCache               protoimpl.SizeCache
+	// Unless this is true, the rule also lets its subjects create server-named exclusive queues in the
+	// policy's namespace. Needs feature level 11.
+	WithoutTemporaryQueues bool `protobuf:"varint,6,opt,name=without_temporary_queues,json=withoutTemporaryQueues,proto3" json:"without_temporary_queues,omitempty"`
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
 }
 
 func (x *AccessRule) Reset() {
@@ -649,6 +652,57 @@ func (x *AccessRule) GetTransactionalIdPrefixes() []string {
 	return nil
 }
 
+func (x *AccessRule) GetWithoutTemporaryQueues() bool {
+	if x != nil {
+		return x.WithoutTemporaryQueues
+	}
+	return false
+}
+
+type CheckPoliciesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Policies      []*ApplyPolicyRequest  `protobuf:"bytes,1,rep,name=policies,proto3" json:"policies,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckPoliciesRequest) Reset() {
+	*x = CheckPoliciesRequest{}
+	mi := &file_weir_v1_security_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckPoliciesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckPoliciesRequest) ProtoMessage() {}
+
+func (x *CheckPoliciesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_security_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckPoliciesRequest.ProtoReflect.Descriptor instead.
+func (*CheckPoliciesRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_security_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *CheckPoliciesRequest) GetPolicies() []*ApplyPolicyRequest {
+	if x != nil {
+		return x.Policies
+	}
+	return nil
+}
+
 type ApplyUserRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Full name.
@@ -664,7 +718,7 @@ type ApplyUserRequest struct {
 
 func (x *ApplyUserRequest) Reset() {
 	*x = ApplyUserRequest{}
-	mi := &file_weir_v1_security_proto_msgTypes[9]
+	mi := &file_weir_v1_security_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -676,7 +730,7 @@ func (x *ApplyUserRequest) String() string {
 func (*ApplyUserRequest) ProtoMessage() {}
 
 func (x *ApplyUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_security_proto_msgTypes[9]
+	mi := &file_weir_v1_security_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -689,7 +743,7 @@ func (x *ApplyUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyUserRequest.ProtoReflect.Descriptor instead.
 func (*ApplyUserRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_security_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_security_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ApplyUserRequest) GetName() string {
@@ -738,7 +792,7 @@ type ScramVerifier struct {
 
 func (x *ScramVerifier) Reset() {
 	*x = ScramVerifier{}
-	mi := &file_weir_v1_security_proto_msgTypes[10]
+	mi := &file_weir_v1_security_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -750,7 +804,7 @@ func (x *ScramVerifier) String() string {
 func (*ScramVerifier) ProtoMessage() {}
 
 func (x *ScramVerifier) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_security_proto_msgTypes[10]
+	mi := &file_weir_v1_security_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -763,7 +817,7 @@ func (x *ScramVerifier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScramVerifier.ProtoReflect.Descriptor instead.
 func (*ScramVerifier) Descriptor() ([]byte, []int) {
-	return file_weir_v1_security_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_security_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ScramVerifier) GetMechanism() string {
@@ -839,7 +893,7 @@ type Issuer struct {
 
 func (x *Issuer) Reset() {
 	*x = Issuer{}
-	mi := &file_weir_v1_security_proto_msgTypes[11]
+	mi := &file_weir_v1_security_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -851,7 +905,7 @@ func (x *Issuer) String() string {
 func (*Issuer) ProtoMessage() {}
 
 func (x *Issuer) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_security_proto_msgTypes[11]
+	mi := &file_weir_v1_security_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -864,7 +918,7 @@ func (x *Issuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Issuer.ProtoReflect.Descriptor instead.
 func (*Issuer) Descriptor() ([]byte, []int) {
-	return file_weir_v1_security_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_security_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Issuer) GetName() string {
@@ -956,7 +1010,7 @@ type IssuerKey struct {
 
 func (x *IssuerKey) Reset() {
 	*x = IssuerKey{}
-	mi := &file_weir_v1_security_proto_msgTypes[12]
+	mi := &file_weir_v1_security_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -968,7 +1022,7 @@ func (x *IssuerKey) String() string {
 func (*IssuerKey) ProtoMessage() {}
 
 func (x *IssuerKey) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_security_proto_msgTypes[12]
+	mi := &file_weir_v1_security_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -981,7 +1035,7 @@ func (x *IssuerKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssuerKey.ProtoReflect.Descriptor instead.
 func (*IssuerKey) Descriptor() ([]byte, []int) {
-	return file_weir_v1_security_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_security_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *IssuerKey) GetJwk() string {
@@ -1013,7 +1067,7 @@ type Revocation struct {
 
 func (x *Revocation) Reset() {
 	*x = Revocation{}
-	mi := &file_weir_v1_security_proto_msgTypes[13]
+	mi := &file_weir_v1_security_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1025,7 +1079,7 @@ func (x *Revocation) String() string {
 func (*Revocation) ProtoMessage() {}
 
 func (x *Revocation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_security_proto_msgTypes[13]
+	mi := &file_weir_v1_security_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1038,7 +1092,7 @@ func (x *Revocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocation.ProtoReflect.Descriptor instead.
 func (*Revocation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_security_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_security_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Revocation) GetOf() isRevocation_Of {
@@ -1101,7 +1155,7 @@ type ListObjectsRequest struct {
 
 func (x *ListObjectsRequest) Reset() {
 	*x = ListObjectsRequest{}
-	mi := &file_weir_v1_security_proto_msgTypes[14]
+	mi := &file_weir_v1_security_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1113,7 +1167,7 @@ func (x *ListObjectsRequest) String() string {
 func (*ListObjectsRequest) ProtoMessage() {}
 
 func (x *ListObjectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_security_proto_msgTypes[14]
+	mi := &file_weir_v1_security_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1126,7 +1180,7 @@ func (x *ListObjectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListObjectsRequest.ProtoReflect.Descriptor instead.
 func (*ListObjectsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_security_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_security_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListObjectsRequest) GetPageToken() string {
@@ -1148,7 +1202,7 @@ type ListObjectsResponse struct {
 
 func (x *ListObjectsResponse) Reset() {
 	*x = ListObjectsResponse{}
-	mi := &file_weir_v1_security_proto_msgTypes[15]
+	mi := &file_weir_v1_security_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1160,7 +1214,7 @@ func (x *ListObjectsResponse) String() string {
 func (*ListObjectsResponse) ProtoMessage() {}
 
 func (x *ListObjectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_security_proto_msgTypes[15]
+	mi := &file_weir_v1_security_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1173,7 +1227,7 @@ func (x *ListObjectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListObjectsResponse.ProtoReflect.Descriptor instead.
 func (*ListObjectsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_security_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_security_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListObjectsResponse) GetPolicies() []*OwnedName {
@@ -1207,7 +1261,7 @@ type OwnedName struct {
 
 func (x *OwnedName) Reset() {
 	*x = OwnedName{}
-	mi := &file_weir_v1_security_proto_msgTypes[16]
+	mi := &file_weir_v1_security_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1219,7 +1273,7 @@ func (x *OwnedName) String() string {
 func (*OwnedName) ProtoMessage() {}
 
 func (x *OwnedName) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_security_proto_msgTypes[16]
+	mi := &file_weir_v1_security_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1232,7 +1286,7 @@ func (x *OwnedName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnedName.ProtoReflect.Descriptor instead.
 func (*OwnedName) Descriptor() ([]byte, []int) {
-	return file_weir_v1_security_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_security_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *OwnedName) GetName() string {
@@ -1257,7 +1311,7 @@ type ListIssuersRequest struct {
 
 func (x *ListIssuersRequest) Reset() {
 	*x = ListIssuersRequest{}
-	mi := &file_weir_v1_security_proto_msgTypes[17]
+	mi := &file_weir_v1_security_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1269,7 +1323,7 @@ func (x *ListIssuersRequest) String() string {
 func (*ListIssuersRequest) ProtoMessage() {}
 
 func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_security_proto_msgTypes[17]
+	mi := &file_weir_v1_security_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1282,7 +1336,7 @@ func (x *ListIssuersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersRequest.ProtoReflect.Descriptor instead.
 func (*ListIssuersRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_security_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_security_proto_rawDescGZIP(), []int{18}
 }
 
 type ListIssuersResponse struct {
@@ -1294,7 +1348,7 @@ type ListIssuersResponse struct {
 
 func (x *ListIssuersResponse) Reset() {
 	*x = ListIssuersResponse{}
-	mi := &file_weir_v1_security_proto_msgTypes[18]
+	mi := &file_weir_v1_security_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1306,7 +1360,7 @@ func (x *ListIssuersResponse) String() string {
 func (*ListIssuersResponse) ProtoMessage() {}
 
 func (x *ListIssuersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_security_proto_msgTypes[18]
+	mi := &file_weir_v1_security_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1319,7 +1373,7 @@ func (x *ListIssuersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIssuersResponse.ProtoReflect.Descriptor instead.
 func (*ListIssuersResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_security_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_security_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListIssuersResponse) GetIssuers() []*Issuer {
@@ -1337,7 +1391,7 @@ type GetSecurityRequest struct {
 
 func (x *GetSecurityRequest) Reset() {
 	*x = GetSecurityRequest{}
-	mi := &file_weir_v1_security_proto_msgTypes[19]
+	mi := &file_weir_v1_security_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1349,7 +1403,7 @@ func (x *GetSecurityRequest) String() string {
 func (*GetSecurityRequest) ProtoMessage() {}
 
 func (x *GetSecurityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_security_proto_msgTypes[19]
+	mi := &file_weir_v1_security_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1362,7 +1416,7 @@ func (x *GetSecurityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSecurityRequest.ProtoReflect.Descriptor instead.
 func (*GetSecurityRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_security_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_security_proto_rawDescGZIP(), []int{20}
 }
 
 type SecurityReport struct {
@@ -1397,7 +1451,7 @@ type SecurityReport struct {
 
 func (x *SecurityReport) Reset() {
 	*x = SecurityReport{}
-	mi := &file_weir_v1_security_proto_msgTypes[20]
+	mi := &file_weir_v1_security_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1409,7 +1463,7 @@ func (x *SecurityReport) String() string {
 func (*SecurityReport) ProtoMessage() {}
 
 func (x *SecurityReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_security_proto_msgTypes[20]
+	mi := &file_weir_v1_security_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1422,7 +1476,7 @@ func (x *SecurityReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecurityReport.ProtoReflect.Descriptor instead.
 func (*SecurityReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_security_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_security_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SecurityReport) GetBroker() string {
@@ -1524,7 +1578,7 @@ type LoadedListener struct {
 
 func (x *LoadedListener) Reset() {
 	*x = LoadedListener{}
-	mi := &file_weir_v1_security_proto_msgTypes[21]
+	mi := &file_weir_v1_security_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1536,7 +1590,7 @@ func (x *LoadedListener) String() string {
 func (*LoadedListener) ProtoMessage() {}
 
 func (x *LoadedListener) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_security_proto_msgTypes[21]
+	mi := &file_weir_v1_security_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1549,7 +1603,7 @@ func (x *LoadedListener) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadedListener.ProtoReflect.Descriptor instead.
 func (*LoadedListener) Descriptor() ([]byte, []int) {
-	return file_weir_v1_security_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_security_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *LoadedListener) GetName() string {
@@ -1599,7 +1653,7 @@ type LoadedCertificate struct {
 
 func (x *LoadedCertificate) Reset() {
 	*x = LoadedCertificate{}
-	mi := &file_weir_v1_security_proto_msgTypes[22]
+	mi := &file_weir_v1_security_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1611,7 +1665,7 @@ func (x *LoadedCertificate) String() string {
 func (*LoadedCertificate) ProtoMessage() {}
 
 func (x *LoadedCertificate) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_security_proto_msgTypes[22]
+	mi := &file_weir_v1_security_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1624,7 +1678,7 @@ func (x *LoadedCertificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadedCertificate.ProtoReflect.Descriptor instead.
 func (*LoadedCertificate) Descriptor() ([]byte, []int) {
-	return file_weir_v1_security_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_security_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *LoadedCertificate) GetFingerprint() string {
@@ -1661,7 +1715,7 @@ type Permission struct {
 
 func (x *Permission) Reset() {
 	*x = Permission{}
-	mi := &file_weir_v1_security_proto_msgTypes[23]
+	mi := &file_weir_v1_security_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1673,7 +1727,7 @@ func (x *Permission) String() string {
 func (*Permission) ProtoMessage() {}
 
 func (x *Permission) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_security_proto_msgTypes[23]
+	mi := &file_weir_v1_security_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1686,7 +1740,7 @@ func (x *Permission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Permission.ProtoReflect.Descriptor instead.
 func (*Permission) Descriptor() ([]byte, []int) {
-	return file_weir_v1_security_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_security_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Permission) GetAction() Action {
@@ -1757,7 +1811,7 @@ type CheckAccessRequest struct {
 
 func (x *CheckAccessRequest) Reset() {
 	*x = CheckAccessRequest{}
-	mi := &file_weir_v1_security_proto_msgTypes[24]
+	mi := &file_weir_v1_security_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1769,7 +1823,7 @@ func (x *CheckAccessRequest) String() string {
 func (*CheckAccessRequest) ProtoMessage() {}
 
 func (x *CheckAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_security_proto_msgTypes[24]
+	mi := &file_weir_v1_security_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1782,7 +1836,7 @@ func (x *CheckAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckAccessRequest.ProtoReflect.Descriptor instead.
 func (*CheckAccessRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_security_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_security_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CheckAccessRequest) GetPrincipal() string {
@@ -1822,7 +1876,7 @@ type CheckAccessResponse struct {
 
 func (x *CheckAccessResponse) Reset() {
 	*x = CheckAccessResponse{}
-	mi := &file_weir_v1_security_proto_msgTypes[25]
+	mi := &file_weir_v1_security_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1834,7 +1888,7 @@ func (x *CheckAccessResponse) String() string {
 func (*CheckAccessResponse) ProtoMessage() {}
 
 func (x *CheckAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_security_proto_msgTypes[25]
+	mi := &file_weir_v1_security_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1847,7 +1901,7 @@ func (x *CheckAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckAccessResponse.ProtoReflect.Descriptor instead.
 func (*CheckAccessResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_security_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_security_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CheckAccessResponse) GetAllowed() bool {
@@ -1887,7 +1941,7 @@ type WhoCanResponse struct {
 
 func (x *WhoCanResponse) Reset() {
 	*x = WhoCanResponse{}
-	mi := &file_weir_v1_security_proto_msgTypes[26]
+	mi := &file_weir_v1_security_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1899,7 +1953,7 @@ func (x *WhoCanResponse) String() string {
 func (*WhoCanResponse) ProtoMessage() {}
 
 func (x *WhoCanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_security_proto_msgTypes[26]
+	mi := &file_weir_v1_security_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1912,7 +1966,7 @@ func (x *WhoCanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoCanResponse.ProtoReflect.Descriptor instead.
 func (*WhoCanResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_security_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_security_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *WhoCanResponse) GetGrants() []*Grant {
@@ -1934,7 +1988,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_weir_v1_security_proto_msgTypes[27]
+	mi := &file_weir_v1_security_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1946,7 +2000,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_security_proto_msgTypes[27]
+	mi := &file_weir_v1_security_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1959,7 +2013,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_weir_v1_security_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_security_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Grant) GetSubject() string {
@@ -1986,7 +2040,7 @@ type ListDenialsRequest struct {
 
 func (x *ListDenialsRequest) Reset() {
 	*x = ListDenialsRequest{}
-	mi := &file_weir_v1_security_proto_msgTypes[28]
+	mi := &file_weir_v1_security_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1998,7 +2052,7 @@ func (x *ListDenialsRequest) String() string {
 func (*ListDenialsRequest) ProtoMessage() {}
 
 func (x *ListDenialsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_security_proto_msgTypes[28]
+	mi := &file_weir_v1_security_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2011,7 +2065,7 @@ func (x *ListDenialsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDenialsRequest.ProtoReflect.Descriptor instead.
 func (*ListDenialsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_security_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_security_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ListDenialsRequest) GetSinceMs() uint64 {
@@ -2032,7 +2086,7 @@ type ListDenialsResponse struct {
 
 func (x *ListDenialsResponse) Reset() {
 	*x = ListDenialsResponse{}
-	mi := &file_weir_v1_security_proto_msgTypes[29]
+	mi := &file_weir_v1_security_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2044,7 +2098,7 @@ func (x *ListDenialsResponse) String() string {
 func (*ListDenialsResponse) ProtoMessage() {}
 
 func (x *ListDenialsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_security_proto_msgTypes[29]
+	mi := &file_weir_v1_security_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2057,7 +2111,7 @@ func (x *ListDenialsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDenialsResponse.ProtoReflect.Descriptor instead.
 func (*ListDenialsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_security_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_security_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListDenialsResponse) GetDenials() []*Denial {
@@ -2085,7 +2139,7 @@ type Denial struct {
 
 func (x *Denial) Reset() {
 	*x = Denial{}
-	mi := &file_weir_v1_security_proto_msgTypes[30]
+	mi := &file_weir_v1_security_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2097,7 +2151,7 @@ func (x *Denial) String() string {
 func (*Denial) ProtoMessage() {}
 
 func (x *Denial) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_security_proto_msgTypes[30]
+	mi := &file_weir_v1_security_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2110,7 +2164,7 @@ func (x *Denial) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Denial.ProtoReflect.Descriptor instead.
 func (*Denial) Descriptor() ([]byte, []int) {
-	return file_weir_v1_security_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_security_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Denial) GetPrincipal() string {
@@ -2165,14 +2219,17 @@ const file_weir_v1_security_proto_rawDesc = "" +
 	"\towner_uid\x18\x03 \x01(\tR\bownerUid\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x04 \x01(\x04R\n" +
-	"generation\"\xcd\x01\n" +
+	"generation\"\x87\x02\n" +
 	"\n" +
 	"AccessRule\x12\x1a\n" +
 	"\bsubjects\x18\x01 \x03(\tR\bsubjects\x12)\n" +
 	"\aactions\x18\x02 \x03(\x0e2\x0f.weir.v1.ActionR\aactions\x12\x16\n" +
 	"\x06topics\x18\x03 \x03(\tR\x06topics\x12$\n" +
 	"\rsubscriptions\x18\x04 \x03(\tR\rsubscriptions\x12:\n" +
-	"\x19transactional_id_prefixes\x18\x05 \x03(\tR\x17transactionalIdPrefixes\"\x99\x01\n" +
+	"\x19transactional_id_prefixes\x18\x05 \x03(\tR\x17transactionalIdPrefixes\x128\n" +
+	"\x18without_temporary_queues\x18\x06 \x01(\bR\x16withoutTemporaryQueues\"O\n" +
+	"\x14CheckPoliciesRequest\x127\n" +
+	"\bpolicies\x18\x01 \x03(\v2\x1b.weir.v1.ApplyPolicyRequestR\bpolicies\"\x99\x01\n" +
 	"\x10ApplyUserRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
 	"\tverifiers\x18\x02 \x03(\v2\x16.weir.v1.ScramVerifierR\tverifiers\x12\x1b\n" +
@@ -2313,9 +2370,10 @@ const file_weir_v1_security_proto_rawDesc = "" +
 	"\aSession\x129\n" +
 	"\x06WhoAmI\x12\x16.weir.v1.WhoAmIRequest\x1a\x17.weir.v1.WhoAmIResponse\x126\n" +
 	"\x05Renew\x12\x15.weir.v1.RenewRequest\x1a\x16.weir.v1.RenewResponse\x12?\n" +
-	"\fAuthenticate\x12\x14.weir.v1.SaslRequest\x1a\x15.weir.v1.SaslResponse(\x010\x012\x8e\x06\n" +
+	"\fAuthenticate\x12\x14.weir.v1.SaslRequest\x1a\x15.weir.v1.SaslResponse(\x010\x012\xd6\x06\n" +
 	"\bSecurity\x12B\n" +
-	"\vApplyPolicy\x12\x1b.weir.v1.ApplyPolicyRequest\x1a\x16.weir.v1.ApplyResponse\x12>\n" +
+	"\vApplyPolicy\x12\x1b.weir.v1.ApplyPolicyRequest\x1a\x16.weir.v1.ApplyResponse\x12F\n" +
+	"\rCheckPolicies\x12\x1d.weir.v1.CheckPoliciesRequest\x1a\x16.weir.v1.ApplyResponse\x12>\n" +
 	"\fDeletePolicy\x12\x16.weir.v1.DeleteRequest\x1a\x16.weir.v1.ApplyResponse\x12>\n" +
 	"\tApplyUser\x12\x19.weir.v1.ApplyUserRequest\x1a\x16.weir.v1.ApplyResponse\x12<\n" +
 	"\n" +
@@ -2346,106 +2404,110 @@ func file_weir_v1_security_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_security_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_weir_v1_security_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_weir_v1_security_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_weir_v1_security_proto_goTypes = []any{
-	(Action)(0),                 // 0: weir.v1.Action
-	(IssuerKind)(0),             // 1: weir.v1.IssuerKind
-	(*WhoAmIRequest)(nil),       // 2: weir.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),      // 3: weir.v1.WhoAmIResponse
-	(*RenewRequest)(nil),        // 4: weir.v1.RenewRequest
-	(*RenewResponse)(nil),       // 5: weir.v1.RenewResponse
-	(*SaslRequest)(nil),         // 6: weir.v1.SaslRequest
-	(*SaslResponse)(nil),        // 7: weir.v1.SaslResponse
-	(*GetRequest)(nil),          // 8: weir.v1.GetRequest
-	(*ApplyPolicyRequest)(nil),  // 9: weir.v1.ApplyPolicyRequest
-	(*AccessRule)(nil),          // 10: weir.v1.AccessRule
-	(*ApplyUserRequest)(nil),    // 11: weir.v1.ApplyUserRequest
-	(*ScramVerifier)(nil),       // 12: weir.v1.ScramVerifier
-	(*Issuer)(nil),              // 13: weir.v1.Issuer
-	(*IssuerKey)(nil),           // 14: weir.v1.IssuerKey
-	(*Revocation)(nil),          // 15: weir.v1.Revocation
-	(*ListObjectsRequest)(nil),  // 16: weir.v1.ListObjectsRequest
-	(*ListObjectsResponse)(nil), // 17: weir.v1.ListObjectsResponse
-	(*OwnedName)(nil),           // 18: weir.v1.OwnedName
-	(*ListIssuersRequest)(nil),  // 19: weir.v1.ListIssuersRequest
-	(*ListIssuersResponse)(nil), // 20: weir.v1.ListIssuersResponse
-	(*GetSecurityRequest)(nil),  // 21: weir.v1.GetSecurityRequest
-	(*SecurityReport)(nil),      // 22: weir.v1.SecurityReport
-	(*LoadedListener)(nil),      // 23: weir.v1.LoadedListener
-	(*LoadedCertificate)(nil),   // 24: weir.v1.LoadedCertificate
-	(*Permission)(nil),          // 25: weir.v1.Permission
-	(*CheckAccessRequest)(nil),  // 26: weir.v1.CheckAccessRequest
-	(*CheckAccessResponse)(nil), // 27: weir.v1.CheckAccessResponse
-	(*WhoCanResponse)(nil),      // 28: weir.v1.WhoCanResponse
-	(*Grant)(nil),               // 29: weir.v1.Grant
-	(*ListDenialsRequest)(nil),  // 30: weir.v1.ListDenialsRequest
-	(*ListDenialsResponse)(nil), // 31: weir.v1.ListDenialsResponse
-	(*Denial)(nil),              // 32: weir.v1.Denial
-	nil,                         // 33: weir.v1.SecurityReport.InternalConnectionsEntry
-	nil,                         // 34: weir.v1.SecurityReport.ServiceAccountsEntry
-	(*DeleteRequest)(nil),       // 35: weir.v1.DeleteRequest
-	(*ApplyResponse)(nil),       // 36: weir.v1.ApplyResponse
+	(Action)(0),                  // 0: weir.v1.Action
+	(IssuerKind)(0),              // 1: weir.v1.IssuerKind
+	(*WhoAmIRequest)(nil),        // 2: weir.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),       // 3: weir.v1.WhoAmIResponse
+	(*RenewRequest)(nil),         // 4: weir.v1.RenewRequest
+	(*RenewResponse)(nil),        // 5: weir.v1.RenewResponse
+	(*SaslRequest)(nil),          // 6: weir.v1.SaslRequest
+	(*SaslResponse)(nil),         // 7: weir.v1.SaslResponse
+	(*GetRequest)(nil),           // 8: weir.v1.GetRequest
+	(*ApplyPolicyRequest)(nil),   // 9: weir.v1.ApplyPolicyRequest
+	(*AccessRule)(nil),           // 10: weir.v1.AccessRule
+	(*CheckPoliciesRequest)(nil), // 11: weir.v1.CheckPoliciesRequest
+	(*ApplyUserRequest)(nil),     // 12: weir.v1.ApplyUserRequest
+	(*ScramVerifier)(nil),        // 13: weir.v1.ScramVerifier
+	(*Issuer)(nil),               // 14: weir.v1.Issuer
+	(*IssuerKey)(nil),            // 15: weir.v1.IssuerKey
+	(*Revocation)(nil),           // 16: weir.v1.Revocation
+	(*ListObjectsRequest)(nil),   // 17: weir.v1.ListObjectsRequest
+	(*ListObjectsResponse)(nil),  // 18: weir.v1.ListObjectsResponse
+	(*OwnedName)(nil),            // 19: weir.v1.OwnedName
+	(*ListIssuersRequest)(nil),   // 20: weir.v1.ListIssuersRequest
+	(*ListIssuersResponse)(nil),  // 21: weir.v1.ListIssuersResponse
+	(*GetSecurityRequest)(nil),   // 22: weir.v1.GetSecurityRequest
+	(*SecurityReport)(nil),       // 23: weir.v1.SecurityReport
+	(*LoadedListener)(nil),       // 24: weir.v1.LoadedListener
+	(*LoadedCertificate)(nil),    // 25: weir.v1.LoadedCertificate
+	(*Permission)(nil),           // 26: weir.v1.Permission
+	(*CheckAccessRequest)(nil),   // 27: weir.v1.CheckAccessRequest
+	(*CheckAccessResponse)(nil),  // 28: weir.v1.CheckAccessResponse
+	(*WhoCanResponse)(nil),       // 29: weir.v1.WhoCanResponse
+	(*Grant)(nil),                // 30: weir.v1.Grant
+	(*ListDenialsRequest)(nil),   // 31: weir.v1.ListDenialsRequest
+	(*ListDenialsResponse)(nil),  // 32: weir.v1.ListDenialsResponse
+	(*Denial)(nil),               // 33: weir.v1.Denial
+	nil,                          // 34: weir.v1.SecurityReport.InternalConnectionsEntry
+	nil,                          // 35: weir.v1.SecurityReport.ServiceAccountsEntry
+	(*DeleteRequest)(nil),        // 36: weir.v1.DeleteRequest
+	(*ApplyResponse)(nil),        // 37: weir.v1.ApplyResponse
 }
 var file_weir_v1_security_proto_depIdxs = []int32{
 	10, // 0: weir.v1.ApplyPolicyRequest.rules:type_name -> weir.v1.AccessRule
 	0,  // 1: weir.v1.AccessRule.actions:type_name -> weir.v1.Action
-	12, // 2: weir.v1.ApplyUserRequest.verifiers:type_name -> weir.v1.ScramVerifier
-	1,  // 3: weir.v1.Issuer.kind:type_name -> weir.v1.IssuerKind
-	14, // 4: weir.v1.Issuer.keys:type_name -> weir.v1.IssuerKey
-	18, // 5: weir.v1.ListObjectsResponse.policies:type_name -> weir.v1.OwnedName
-	18, // 6: weir.v1.ListObjectsResponse.users:type_name -> weir.v1.OwnedName
-	13, // 7: weir.v1.ListIssuersResponse.issuers:type_name -> weir.v1.Issuer
-	24, // 8: weir.v1.SecurityReport.internal_certificate:type_name -> weir.v1.LoadedCertificate
-	33, // 9: weir.v1.SecurityReport.internal_connections:type_name -> weir.v1.SecurityReport.InternalConnectionsEntry
-	23, // 10: weir.v1.SecurityReport.listeners:type_name -> weir.v1.LoadedListener
-	34, // 11: weir.v1.SecurityReport.service_accounts:type_name -> weir.v1.SecurityReport.ServiceAccountsEntry
-	24, // 12: weir.v1.LoadedListener.certificate:type_name -> weir.v1.LoadedCertificate
-	0,  // 13: weir.v1.Permission.action:type_name -> weir.v1.Action
-	25, // 14: weir.v1.CheckAccessRequest.permission:type_name -> weir.v1.Permission
-	29, // 15: weir.v1.WhoCanResponse.grants:type_name -> weir.v1.Grant
-	32, // 16: weir.v1.ListDenialsResponse.denials:type_name -> weir.v1.Denial
-	25, // 17: weir.v1.Denial.permission:type_name -> weir.v1.Permission
-	2,  // 18: weir.v1.Session.WhoAmI:input_type -> weir.v1.WhoAmIRequest
-	4,  // 19: weir.v1.Session.Renew:input_type -> weir.v1.RenewRequest
-	6,  // 20: weir.v1.Session.Authenticate:input_type -> weir.v1.SaslRequest
-	9,  // 21: weir.v1.Security.ApplyPolicy:input_type -> weir.v1.ApplyPolicyRequest
-	35, // 22: weir.v1.Security.DeletePolicy:input_type -> weir.v1.DeleteRequest
-	11, // 23: weir.v1.Security.ApplyUser:input_type -> weir.v1.ApplyUserRequest
-	35, // 24: weir.v1.Security.DeleteUser:input_type -> weir.v1.DeleteRequest
-	13, // 25: weir.v1.Security.ApplyIssuer:input_type -> weir.v1.Issuer
-	35, // 26: weir.v1.Security.DeleteIssuer:input_type -> weir.v1.DeleteRequest
-	15, // 27: weir.v1.Security.Revoke:input_type -> weir.v1.Revocation
-	8,  // 28: weir.v1.Security.GetPolicy:input_type -> weir.v1.GetRequest
-	8,  // 29: weir.v1.Security.GetUser:input_type -> weir.v1.GetRequest
-	16, // 30: weir.v1.Security.ListObjects:input_type -> weir.v1.ListObjectsRequest
-	19, // 31: weir.v1.Security.ListIssuers:input_type -> weir.v1.ListIssuersRequest
-	21, // 32: weir.v1.Security.GetSecurity:input_type -> weir.v1.GetSecurityRequest
-	26, // 33: weir.v1.Access.Check:input_type -> weir.v1.CheckAccessRequest
-	25, // 34: weir.v1.Access.WhoCan:input_type -> weir.v1.Permission
-	30, // 35: weir.v1.Access.ListDenials:input_type -> weir.v1.ListDenialsRequest
-	3,  // 36: weir.v1.Session.WhoAmI:output_type -> weir.v1.WhoAmIResponse
-	5,  // 37: weir.v1.Session.Renew:output_type -> weir.v1.RenewResponse
-	7,  // 38: weir.v1.Session.Authenticate:output_type -> weir.v1.SaslResponse
-	36, // 39: weir.v1.Security.ApplyPolicy:output_type -> weir.v1.ApplyResponse
-	36, // 40: weir.v1.Security.DeletePolicy:output_type -> weir.v1.ApplyResponse
-	36, // 41: weir.v1.Security.ApplyUser:output_type -> weir.v1.ApplyResponse
-	36, // 42: weir.v1.Security.DeleteUser:output_type -> weir.v1.ApplyResponse
-	36, // 43: weir.v1.Security.ApplyIssuer:output_type -> weir.v1.ApplyResponse
-	36, // 44: weir.v1.Security.DeleteIssuer:output_type -> weir.v1.ApplyResponse
-	36, // 45: weir.v1.Security.Revoke:output_type -> weir.v1.ApplyResponse
-	9,  // 46: weir.v1.Security.GetPolicy:output_type -> weir.v1.ApplyPolicyRequest
-	11, // 47: weir.v1.Security.GetUser:output_type -> weir.v1.ApplyUserRequest
-	17, // 48: weir.v1.Security.ListObjects:output_type -> weir.v1.ListObjectsResponse
-	20, // 49: weir.v1.Security.ListIssuers:output_type -> weir.v1.ListIssuersResponse
-	22, // 50: weir.v1.Security.GetSecurity:output_type -> weir.v1.SecurityReport
-	27, // 51: weir.v1.Access.Check:output_type -> weir.v1.CheckAccessResponse
-	28, // 52: weir.v1.Access.WhoCan:output_type -> weir.v1.WhoCanResponse
-	31, // 53: weir.v1.Access.ListDenials:output_type -> weir.v1.ListDenialsResponse
-	36, // [36:54] is the sub-list for method output_type
-	18, // [18:36] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	9,  // 2: weir.v1.CheckPoliciesRequest.policies:type_name -> weir.v1.ApplyPolicyRequest
+	13, // 3: weir.v1.ApplyUserRequest.verifiers:type_name -> weir.v1.ScramVerifier
+	1,  // 4: weir.v1.Issuer.kind:type_name -> weir.v1.IssuerKind
+	15, // 5: weir.v1.Issuer.keys:type_name -> weir.v1.IssuerKey
+	19, // 6: weir.v1.ListObjectsResponse.policies:type_name -> weir.v1.OwnedName
+	19, // 7: weir.v1.ListObjectsResponse.users:type_name -> weir.v1.OwnedName
+	14, // 8: weir.v1.ListIssuersResponse.issuers:type_name -> weir.v1.Issuer
+	25, // 9: weir.v1.SecurityReport.internal_certificate:type_name -> weir.v1.LoadedCertificate
+	34, // 10: weir.v1.SecurityReport.internal_connections:type_name -> weir.v1.SecurityReport.InternalConnectionsEntry
+	24, // 11: weir.v1.SecurityReport.listeners:type_name -> weir.v1.LoadedListener
+	35, // 12: weir.v1.SecurityReport.service_accounts:type_name -> weir.v1.SecurityReport.ServiceAccountsEntry
+	25, // 13: weir.v1.LoadedListener.certificate:type_name -> weir.v1.LoadedCertificate
+	0,  // 14: weir.v1.Permission.action:type_name -> weir.v1.Action
+	26, // 15: weir.v1.CheckAccessRequest.permission:type_name -> weir.v1.Permission
+	30, // 16: weir.v1.WhoCanResponse.grants:type_name -> weir.v1.Grant
+	33, // 17: weir.v1.ListDenialsResponse.denials:type_name -> weir.v1.Denial
+	26, // 18: weir.v1.Denial.permission:type_name -> weir.v1.Permission
+	2,  // 19: weir.v1.Session.WhoAmI:input_type -> weir.v1.WhoAmIRequest
+	4,  // 20: weir.v1.Session.Renew:input_type -> weir.v1.RenewRequest
+	6,  // 21: weir.v1.Session.Authenticate:input_type -> weir.v1.SaslRequest
+	9,  // 22: weir.v1.Security.ApplyPolicy:input_type -> weir.v1.ApplyPolicyRequest
+	11, // 23: weir.v1.Security.CheckPolicies:input_type -> weir.v1.CheckPoliciesRequest
+	36, // 24: weir.v1.Security.DeletePolicy:input_type -> weir.v1.DeleteRequest
+	12, // 25: weir.v1.Security.ApplyUser:input_type -> weir.v1.ApplyUserRequest
+	36, // 26: weir.v1.Security.DeleteUser:input_type -> weir.v1.DeleteRequest
+	14, // 27: weir.v1.Security.ApplyIssuer:input_type -> weir.v1.Issuer
+	36, // 28: weir.v1.Security.DeleteIssuer:input_type -> weir.v1.DeleteRequest
+	16, // 29: weir.v1.Security.Revoke:input_type -> weir.v1.Revocation
+	8,  // 30: weir.v1.Security.GetPolicy:input_type -> weir.v1.GetRequest
+	8,  // 31: weir.v1.Security.GetUser:input_type -> weir.v1.GetRequest
+	17, // 32: weir.v1.Security.ListObjects:input_type -> weir.v1.ListObjectsRequest
+	20, // 33: weir.v1.Security.ListIssuers:input_type -> weir.v1.ListIssuersRequest
+	22, // 34: weir.v1.Security.GetSecurity:input_type -> weir.v1.GetSecurityRequest
+	27, // 35: weir.v1.Access.Check:input_type -> weir.v1.CheckAccessRequest
+	26, // 36: weir.v1.Access.WhoCan:input_type -> weir.v1.Permission
+	31, // 37: weir.v1.Access.ListDenials:input_type -> weir.v1.ListDenialsRequest
+	3,  // 38: weir.v1.Session.WhoAmI:output_type -> weir.v1.WhoAmIResponse
+	5,  // 39: weir.v1.Session.Renew:output_type -> weir.v1.RenewResponse
+	7,  // 40: weir.v1.Session.Authenticate:output_type -> weir.v1.SaslResponse
+	37, // 41: weir.v1.Security.ApplyPolicy:output_type -> weir.v1.ApplyResponse
+	37, // 42: weir.v1.Security.CheckPolicies:output_type -> weir.v1.ApplyResponse
+	37, // 43: weir.v1.Security.DeletePolicy:output_type -> weir.v1.ApplyResponse
+	37, // 44: weir.v1.Security.ApplyUser:output_type -> weir.v1.ApplyResponse
+	37, // 45: weir.v1.Security.DeleteUser:output_type -> weir.v1.ApplyResponse
+	37, // 46: weir.v1.Security.ApplyIssuer:output_type -> weir.v1.ApplyResponse
+	37, // 47: weir.v1.Security.DeleteIssuer:output_type -> weir.v1.ApplyResponse
+	37, // 48: weir.v1.Security.Revoke:output_type -> weir.v1.ApplyResponse
+	9,  // 49: weir.v1.Security.GetPolicy:output_type -> weir.v1.ApplyPolicyRequest
+	12, // 50: weir.v1.Security.GetUser:output_type -> weir.v1.ApplyUserRequest
+	18, // 51: weir.v1.Security.ListObjects:output_type -> weir.v1.ListObjectsResponse
+	21, // 52: weir.v1.Security.ListIssuers:output_type -> weir.v1.ListIssuersResponse
+	23, // 53: weir.v1.Security.GetSecurity:output_type -> weir.v1.SecurityReport
+	28, // 54: weir.v1.Access.Check:output_type -> weir.v1.CheckAccessResponse
+	29, // 55: weir.v1.Access.WhoCan:output_type -> weir.v1.WhoCanResponse
+	32, // 56: weir.v1.Access.ListDenials:output_type -> weir.v1.ListDenialsResponse
+	38, // [38:57] is the sub-list for method output_type
+	19, // [19:38] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_security_proto_init() }
@@ -2455,13 +2517,13 @@ func file_weir_v1_security_proto_init() {
 	}
 	file_weir_v1_weir_proto_init()
 	file_weir_v1_security_proto_msgTypes[1].OneofWrappers = []any{}
-	file_weir_v1_security_proto_msgTypes[10].OneofWrappers = []any{}
-	file_weir_v1_security_proto_msgTypes[12].OneofWrappers = []any{}
-	file_weir_v1_security_proto_msgTypes[13].OneofWrappers = []any{
+	file_weir_v1_security_proto_msgTypes[11].OneofWrappers = []any{}
+	file_weir_v1_security_proto_msgTypes[13].OneofWrappers = []any{}
+	file_weir_v1_security_proto_msgTypes[14].OneofWrappers = []any{
 		(*Revocation_ServiceAccountUid)(nil),
 		(*Revocation_Principal)(nil),
 	}
-	file_weir_v1_security_proto_msgTypes[23].OneofWrappers = []any{
+	file_weir_v1_security_proto_msgTypes[24].OneofWrappers = []any{
 		(*Permission_Topic)(nil),
 		(*Permission_Subscription)(nil),
 	}
@@ -2471,7 +2533,7 @@ func file_weir_v1_security_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_security_proto_rawDesc), len(file_weir_v1_security_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   33,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

@@ -218,18 +218,19 @@ var Session_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Security_ApplyPolicy_FullMethodName  = "/weir.v1.Security/ApplyPolicy"
-	Security_DeletePolicy_FullMethodName = "/weir.v1.Security/DeletePolicy"
-	Security_ApplyUser_FullMethodName    = "/weir.v1.Security/ApplyUser"
-	Security_DeleteUser_FullMethodName   = "/weir.v1.Security/DeleteUser"
-	Security_ApplyIssuer_FullMethodName  = "/weir.v1.Security/ApplyIssuer"
-	Security_DeleteIssuer_FullMethodName = "/weir.v1.Security/DeleteIssuer"
-	Security_Revoke_FullMethodName       = "/weir.v1.Security/Revoke"
-	Security_GetPolicy_FullMethodName    = "/weir.v1.Security/GetPolicy"
-	Security_GetUser_FullMethodName      = "/weir.v1.Security/GetUser"
-	Security_ListObjects_FullMethodName  = "/weir.v1.Security/ListObjects"
-	Security_ListIssuers_FullMethodName  = "/weir.v1.Security/ListIssuers"
-	Security_GetSecurity_FullMethodName  = "/weir.v1.Security/GetSecurity"
+	Security_ApplyPolicy_FullMethodName   = "/weir.v1.Security/ApplyPolicy"
+	Security_CheckPolicies_FullMethodName = "/weir.v1.Security/CheckPolicies"
+	Security_DeletePolicy_FullMethodName  = "/weir.v1.Security/DeletePolicy"
+	Security_ApplyUser_FullMethodName     = "/weir.v1.Security/ApplyUser"
+	Security_DeleteUser_FullMethodName    = "/weir.v1.Security/DeleteUser"
+	Security_ApplyIssuer_FullMethodName   = "/weir.v1.Security/ApplyIssuer"
+	Security_DeleteIssuer_FullMethodName  = "/weir.v1.Security/DeleteIssuer"
+	Security_Revoke_FullMethodName        = "/weir.v1.Security/Revoke"
+	Security_GetPolicy_FullMethodName     = "/weir.v1.Security/GetPolicy"
+	Security_GetUser_FullMethodName       = "/weir.v1.Security/GetUser"
+	Security_ListObjects_FullMethodName   = "/weir.v1.Security/ListObjects"
+	Security_ListIssuers_FullMethodName   = "/weir.v1.Security/ListIssuers"
+	Security_GetSecurity_FullMethodName   = "/weir.v1.Security/GetSecurity"
 )
 
 // SecurityClient is the client API for Security service.
@@ -241,6 +242,8 @@ const (
 type SecurityClient interface {
 	// Creates or changes a policy.
 	ApplyPolicy(ctx context.Context, in *ApplyPolicyRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
+	// Checks that policies are valid and fit the limits together, and changes nothing.
+	CheckPolicies(ctx context.Context, in *CheckPoliciesRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
 	DeletePolicy(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
 	// Creates or changes a user.
 	ApplyUser(ctx context.Context, in *ApplyUserRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
@@ -274,6 +277,16 @@ func (c *securityClient) ApplyPolicy(ctx context.Context, in *ApplyPolicyRequest
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ApplyResponse)
 	err := c.cc.Invoke(ctx, Security_ApplyPolicy_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *securityClient) CheckPolicies(ctx context.Context, in *CheckPoliciesRequest, opts ...grpc.CallOption) (*ApplyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ApplyResponse)
+	err := c.cc.Invoke(ctx, Security_CheckPolicies_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -399,6 +412,8 @@ func (c *securityClient) GetSecurity(ctx context.Context, in *GetSecurityRequest
 type SecurityServer interface {
 	// Creates or changes a policy.
 	ApplyPolicy(context.Context, *ApplyPolicyRequest) (*ApplyResponse, error)
+	// Checks that policies are valid and fit the limits together, and changes nothing.
+	CheckPolicies(context.Context, *CheckPoliciesRequest) (*ApplyResponse, error)
 	DeletePolicy(context.Context, *DeleteRequest) (*ApplyResponse, error)
 	// Creates or changes a user.
 	ApplyUser(context.Context, *ApplyUserRequest) (*ApplyResponse, error)
@@ -430,6 +445,9 @@ type UnimplementedSecurityServer struct{}
 
 func (UnimplementedSecurityServer) ApplyPolicy(context.Context, *ApplyPolicyRequest) (*ApplyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ApplyPolicy not implemented")
+}
+func (UnimplementedSecurityServer) CheckPolicies(context.Context, *CheckPoliciesRequest) (*ApplyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckPolicies not implemented")
 }
 func (UnimplementedSecurityServer) DeletePolicy(context.Context, *DeleteRequest) (*ApplyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeletePolicy not implemented")
@@ -499,6 +517,24 @@ func _Security_ApplyPolicy_Handler(srv interface{}, ctx context.Context, dec fun
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(SecurityServer).ApplyPolicy(ctx, req.(*ApplyPolicyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Security_CheckPolicies_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckPoliciesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SecurityServer).CheckPolicies(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Security_CheckPolicies_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SecurityServer).CheckPolicies(ctx, req.(*CheckPoliciesRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -711,6 +747,10 @@ var Security_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ApplyPolicy",
 			Handler:    _Security_ApplyPolicy_Handler,
+		},
+		{
+			MethodName: "CheckPolicies",
+			Handler:    _Security_CheckPolicies_Handler,
 		},
 		{
 			MethodName: "DeletePolicy",

@@ -11060,7 +11060,7 @@ type Exchange struct {
 	OwnerUid string `protobuf:"bytes,3,opt,name=owner_uid,json=ownerUid,proto3" json:"owner_uid,omitempty"`
 	// Generation of that resource.
 	Generation uint64 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"`
-	// True after ApplyExchange; false if a client has declared it, or if it is predefined.
+	// True after ApplyExchange; false if it is merely predefined, or declared by a client.
 	Applied bool `protobuf:"varint,5,opt,name=applied,proto3" json:"applied,omitempty"`
 	// True if every namespace has it.
 	Predefined bool `protobuf:"varint,6,opt,name=predefined,proto3" json:"predefined,omitempty"`
@@ -11623,13 +11623,14 @@ func (x *BindingStatus) GetListed() bool {
 	return false
 }
 
-// At most 500 exchanges, queues and bindings together.
+// At most 500 exchanges, queues and bindings together. With `validate_only`, at most 200,000, of which
+// 50,000 may be queues.
 type DeclareDefinitionsRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Exchanges []*ExchangeDefinition  `protobuf:"bytes,1,rep,name=exchanges,proto3" json:"exchanges,omitempty"`
 	Queues    []*QueueDefinition     `protobuf:"bytes,2,rep,name=queues,proto3" json:"queues,omitempty"`
 	Bindings  []*Binding             `protobuf:"bytes,3,rep,name=bindings,proto3" json:"bindings,omitempty"`
-	// Checks names, arguments and grants, and changes nothing. The ends of bindings need not exist.
+	// Checks names, arguments, grants, and that all fit the quotas and limits. Changes nothing.
 	ValidateOnly  bool `protobuf:"varint,4,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -11946,6 +11947,68 @@ func (x *QueuePolicySpec) GetDefinition() map[string]string {
 	return nil
 }
 
+type ApplyQueuePolicyRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Policy *QueuePolicy           `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
+	// Checks the policy, the grants and the limits, and changes nothing.
+	ValidateOnly bool `protobuf:"varint,2,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
+	// Only with `validate_only`: policies that are checked first, and then count for the limits.
+	Preceding     []*QueuePolicy `protobuf:"bytes,3,rep,name=preceding,proto3" json:"preceding,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ApplyQueuePolicyRequest) Reset() {
+	*x = ApplyQueuePolicyRequest{}
+	mi := &file_weir_v1_weir_proto_msgTypes[156]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ApplyQueuePolicyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ApplyQueuePolicyRequest) ProtoMessage() {}
+
+func (x *ApplyQueuePolicyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[156]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ApplyQueuePolicyRequest.ProtoReflect.Descriptor instead.
+func (*ApplyQueuePolicyRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{156}
+}
+
+func (x *ApplyQueuePolicyRequest) GetPolicy() *QueuePolicy {
+	if x != nil {
+		return x.Policy
+	}
+	return nil
+}
+
+func (x *ApplyQueuePolicyRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
+}
+
+func (x *ApplyQueuePolicyRequest) GetPreceding() []*QueuePolicy {
+	if x != nil {
+		return x.Preceding
+	}
+	return nil
+}
+
 type GetQueuePolicyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -11955,7 +12018,7 @@ type GetQueuePolicyRequest struct {
 
 func (x *GetQueuePolicyRequest) Reset() {
 	*x = GetQueuePolicyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[156]
+	mi := &file_weir_v1_weir_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11967,7 +12030,7 @@ func (x *GetQueuePolicyRequest) String() string {
 func (*GetQueuePolicyRequest) ProtoMessage() {}
 
 func (x *GetQueuePolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[156]
+	mi := &file_weir_v1_weir_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11980,7 +12043,7 @@ func (x *GetQueuePolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetQueuePolicyRequest.ProtoReflect.Descriptor instead.
 func (*GetQueuePolicyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{156}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *GetQueuePolicyRequest) GetName() string {
@@ -12000,7 +12063,7 @@ type ListQueuePoliciesRequest struct {
 
 func (x *ListQueuePoliciesRequest) Reset() {
 	*x = ListQueuePoliciesRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[157]
+	mi := &file_weir_v1_weir_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12012,7 +12075,7 @@ func (x *ListQueuePoliciesRequest) String() string {
 func (*ListQueuePoliciesRequest) ProtoMessage() {}
 
 func (x *ListQueuePoliciesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[157]
+	mi := &file_weir_v1_weir_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12025,7 +12088,7 @@ func (x *ListQueuePoliciesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuePoliciesRequest.ProtoReflect.Descriptor instead.
 func (*ListQueuePoliciesRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{157}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *ListQueuePoliciesRequest) GetPageToken() string {
@@ -12046,7 +12109,7 @@ type ListQueuePoliciesResponse struct {
 
 func (x *ListQueuePoliciesResponse) Reset() {
 	*x = ListQueuePoliciesResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[158]
+	mi := &file_weir_v1_weir_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12058,7 +12121,7 @@ func (x *ListQueuePoliciesResponse) String() string {
 func (*ListQueuePoliciesResponse) ProtoMessage() {}
 
 func (x *ListQueuePoliciesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[158]
+	mi := &file_weir_v1_weir_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12071,7 +12134,7 @@ func (x *ListQueuePoliciesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuePoliciesResponse.ProtoReflect.Descriptor instead.
 func (*ListQueuePoliciesResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{158}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *ListQueuePoliciesResponse) GetPolicies() []*QueuePolicy {
@@ -12099,7 +12162,7 @@ type SurveyRequest struct {
 
 func (x *SurveyRequest) Reset() {
 	*x = SurveyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[159]
+	mi := &file_weir_v1_weir_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12111,7 +12174,7 @@ func (x *SurveyRequest) String() string {
 func (*SurveyRequest) ProtoMessage() {}
 
 func (x *SurveyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[159]
+	mi := &file_weir_v1_weir_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12124,7 +12187,7 @@ func (x *SurveyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SurveyRequest.ProtoReflect.Descriptor instead.
 func (*SurveyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{159}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *SurveyRequest) GetHello() *PeerHello {
@@ -12150,7 +12213,7 @@ type SurveyResponse struct {
 
 func (x *SurveyResponse) Reset() {
 	*x = SurveyResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[160]
+	mi := &file_weir_v1_weir_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12162,7 +12225,7 @@ func (x *SurveyResponse) String() string {
 func (*SurveyResponse) ProtoMessage() {}
 
 func (x *SurveyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[160]
+	mi := &file_weir_v1_weir_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12175,7 +12238,7 @@ func (x *SurveyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SurveyResponse.ProtoReflect.Descriptor instead.
 func (*SurveyResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{160}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *SurveyResponse) GetAnswer() []byte {
@@ -12214,7 +12277,7 @@ type ForwardedSession struct {
 
 func (x *ForwardedSession) Reset() {
 	*x = ForwardedSession{}
-	mi := &file_weir_v1_weir_proto_msgTypes[161]
+	mi := &file_weir_v1_weir_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12226,7 +12289,7 @@ func (x *ForwardedSession) String() string {
 func (*ForwardedSession) ProtoMessage() {}
 
 func (x *ForwardedSession) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[161]
+	mi := &file_weir_v1_weir_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12239,7 +12302,7 @@ func (x *ForwardedSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardedSession.ProtoReflect.Descriptor instead.
 func (*ForwardedSession) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{161}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *ForwardedSession) GetHello() *PeerHello {
@@ -12337,7 +12400,7 @@ type PassReplyRequest struct {
 
 func (x *PassReplyRequest) Reset() {
 	*x = PassReplyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[162]
+	mi := &file_weir_v1_weir_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12349,7 +12412,7 @@ func (x *PassReplyRequest) String() string {
 func (*PassReplyRequest) ProtoMessage() {}
 
 func (x *PassReplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[162]
+	mi := &file_weir_v1_weir_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12362,7 +12425,7 @@ func (x *PassReplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PassReplyRequest.ProtoReflect.Descriptor instead.
 func (*PassReplyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{162}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *PassReplyRequest) GetHello() *PeerHello {
@@ -12395,7 +12458,7 @@ type CommittedRequest struct {
 
 func (x *CommittedRequest) Reset() {
 	*x = CommittedRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[163]
+	mi := &file_weir_v1_weir_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12407,7 +12470,7 @@ func (x *CommittedRequest) String() string {
 func (*CommittedRequest) ProtoMessage() {}
 
 func (x *CommittedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[163]
+	mi := &file_weir_v1_weir_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12420,7 +12483,7 @@ func (x *CommittedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedRequest.ProtoReflect.Descriptor instead.
 func (*CommittedRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{163}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *CommittedRequest) GetHello() *PeerHello {
@@ -12439,7 +12502,7 @@ type CommittedResponse struct {
 
 func (x *CommittedResponse) Reset() {
 	*x = CommittedResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[164]
+	mi := &file_weir_v1_weir_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12451,7 +12514,7 @@ func (x *CommittedResponse) String() string {
 func (*CommittedResponse) ProtoMessage() {}
 
 func (x *CommittedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[164]
+	mi := &file_weir_v1_weir_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12464,7 +12527,7 @@ func (x *CommittedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedResponse.ProtoReflect.Descriptor instead.
 func (*CommittedResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{164}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *CommittedResponse) GetGroups() []*CommittedGroup {
@@ -12486,7 +12549,7 @@ type CommittedGroup struct {
 
 func (x *CommittedGroup) Reset() {
 	*x = CommittedGroup{}
-	mi := &file_weir_v1_weir_proto_msgTypes[165]
+	mi := &file_weir_v1_weir_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12498,7 +12561,7 @@ func (x *CommittedGroup) String() string {
 func (*CommittedGroup) ProtoMessage() {}
 
 func (x *CommittedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[165]
+	mi := &file_weir_v1_weir_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12511,7 +12574,7 @@ func (x *CommittedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedGroup.ProtoReflect.Descriptor instead.
 func (*CommittedGroup) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{165}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *CommittedGroup) GetGroup() uint64 {
@@ -12538,7 +12601,7 @@ type ReportDemandRequest struct {
 
 func (x *ReportDemandRequest) Reset() {
 	*x = ReportDemandRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[166]
+	mi := &file_weir_v1_weir_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12550,7 +12613,7 @@ func (x *ReportDemandRequest) String() string {
 func (*ReportDemandRequest) ProtoMessage() {}
 
 func (x *ReportDemandRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[166]
+	mi := &file_weir_v1_weir_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12563,7 +12626,7 @@ func (x *ReportDemandRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDemandRequest.ProtoReflect.Descriptor instead.
 func (*ReportDemandRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{166}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *ReportDemandRequest) GetHello() *PeerHello {
@@ -12593,7 +12656,7 @@ type QuotaDemand struct {
 
 func (x *QuotaDemand) Reset() {
 	*x = QuotaDemand{}
-	mi := &file_weir_v1_weir_proto_msgTypes[167]
+	mi := &file_weir_v1_weir_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12605,7 +12668,7 @@ func (x *QuotaDemand) String() string {
 func (*QuotaDemand) ProtoMessage() {}
 
 func (x *QuotaDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[167]
+	mi := &file_weir_v1_weir_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12618,7 +12681,7 @@ func (x *QuotaDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaDemand.ProtoReflect.Descriptor instead.
 func (*QuotaDemand) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{167}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *QuotaDemand) GetQuota() uint64 {
@@ -12643,7 +12706,7 @@ type ReportDemandResponse struct {
 
 func (x *ReportDemandResponse) Reset() {
 	*x = ReportDemandResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[168]
+	mi := &file_weir_v1_weir_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12655,7 +12718,7 @@ func (x *ReportDemandResponse) String() string {
 func (*ReportDemandResponse) ProtoMessage() {}
 
 func (x *ReportDemandResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[168]
+	mi := &file_weir_v1_weir_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12668,7 +12731,7 @@ func (x *ReportDemandResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDemandResponse.ProtoReflect.Descriptor instead.
 func (*ReportDemandResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{168}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{169}
 }
 
 type PositionedRequest struct {
@@ -12682,7 +12745,7 @@ type PositionedRequest struct {
 
 func (x *PositionedRequest) Reset() {
 	*x = PositionedRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[169]
+	mi := &file_weir_v1_weir_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12694,7 +12757,7 @@ func (x *PositionedRequest) String() string {
 func (*PositionedRequest) ProtoMessage() {}
 
 func (x *PositionedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[169]
+	mi := &file_weir_v1_weir_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12707,7 +12770,7 @@ func (x *PositionedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PositionedRequest.ProtoReflect.Descriptor instead.
 func (*PositionedRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{169}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *PositionedRequest) GetHello() *PeerHello {
@@ -12734,7 +12797,7 @@ type PositionedResponse struct {
 
 func (x *PositionedResponse) Reset() {
 	*x = PositionedResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[170]
+	mi := &file_weir_v1_weir_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12746,7 +12809,7 @@ func (x *PositionedResponse) String() string {
 func (*PositionedResponse) ProtoMessage() {}
 
 func (x *PositionedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[170]
+	mi := &file_weir_v1_weir_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12759,7 +12822,7 @@ func (x *PositionedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PositionedResponse.ProtoReflect.Descriptor instead.
 func (*PositionedResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{170}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *PositionedResponse) GetGroups() []uint64 {
@@ -12780,7 +12843,7 @@ type AwaitVersionRequest struct {
 
 func (x *AwaitVersionRequest) Reset() {
 	*x = AwaitVersionRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[171]
+	mi := &file_weir_v1_weir_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12792,7 +12855,7 @@ func (x *AwaitVersionRequest) String() string {
 func (*AwaitVersionRequest) ProtoMessage() {}
 
 func (x *AwaitVersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[171]
+	mi := &file_weir_v1_weir_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12805,7 +12868,7 @@ func (x *AwaitVersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitVersionRequest.ProtoReflect.Descriptor instead.
 func (*AwaitVersionRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{171}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *AwaitVersionRequest) GetHello() *PeerHello {
@@ -12833,7 +12896,7 @@ type AwaitVersionResponse struct {
 
 func (x *AwaitVersionResponse) Reset() {
 	*x = AwaitVersionResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[172]
+	mi := &file_weir_v1_weir_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12845,7 +12908,7 @@ func (x *AwaitVersionResponse) String() string {
 func (*AwaitVersionResponse) ProtoMessage() {}
 
 func (x *AwaitVersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[172]
+	mi := &file_weir_v1_weir_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12858,7 +12921,7 @@ func (x *AwaitVersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitVersionResponse.ProtoReflect.Descriptor instead.
 func (*AwaitVersionResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{172}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *AwaitVersionResponse) GetVersion() uint64 {
@@ -12879,7 +12942,7 @@ type GroupPositionsRequest struct {
 
 func (x *GroupPositionsRequest) Reset() {
 	*x = GroupPositionsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[173]
+	mi := &file_weir_v1_weir_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12891,7 +12954,7 @@ func (x *GroupPositionsRequest) String() string {
 func (*GroupPositionsRequest) ProtoMessage() {}
 
 func (x *GroupPositionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[173]
+	mi := &file_weir_v1_weir_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12904,7 +12967,7 @@ func (x *GroupPositionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPositionsRequest.ProtoReflect.Descriptor instead.
 func (*GroupPositionsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{173}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *GroupPositionsRequest) GetHello() *PeerHello {
@@ -12930,7 +12993,7 @@ type GroupPositionsResponse struct {
 
 func (x *GroupPositionsResponse) Reset() {
 	*x = GroupPositionsResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[174]
+	mi := &file_weir_v1_weir_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12942,7 +13005,7 @@ func (x *GroupPositionsResponse) String() string {
 func (*GroupPositionsResponse) ProtoMessage() {}
 
 func (x *GroupPositionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[174]
+	mi := &file_weir_v1_weir_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12955,7 +13018,7 @@ func (x *GroupPositionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPositionsResponse.ProtoReflect.Descriptor instead.
 func (*GroupPositionsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{174}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *GroupPositionsResponse) GetGroups() []*GroupPositions {
@@ -12979,7 +13042,7 @@ type GroupPositions struct {
 
 func (x *GroupPositions) Reset() {
 	*x = GroupPositions{}
-	mi := &file_weir_v1_weir_proto_msgTypes[175]
+	mi := &file_weir_v1_weir_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12991,7 +13054,7 @@ func (x *GroupPositions) String() string {
 func (*GroupPositions) ProtoMessage() {}
 
 func (x *GroupPositions) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[175]
+	mi := &file_weir_v1_weir_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13004,7 +13067,7 @@ func (x *GroupPositions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPositions.ProtoReflect.Descriptor instead.
 func (*GroupPositions) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{175}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *GroupPositions) GetName() string {
@@ -13039,7 +13102,7 @@ type TransactRequest struct {
 
 func (x *TransactRequest) Reset() {
 	*x = TransactRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[176]
+	mi := &file_weir_v1_weir_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13051,7 +13114,7 @@ func (x *TransactRequest) String() string {
 func (*TransactRequest) ProtoMessage() {}
 
 func (x *TransactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[176]
+	mi := &file_weir_v1_weir_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13064,7 +13127,7 @@ func (x *TransactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactRequest.ProtoReflect.Descriptor instead.
 func (*TransactRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{176}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *TransactRequest) GetHello() *PeerHello {
@@ -13091,7 +13154,7 @@ type TransactResponse struct {
 
 func (x *TransactResponse) Reset() {
 	*x = TransactResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[177]
+	mi := &file_weir_v1_weir_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13103,7 +13166,7 @@ func (x *TransactResponse) String() string {
 func (*TransactResponse) ProtoMessage() {}
 
 func (x *TransactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[177]
+	mi := &file_weir_v1_weir_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13116,7 +13179,7 @@ func (x *TransactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactResponse.ProtoReflect.Descriptor instead.
 func (*TransactResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{177}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *TransactResponse) GetAnswer() []byte {
@@ -13141,7 +13204,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[178]
+	mi := &file_weir_v1_weir_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13153,7 +13216,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[178]
+	mi := &file_weir_v1_weir_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13166,7 +13229,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{178}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *ForwardRequest) GetHello() *PeerHello {
@@ -13213,7 +13276,7 @@ type ForwardResponse struct {
 
 func (x *ForwardResponse) Reset() {
 	*x = ForwardResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[179]
+	mi := &file_weir_v1_weir_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13225,7 +13288,7 @@ func (x *ForwardResponse) String() string {
 func (*ForwardResponse) ProtoMessage() {}
 
 func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[179]
+	mi := &file_weir_v1_weir_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13238,7 +13301,7 @@ func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardResponse.ProtoReflect.Descriptor instead.
 func (*ForwardResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{179}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *ForwardResponse) GetBaseOffset() uint64 {
@@ -13258,7 +13321,7 @@ type HelloRequest struct {
 
 func (x *HelloRequest) Reset() {
 	*x = HelloRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[180]
+	mi := &file_weir_v1_weir_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13270,7 +13333,7 @@ func (x *HelloRequest) String() string {
 func (*HelloRequest) ProtoMessage() {}
 
 func (x *HelloRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[180]
+	mi := &file_weir_v1_weir_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13283,7 +13346,7 @@ func (x *HelloRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloRequest.ProtoReflect.Descriptor instead.
 func (*HelloRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{180}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *HelloRequest) GetName() string {
@@ -13323,7 +13386,7 @@ type HelloResponse struct {
 
 func (x *HelloResponse) Reset() {
 	*x = HelloResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[181]
+	mi := &file_weir_v1_weir_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13335,7 +13398,7 @@ func (x *HelloResponse) String() string {
 func (*HelloResponse) ProtoMessage() {}
 
 func (x *HelloResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[181]
+	mi := &file_weir_v1_weir_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13348,7 +13411,7 @@ func (x *HelloResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloResponse.ProtoReflect.Descriptor instead.
 func (*HelloResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{181}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *HelloResponse) GetName() string {
@@ -13417,7 +13480,7 @@ type PeerMember struct {
 
 func (x *PeerMember) Reset() {
 	*x = PeerMember{}
-	mi := &file_weir_v1_weir_proto_msgTypes[182]
+	mi := &file_weir_v1_weir_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13429,7 +13492,7 @@ func (x *PeerMember) String() string {
 func (*PeerMember) ProtoMessage() {}
 
 func (x *PeerMember) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[182]
+	mi := &file_weir_v1_weir_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13442,7 +13505,7 @@ func (x *PeerMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerMember.ProtoReflect.Descriptor instead.
 func (*PeerMember) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{182}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *PeerMember) GetBrokerId() uint64 {
@@ -13470,7 +13533,7 @@ type FormRequest struct {
 
 func (x *FormRequest) Reset() {
 	*x = FormRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[183]
+	mi := &file_weir_v1_weir_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13482,7 +13545,7 @@ func (x *FormRequest) String() string {
 func (*FormRequest) ProtoMessage() {}
 
 func (x *FormRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[183]
+	mi := &file_weir_v1_weir_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13495,7 +13558,7 @@ func (x *FormRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormRequest.ProtoReflect.Descriptor instead.
 func (*FormRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{183}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *FormRequest) GetClusterId() string {
@@ -13520,7 +13583,7 @@ type FormResponse struct {
 
 func (x *FormResponse) Reset() {
 	*x = FormResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[184]
+	mi := &file_weir_v1_weir_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13532,7 +13595,7 @@ func (x *FormResponse) String() string {
 func (*FormResponse) ProtoMessage() {}
 
 func (x *FormResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[184]
+	mi := &file_weir_v1_weir_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13545,7 +13608,7 @@ func (x *FormResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormResponse.ProtoReflect.Descriptor instead.
 func (*FormResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{184}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{185}
 }
 
 type JoinRequest struct {
@@ -13572,7 +13635,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[185]
+	mi := &file_weir_v1_weir_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13584,7 +13647,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[185]
+	mi := &file_weir_v1_weir_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13597,7 +13660,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{185}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *JoinRequest) GetName() string {
@@ -13680,7 +13743,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[186]
+	mi := &file_weir_v1_weir_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13692,7 +13755,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[186]
+	mi := &file_weir_v1_weir_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13705,7 +13768,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{186}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -13733,7 +13796,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[187]
+	mi := &file_weir_v1_weir_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13745,7 +13808,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[187]
+	mi := &file_weir_v1_weir_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13758,7 +13821,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{187}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *ProposeRequest) GetCommand() []byte {
@@ -13787,7 +13850,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[188]
+	mi := &file_weir_v1_weir_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13799,7 +13862,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[188]
+	mi := &file_weir_v1_weir_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13812,7 +13875,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{188}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{189}
 }
 
 func (x *ProposeResponse) GetNumber() uint64 {
@@ -13862,7 +13925,7 @@ type PeerFrame struct {
 
 func (x *PeerFrame) Reset() {
 	*x = PeerFrame{}
-	mi := &file_weir_v1_weir_proto_msgTypes[189]
+	mi := &file_weir_v1_weir_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13874,7 +13937,7 @@ func (x *PeerFrame) String() string {
 func (*PeerFrame) ProtoMessage() {}
 
 func (x *PeerFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[189]
+	mi := &file_weir_v1_weir_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13887,7 +13950,7 @@ func (x *PeerFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerFrame.ProtoReflect.Descriptor instead.
 func (*PeerFrame) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{189}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{190}
 }
 
 func (x *PeerFrame) GetHello() *PeerHello {
@@ -13993,7 +14056,7 @@ type CleanedReplica struct {
 
 func (x *CleanedReplica) Reset() {
 	*x = CleanedReplica{}
-	mi := &file_weir_v1_weir_proto_msgTypes[190]
+	mi := &file_weir_v1_weir_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14005,7 +14068,7 @@ func (x *CleanedReplica) String() string {
 func (*CleanedReplica) ProtoMessage() {}
 
 func (x *CleanedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[190]
+	mi := &file_weir_v1_weir_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14018,7 +14081,7 @@ func (x *CleanedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanedReplica.ProtoReflect.Descriptor instead.
 func (*CleanedReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{190}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{191}
 }
 
 func (x *CleanedReplica) GetGroup() uint64 {
@@ -14061,7 +14124,7 @@ type BrokerPulse struct {
 
 func (x *BrokerPulse) Reset() {
 	*x = BrokerPulse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[191]
+	mi := &file_weir_v1_weir_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14073,7 +14136,7 @@ func (x *BrokerPulse) String() string {
 func (*BrokerPulse) ProtoMessage() {}
 
 func (x *BrokerPulse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[191]
+	mi := &file_weir_v1_weir_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14086,7 +14149,7 @@ func (x *BrokerPulse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerPulse.ProtoReflect.Descriptor instead.
 func (*BrokerPulse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{191}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *BrokerPulse) GetIncarnation() uint64 {
@@ -14138,7 +14201,7 @@ type IncarnationQuery struct {
 
 func (x *IncarnationQuery) Reset() {
 	*x = IncarnationQuery{}
-	mi := &file_weir_v1_weir_proto_msgTypes[192]
+	mi := &file_weir_v1_weir_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14150,7 +14213,7 @@ func (x *IncarnationQuery) String() string {
 func (*IncarnationQuery) ProtoMessage() {}
 
 func (x *IncarnationQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[192]
+	mi := &file_weir_v1_weir_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14163,7 +14226,7 @@ func (x *IncarnationQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncarnationQuery.ProtoReflect.Descriptor instead.
 func (*IncarnationQuery) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{192}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *IncarnationQuery) GetIncarnation() uint64 {
@@ -14204,7 +14267,7 @@ type IncarnationAnswer struct {
 
 func (x *IncarnationAnswer) Reset() {
 	*x = IncarnationAnswer{}
-	mi := &file_weir_v1_weir_proto_msgTypes[193]
+	mi := &file_weir_v1_weir_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14216,7 +14279,7 @@ func (x *IncarnationAnswer) String() string {
 func (*IncarnationAnswer) ProtoMessage() {}
 
 func (x *IncarnationAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[193]
+	mi := &file_weir_v1_weir_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14229,7 +14292,7 @@ func (x *IncarnationAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncarnationAnswer.ProtoReflect.Descriptor instead.
 func (*IncarnationAnswer) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{193}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *IncarnationAnswer) GetNonce() uint64 {
@@ -14303,7 +14366,7 @@ type Asleep struct {
 
 func (x *Asleep) Reset() {
 	*x = Asleep{}
-	mi := &file_weir_v1_weir_proto_msgTypes[194]
+	mi := &file_weir_v1_weir_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14315,7 +14378,7 @@ func (x *Asleep) String() string {
 func (*Asleep) ProtoMessage() {}
 
 func (x *Asleep) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[194]
+	mi := &file_weir_v1_weir_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14328,7 +14391,7 @@ func (x *Asleep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Asleep.ProtoReflect.Descriptor instead.
 func (*Asleep) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{194}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *Asleep) GetGroup() uint64 {
@@ -14368,7 +14431,7 @@ type PeerHello struct {
 
 func (x *PeerHello) Reset() {
 	*x = PeerHello{}
-	mi := &file_weir_v1_weir_proto_msgTypes[195]
+	mi := &file_weir_v1_weir_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14380,7 +14443,7 @@ func (x *PeerHello) String() string {
 func (*PeerHello) ProtoMessage() {}
 
 func (x *PeerHello) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[195]
+	mi := &file_weir_v1_weir_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14393,7 +14456,7 @@ func (x *PeerHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerHello.ProtoReflect.Descriptor instead.
 func (*PeerHello) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{195}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *PeerHello) GetClusterId() string {
@@ -14439,7 +14502,7 @@ type LeaderAnnouncement struct {
 
 func (x *LeaderAnnouncement) Reset() {
 	*x = LeaderAnnouncement{}
-	mi := &file_weir_v1_weir_proto_msgTypes[196]
+	mi := &file_weir_v1_weir_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14451,7 +14514,7 @@ func (x *LeaderAnnouncement) String() string {
 func (*LeaderAnnouncement) ProtoMessage() {}
 
 func (x *LeaderAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[196]
+	mi := &file_weir_v1_weir_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14464,7 +14527,7 @@ func (x *LeaderAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderAnnouncement.ProtoReflect.Descriptor instead.
 func (*LeaderAnnouncement) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{196}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{197}
 }
 
 func (x *LeaderAnnouncement) GetGroup() uint64 {
@@ -14508,7 +14571,7 @@ type DamagedReplica struct {
 
 func (x *DamagedReplica) Reset() {
 	*x = DamagedReplica{}
-	mi := &file_weir_v1_weir_proto_msgTypes[197]
+	mi := &file_weir_v1_weir_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14520,7 +14583,7 @@ func (x *DamagedReplica) String() string {
 func (*DamagedReplica) ProtoMessage() {}
 
 func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[197]
+	mi := &file_weir_v1_weir_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14533,7 +14596,7 @@ func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedReplica.ProtoReflect.Descriptor instead.
 func (*DamagedReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{197}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *DamagedReplica) GetGroup() uint64 {
@@ -14576,7 +14639,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_weir_v1_weir_proto_msgTypes[198]
+	mi := &file_weir_v1_weir_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14588,7 +14651,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[198]
+	mi := &file_weir_v1_weir_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14601,7 +14664,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{198}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *RaftMessage) GetGroup() uint64 {
@@ -14729,7 +14792,7 @@ type RaftEntry struct {
 
 func (x *RaftEntry) Reset() {
 	*x = RaftEntry{}
-	mi := &file_weir_v1_weir_proto_msgTypes[199]
+	mi := &file_weir_v1_weir_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14741,7 +14804,7 @@ func (x *RaftEntry) String() string {
 func (*RaftEntry) ProtoMessage() {}
 
 func (x *RaftEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[199]
+	mi := &file_weir_v1_weir_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14754,7 +14817,7 @@ func (x *RaftEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftEntry.ProtoReflect.Descriptor instead.
 func (*RaftEntry) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{199}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *RaftEntry) GetKind() uint32 {
@@ -14800,7 +14863,7 @@ type PeerDone struct {
 
 func (x *PeerDone) Reset() {
 	*x = PeerDone{}
-	mi := &file_weir_v1_weir_proto_msgTypes[200]
+	mi := &file_weir_v1_weir_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14812,7 +14875,7 @@ func (x *PeerDone) String() string {
 func (*PeerDone) ProtoMessage() {}
 
 func (x *PeerDone) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[200]
+	mi := &file_weir_v1_weir_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14825,7 +14888,7 @@ func (x *PeerDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerDone.ProtoReflect.Descriptor instead.
 func (*PeerDone) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{200}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{201}
 }
 
 var File_weir_v1_weir_proto protoreflect.FileDescriptor
@@ -15841,7 +15904,11 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"definition\x1a=\n" +
 	"\x0fDefinitionEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"+\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa0\x01\n" +
+	"\x17ApplyQueuePolicyRequest\x12,\n" +
+	"\x06policy\x18\x01 \x01(\v2\x14.weir.v1.QueuePolicyR\x06policy\x12#\n" +
+	"\rvalidate_only\x18\x02 \x01(\bR\fvalidateOnly\x122\n" +
+	"\tpreceding\x18\x03 \x03(\v2\x14.weir.v1.QueuePolicyR\tpreceding\"+\n" +
 	"\x15GetQueuePolicyRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"9\n" +
 	"\x18ListQueuePoliciesRequest\x12\x1d\n" +
@@ -16164,10 +16231,10 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x06Unbind\x12\x10.weir.v1.Binding\x1a\x16.weir.v1.ApplyResponse\x12=\n" +
 	"\vGetExchange\x12\x1b.weir.v1.GetExchangeRequest\x1a\x11.weir.v1.Exchange\x12N\n" +
 	"\rListExchanges\x12\x1d.weir.v1.ListExchangesRequest\x1a\x1e.weir.v1.ListExchangesResponse\x12K\n" +
-	"\fListBindings\x12\x1c.weir.v1.ListBindingsRequest\x1a\x1d.weir.v1.ListBindingsResponse2\x85\x03\n" +
+	"\fListBindings\x12\x1c.weir.v1.ListBindingsRequest\x1a\x1d.weir.v1.ListBindingsResponse2\x91\x03\n" +
 	"\x06Queues\x12P\n" +
-	"\x12DeclareDefinitions\x12\".weir.v1.DeclareDefinitionsRequest\x1a\x16.weir.v1.ApplyResponse\x12@\n" +
-	"\x10ApplyQueuePolicy\x12\x14.weir.v1.QueuePolicy\x1a\x16.weir.v1.ApplyResponse\x12C\n" +
+	"\x12DeclareDefinitions\x12\".weir.v1.DeclareDefinitionsRequest\x1a\x16.weir.v1.ApplyResponse\x12L\n" +
+	"\x10ApplyQueuePolicy\x12 .weir.v1.ApplyQueuePolicyRequest\x1a\x16.weir.v1.ApplyResponse\x12C\n" +
 	"\x11DeleteQueuePolicy\x12\x16.weir.v1.DeleteRequest\x1a\x16.weir.v1.ApplyResponse\x12F\n" +
 	"\x0eGetQueuePolicy\x12\x1e.weir.v1.GetQueuePolicyRequest\x1a\x14.weir.v1.QueuePolicy\x12Z\n" +
 	"\x11ListQueuePolicies\x12!.weir.v1.ListQueuePoliciesRequest\x1a\".weir.v1.ListQueuePoliciesResponse2\xc9\a\n" +
@@ -16202,7 +16269,7 @@ func file_weir_v1_weir_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_weir_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_weir_v1_weir_proto_msgTypes = make([]protoimpl.MessageInfo, 205)
+var file_weir_v1_weir_proto_msgTypes = make([]protoimpl.MessageInfo, 206)
 var file_weir_v1_weir_proto_goTypes = []any{
 	(MessageState)(0),                      // 0: weir.v1.MessageState
 	(CleanupPolicy)(0),                     // 1: weir.v1.CleanupPolicy
@@ -16365,55 +16432,56 @@ var file_weir_v1_weir_proto_goTypes = []any{
 	(*QueueDefinition)(nil),                // 158: weir.v1.QueueDefinition
 	(*QueuePolicy)(nil),                    // 159: weir.v1.QueuePolicy
 	(*QueuePolicySpec)(nil),                // 160: weir.v1.QueuePolicySpec
-	(*GetQueuePolicyRequest)(nil),          // 161: weir.v1.GetQueuePolicyRequest
-	(*ListQueuePoliciesRequest)(nil),       // 162: weir.v1.ListQueuePoliciesRequest
-	(*ListQueuePoliciesResponse)(nil),      // 163: weir.v1.ListQueuePoliciesResponse
-	(*SurveyRequest)(nil),                  // 164: weir.v1.SurveyRequest
-	(*SurveyResponse)(nil),                 // 165: weir.v1.SurveyResponse
-	(*ForwardedSession)(nil),               // 166: weir.v1.ForwardedSession
-	(*PassReplyRequest)(nil),               // 167: weir.v1.PassReplyRequest
-	(*CommittedRequest)(nil),               // 168: weir.v1.CommittedRequest
-	(*CommittedResponse)(nil),              // 169: weir.v1.CommittedResponse
-	(*CommittedGroup)(nil),                 // 170: weir.v1.CommittedGroup
-	(*ReportDemandRequest)(nil),            // 171: weir.v1.ReportDemandRequest
-	(*QuotaDemand)(nil),                    // 172: weir.v1.QuotaDemand
-	(*ReportDemandResponse)(nil),           // 173: weir.v1.ReportDemandResponse
-	(*PositionedRequest)(nil),              // 174: weir.v1.PositionedRequest
-	(*PositionedResponse)(nil),             // 175: weir.v1.PositionedResponse
-	(*AwaitVersionRequest)(nil),            // 176: weir.v1.AwaitVersionRequest
-	(*AwaitVersionResponse)(nil),           // 177: weir.v1.AwaitVersionResponse
-	(*GroupPositionsRequest)(nil),          // 178: weir.v1.GroupPositionsRequest
-	(*GroupPositionsResponse)(nil),         // 179: weir.v1.GroupPositionsResponse
-	(*GroupPositions)(nil),                 // 180: weir.v1.GroupPositions
-	(*TransactRequest)(nil),                // 181: weir.v1.TransactRequest
-	(*TransactResponse)(nil),               // 182: weir.v1.TransactResponse
-	(*ForwardRequest)(nil),                 // 183: weir.v1.ForwardRequest
-	(*ForwardResponse)(nil),                // 184: weir.v1.ForwardResponse
-	(*HelloRequest)(nil),                   // 185: weir.v1.HelloRequest
-	(*HelloResponse)(nil),                  // 186: weir.v1.HelloResponse
-	(*PeerMember)(nil),                     // 187: weir.v1.PeerMember
-	(*FormRequest)(nil),                    // 188: weir.v1.FormRequest
-	(*FormResponse)(nil),                   // 189: weir.v1.FormResponse
-	(*JoinRequest)(nil),                    // 190: weir.v1.JoinRequest
-	(*JoinResponse)(nil),                   // 191: weir.v1.JoinResponse
-	(*ProposeRequest)(nil),                 // 192: weir.v1.ProposeRequest
-	(*ProposeResponse)(nil),                // 193: weir.v1.ProposeResponse
-	(*PeerFrame)(nil),                      // 194: weir.v1.PeerFrame
-	(*CleanedReplica)(nil),                 // 195: weir.v1.CleanedReplica
-	(*BrokerPulse)(nil),                    // 196: weir.v1.BrokerPulse
-	(*IncarnationQuery)(nil),               // 197: weir.v1.IncarnationQuery
-	(*IncarnationAnswer)(nil),              // 198: weir.v1.IncarnationAnswer
-	(*Asleep)(nil),                         // 199: weir.v1.Asleep
-	(*PeerHello)(nil),                      // 200: weir.v1.PeerHello
-	(*LeaderAnnouncement)(nil),             // 201: weir.v1.LeaderAnnouncement
-	(*DamagedReplica)(nil),                 // 202: weir.v1.DamagedReplica
-	(*RaftMessage)(nil),                    // 203: weir.v1.RaftMessage
-	(*RaftEntry)(nil),                      // 204: weir.v1.RaftEntry
-	(*PeerDone)(nil),                       // 205: weir.v1.PeerDone
-	nil,                                    // 206: weir.v1.Queue.ArgumentsEntry
-	nil,                                    // 207: weir.v1.QueueDefinition.ArgumentsEntry
-	nil,                                    // 208: weir.v1.QueuePolicySpec.DefinitionEntry
-	nil,                                    // 209: weir.v1.GroupPositions.OffsetsEntry
+	(*ApplyQueuePolicyRequest)(nil),        // 161: weir.v1.ApplyQueuePolicyRequest
+	(*GetQueuePolicyRequest)(nil),          // 162: weir.v1.GetQueuePolicyRequest
+	(*ListQueuePoliciesRequest)(nil),       // 163: weir.v1.ListQueuePoliciesRequest
+	(*ListQueuePoliciesResponse)(nil),      // 164: weir.v1.ListQueuePoliciesResponse
+	(*SurveyRequest)(nil),                  // 165: weir.v1.SurveyRequest
+	(*SurveyResponse)(nil),                 // 166: weir.v1.SurveyResponse
+	(*ForwardedSession)(nil),               // 167: weir.v1.ForwardedSession
+	(*PassReplyRequest)(nil),               // 168: weir.v1.PassReplyRequest
+	(*CommittedRequest)(nil),               // 169: weir.v1.CommittedRequest
+	(*CommittedResponse)(nil),              // 170: weir.v1.CommittedResponse
+	(*CommittedGroup)(nil),                 // 171: weir.v1.CommittedGroup
+	(*ReportDemandRequest)(nil),            // 172: weir.v1.ReportDemandRequest
+	(*QuotaDemand)(nil),                    // 173: weir.v1.QuotaDemand
+	(*ReportDemandResponse)(nil),           // 174: weir.v1.ReportDemandResponse
+	(*PositionedRequest)(nil),              // 175: weir.v1.PositionedRequest
+	(*PositionedResponse)(nil),             // 176: weir.v1.PositionedResponse
+	(*AwaitVersionRequest)(nil),            // 177: weir.v1.AwaitVersionRequest
+	(*AwaitVersionResponse)(nil),           // 178: weir.v1.AwaitVersionResponse
+	(*GroupPositionsRequest)(nil),          // 179: weir.v1.GroupPositionsRequest
+	(*GroupPositionsResponse)(nil),         // 180: weir.v1.GroupPositionsResponse
+	(*GroupPositions)(nil),                 // 181: weir.v1.GroupPositions
+	(*TransactRequest)(nil),                // 182: weir.v1.TransactRequest
+	(*TransactResponse)(nil),               // 183: weir.v1.TransactResponse
+	(*ForwardRequest)(nil),                 // 184: weir.v1.ForwardRequest
+	(*ForwardResponse)(nil),                // 185: weir.v1.ForwardResponse
+	(*HelloRequest)(nil),                   // 186: weir.v1.HelloRequest
+	(*HelloResponse)(nil),                  // 187: weir.v1.HelloResponse
+	(*PeerMember)(nil),                     // 188: weir.v1.PeerMember
+	(*FormRequest)(nil),                    // 189: weir.v1.FormRequest
+	(*FormResponse)(nil),                   // 190: weir.v1.FormResponse
+	(*JoinRequest)(nil),                    // 191: weir.v1.JoinRequest
+	(*JoinResponse)(nil),                   // 192: weir.v1.JoinResponse
+	(*ProposeRequest)(nil),                 // 193: weir.v1.ProposeRequest
+	(*ProposeResponse)(nil),                // 194: weir.v1.ProposeResponse
+	(*PeerFrame)(nil),                      // 195: weir.v1.PeerFrame
+	(*CleanedReplica)(nil),                 // 196: weir.v1.CleanedReplica
+	(*BrokerPulse)(nil),                    // 197: weir.v1.BrokerPulse
+	(*IncarnationQuery)(nil),               // 198: weir.v1.IncarnationQuery
+	(*IncarnationAnswer)(nil),              // 199: weir.v1.IncarnationAnswer
+	(*Asleep)(nil),                         // 200: weir.v1.Asleep
+	(*PeerHello)(nil),                      // 201: weir.v1.PeerHello
+	(*LeaderAnnouncement)(nil),             // 202: weir.v1.LeaderAnnouncement
+	(*DamagedReplica)(nil),                 // 203: weir.v1.DamagedReplica
+	(*RaftMessage)(nil),                    // 204: weir.v1.RaftMessage
+	(*RaftEntry)(nil),                      // 205: weir.v1.RaftEntry
+	(*PeerDone)(nil),                       // 206: weir.v1.PeerDone
+	nil,                                    // 207: weir.v1.Queue.ArgumentsEntry
+	nil,                                    // 208: weir.v1.QueueDefinition.ArgumentsEntry
+	nil,                                    // 209: weir.v1.QueuePolicySpec.DefinitionEntry
+	nil,                                    // 210: weir.v1.GroupPositions.OffsetsEntry
 }
 var file_weir_v1_weir_proto_depIdxs = []int32{
 	6,   // 0: weir.v1.Message.headers:type_name -> weir.v1.Header
@@ -16488,7 +16556,7 @@ var file_weir_v1_weir_proto_depIdxs = []int32{
 	104, // 69: weir.v1.Subscription.policy:type_name -> weir.v1.PolicyEffect
 	108, // 70: weir.v1.PolicyEffect.spec:type_name -> weir.v1.SubscriptionSpec
 	105, // 71: weir.v1.PolicyEffect.queue:type_name -> weir.v1.Queue
-	206, // 72: weir.v1.Queue.arguments:type_name -> weir.v1.Queue.ArgumentsEntry
+	207, // 72: weir.v1.Queue.arguments:type_name -> weir.v1.Queue.ArgumentsEntry
 	107, // 73: weir.v1.Queue.dead_letters:type_name -> weir.v1.DeadLetterExchange
 	106, // 74: weir.v1.Queue.earlier_lifetimes:type_name -> weir.v1.EarlierLifetime
 	2,   // 75: weir.v1.SubscriptionSpec.mode:type_name -> weir.v1.SubscriptionMode
@@ -16525,204 +16593,206 @@ var file_weir_v1_weir_proto_depIdxs = []int32{
 	158, // 106: weir.v1.DeclareDefinitionsRequest.queues:type_name -> weir.v1.QueueDefinition
 	148, // 107: weir.v1.DeclareDefinitionsRequest.bindings:type_name -> weir.v1.Binding
 	146, // 108: weir.v1.ExchangeDefinition.spec:type_name -> weir.v1.ExchangeSpec
-	207, // 109: weir.v1.QueueDefinition.arguments:type_name -> weir.v1.QueueDefinition.ArgumentsEntry
+	208, // 109: weir.v1.QueueDefinition.arguments:type_name -> weir.v1.QueueDefinition.ArgumentsEntry
 	160, // 110: weir.v1.QueuePolicy.spec:type_name -> weir.v1.QueuePolicySpec
-	208, // 111: weir.v1.QueuePolicySpec.definition:type_name -> weir.v1.QueuePolicySpec.DefinitionEntry
-	159, // 112: weir.v1.ListQueuePoliciesResponse.policies:type_name -> weir.v1.QueuePolicy
-	200, // 113: weir.v1.SurveyRequest.hello:type_name -> weir.v1.PeerHello
-	200, // 114: weir.v1.ForwardedSession.hello:type_name -> weir.v1.PeerHello
-	200, // 115: weir.v1.PassReplyRequest.hello:type_name -> weir.v1.PeerHello
-	5,   // 116: weir.v1.PassReplyRequest.message:type_name -> weir.v1.Message
-	200, // 117: weir.v1.CommittedRequest.hello:type_name -> weir.v1.PeerHello
-	170, // 118: weir.v1.CommittedResponse.groups:type_name -> weir.v1.CommittedGroup
-	200, // 119: weir.v1.ReportDemandRequest.hello:type_name -> weir.v1.PeerHello
-	172, // 120: weir.v1.ReportDemandRequest.demands:type_name -> weir.v1.QuotaDemand
-	200, // 121: weir.v1.PositionedRequest.hello:type_name -> weir.v1.PeerHello
-	200, // 122: weir.v1.AwaitVersionRequest.hello:type_name -> weir.v1.PeerHello
-	200, // 123: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
-	180, // 124: weir.v1.GroupPositionsResponse.groups:type_name -> weir.v1.GroupPositions
-	209, // 125: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
-	200, // 126: weir.v1.TransactRequest.hello:type_name -> weir.v1.PeerHello
-	200, // 127: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
-	187, // 128: weir.v1.HelloResponse.members:type_name -> weir.v1.PeerMember
-	200, // 129: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
-	200, // 130: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
-	200, // 131: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
-	203, // 132: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
-	201, // 133: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
-	4,   // 134: weir.v1.PeerFrame.disk:type_name -> weir.v1.DiskState
-	199, // 135: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
-	196, // 136: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
-	197, // 137: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
-	198, // 138: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
-	202, // 139: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
-	195, // 140: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
-	204, // 141: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
-	7,   // 142: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
-	21,  // 143: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
-	9,   // 144: weir.v1.Publisher.PublishMessages:input_type -> weir.v1.PublishMessagesRequest
-	17,  // 145: weir.v1.Publisher.PublishToExchange:input_type -> weir.v1.PublishToExchangeRequest
-	19,  // 146: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
-	24,  // 147: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
-	32,  // 148: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
-	32,  // 149: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
-	26,  // 150: weir.v1.Log.Read:input_type -> weir.v1.ReadRequest
-	35,  // 151: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
-	37,  // 152: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
-	28,  // 153: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
-	30,  // 154: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
-	75,  // 155: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
-	49,  // 156: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
-	52,  // 157: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
-	55,  // 158: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
-	56,  // 159: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
-	57,  // 160: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
-	60,  // 161: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
-	64,  // 162: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
-	61,  // 163: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
-	66,  // 164: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
-	68,  // 165: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
-	89,  // 166: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
-	87,  // 167: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
-	39,  // 168: weir.v1.Subscriber.ListConsumers:input_type -> weir.v1.ListConsumersRequest
-	42,  // 169: weir.v1.Subscriber.DescribeMessage:input_type -> weir.v1.MessageRequest
-	44,  // 170: weir.v1.Subscriber.Skip:input_type -> weir.v1.SkipRequest
-	42,  // 171: weir.v1.Subscriber.Redrive:input_type -> weir.v1.MessageRequest
-	46,  // 172: weir.v1.Connections.ListConnections:input_type -> weir.v1.ListConnectionsRequest
-	96,  // 173: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
-	91,  // 174: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
-	118, // 175: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
-	120, // 176: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
-	122, // 177: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
-	124, // 178: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
-	126, // 179: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
-	128, // 180: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
-	130, // 181: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
-	132, // 182: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
-	137, // 183: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
-	131, // 184: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
-	133, // 185: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
-	137, // 186: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
-	134, // 187: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
-	134, // 188: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
-	135, // 189: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
-	138, // 190: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
-	140, // 191: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
-	141, // 192: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
-	142, // 193: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
-	144, // 194: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
-	149, // 195: weir.v1.Exchanges.ApplyExchange:input_type -> weir.v1.ApplyExchangeRequest
-	137, // 196: weir.v1.Exchanges.DeleteExchange:input_type -> weir.v1.DeleteRequest
-	148, // 197: weir.v1.Exchanges.Bind:input_type -> weir.v1.Binding
-	148, // 198: weir.v1.Exchanges.Unbind:input_type -> weir.v1.Binding
-	150, // 199: weir.v1.Exchanges.GetExchange:input_type -> weir.v1.GetExchangeRequest
-	151, // 200: weir.v1.Exchanges.ListExchanges:input_type -> weir.v1.ListExchangesRequest
-	153, // 201: weir.v1.Exchanges.ListBindings:input_type -> weir.v1.ListBindingsRequest
-	156, // 202: weir.v1.Queues.DeclareDefinitions:input_type -> weir.v1.DeclareDefinitionsRequest
-	159, // 203: weir.v1.Queues.ApplyQueuePolicy:input_type -> weir.v1.QueuePolicy
-	137, // 204: weir.v1.Queues.DeleteQueuePolicy:input_type -> weir.v1.DeleteRequest
-	161, // 205: weir.v1.Queues.GetQueuePolicy:input_type -> weir.v1.GetQueuePolicyRequest
-	162, // 206: weir.v1.Queues.ListQueuePolicies:input_type -> weir.v1.ListQueuePoliciesRequest
-	185, // 207: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
-	188, // 208: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
-	188, // 209: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
-	190, // 210: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
-	192, // 211: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
-	194, // 212: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
-	183, // 213: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
-	167, // 214: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
-	168, // 215: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
-	174, // 216: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
-	178, // 217: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
-	171, // 218: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
-	181, // 219: weir.v1.Peer.Transact:input_type -> weir.v1.TransactRequest
-	176, // 220: weir.v1.Peer.AwaitVersion:input_type -> weir.v1.AwaitVersionRequest
-	164, // 221: weir.v1.Peer.Survey:input_type -> weir.v1.SurveyRequest
-	15,  // 222: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
-	22,  // 223: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
-	12,  // 224: weir.v1.Publisher.PublishMessages:output_type -> weir.v1.PublishMessagesResponse
-	18,  // 225: weir.v1.Publisher.PublishToExchange:output_type -> weir.v1.PublishToExchangeResponse
-	20,  // 226: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
-	25,  // 227: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
-	33,  // 228: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
-	33,  // 229: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
-	27,  // 230: weir.v1.Log.Read:output_type -> weir.v1.ReadResponse
-	36,  // 231: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
-	38,  // 232: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
-	29,  // 233: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
-	31,  // 234: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
-	81,  // 235: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
-	50,  // 236: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
-	53,  // 237: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
-	58,  // 238: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
-	58,  // 239: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
-	58,  // 240: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
-	63,  // 241: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
-	65,  // 242: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
-	62,  // 243: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
-	67,  // 244: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
-	71,  // 245: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
-	90,  // 246: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
-	88,  // 247: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
-	40,  // 248: weir.v1.Subscriber.ListConsumers:output_type -> weir.v1.ListConsumersResponse
-	43,  // 249: weir.v1.Subscriber.DescribeMessage:output_type -> weir.v1.DescribeMessageResponse
-	45,  // 250: weir.v1.Subscriber.Skip:output_type -> weir.v1.SkipResponse
-	62,  // 251: weir.v1.Subscriber.Redrive:output_type -> weir.v1.AcknowledgeWithPublishResponse
-	47,  // 252: weir.v1.Connections.ListConnections:output_type -> weir.v1.ListConnectionsResponse
-	97,  // 253: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
-	92,  // 254: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
-	119, // 255: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
-	121, // 256: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
-	123, // 257: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
-	125, // 258: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
-	127, // 259: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
-	129, // 260: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
-	145, // 261: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
-	145, // 262: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
-	145, // 263: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
-	145, // 264: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
-	145, // 265: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
-	145, // 266: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
-	145, // 267: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
-	145, // 268: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
-	136, // 269: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
-	139, // 270: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
-	145, // 271: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
-	145, // 272: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
-	143, // 273: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
-	145, // 274: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
-	145, // 275: weir.v1.Exchanges.ApplyExchange:output_type -> weir.v1.ApplyResponse
-	145, // 276: weir.v1.Exchanges.DeleteExchange:output_type -> weir.v1.ApplyResponse
-	145, // 277: weir.v1.Exchanges.Bind:output_type -> weir.v1.ApplyResponse
-	145, // 278: weir.v1.Exchanges.Unbind:output_type -> weir.v1.ApplyResponse
-	147, // 279: weir.v1.Exchanges.GetExchange:output_type -> weir.v1.Exchange
-	152, // 280: weir.v1.Exchanges.ListExchanges:output_type -> weir.v1.ListExchangesResponse
-	154, // 281: weir.v1.Exchanges.ListBindings:output_type -> weir.v1.ListBindingsResponse
-	145, // 282: weir.v1.Queues.DeclareDefinitions:output_type -> weir.v1.ApplyResponse
-	145, // 283: weir.v1.Queues.ApplyQueuePolicy:output_type -> weir.v1.ApplyResponse
-	145, // 284: weir.v1.Queues.DeleteQueuePolicy:output_type -> weir.v1.ApplyResponse
-	159, // 285: weir.v1.Queues.GetQueuePolicy:output_type -> weir.v1.QueuePolicy
-	163, // 286: weir.v1.Queues.ListQueuePolicies:output_type -> weir.v1.ListQueuePoliciesResponse
-	186, // 287: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
-	189, // 288: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
-	189, // 289: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
-	191, // 290: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
-	193, // 291: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
-	205, // 292: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
-	184, // 293: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
-	129, // 294: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
-	169, // 295: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
-	175, // 296: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
-	179, // 297: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
-	173, // 298: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
-	182, // 299: weir.v1.Peer.Transact:output_type -> weir.v1.TransactResponse
-	177, // 300: weir.v1.Peer.AwaitVersion:output_type -> weir.v1.AwaitVersionResponse
-	165, // 301: weir.v1.Peer.Survey:output_type -> weir.v1.SurveyResponse
-	222, // [222:302] is the sub-list for method output_type
-	142, // [142:222] is the sub-list for method input_type
-	142, // [142:142] is the sub-list for extension type_name
-	142, // [142:142] is the sub-list for extension extendee
-	0,   // [0:142] is the sub-list for field type_name
+	209, // 111: weir.v1.QueuePolicySpec.definition:type_name -> weir.v1.QueuePolicySpec.DefinitionEntry
+	159, // 112: weir.v1.ApplyQueuePolicyRequest.policy:type_name -> weir.v1.QueuePolicy
+	159, // 113: weir.v1.ApplyQueuePolicyRequest.preceding:type_name -> weir.v1.QueuePolicy
+	159, // 114: weir.v1.ListQueuePoliciesResponse.policies:type_name -> weir.v1.QueuePolicy
+	201, // 115: weir.v1.SurveyRequest.hello:type_name -> weir.v1.PeerHello
+	201, // 116: weir.v1.ForwardedSession.hello:type_name -> weir.v1.PeerHello
+	201, // 117: weir.v1.PassReplyRequest.hello:type_name -> weir.v1.PeerHello
+	5,   // 118: weir.v1.PassReplyRequest.message:type_name -> weir.v1.Message
+	201, // 119: weir.v1.CommittedRequest.hello:type_name -> weir.v1.PeerHello
+	171, // 120: weir.v1.CommittedResponse.groups:type_name -> weir.v1.CommittedGroup
+	201, // 121: weir.v1.ReportDemandRequest.hello:type_name -> weir.v1.PeerHello
+	173, // 122: weir.v1.ReportDemandRequest.demands:type_name -> weir.v1.QuotaDemand
+	201, // 123: weir.v1.PositionedRequest.hello:type_name -> weir.v1.PeerHello
+	201, // 124: weir.v1.AwaitVersionRequest.hello:type_name -> weir.v1.PeerHello
+	201, // 125: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
+	181, // 126: weir.v1.GroupPositionsResponse.groups:type_name -> weir.v1.GroupPositions
+	210, // 127: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
+	201, // 128: weir.v1.TransactRequest.hello:type_name -> weir.v1.PeerHello
+	201, // 129: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
+	188, // 130: weir.v1.HelloResponse.members:type_name -> weir.v1.PeerMember
+	201, // 131: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
+	201, // 132: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
+	201, // 133: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
+	204, // 134: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
+	202, // 135: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
+	4,   // 136: weir.v1.PeerFrame.disk:type_name -> weir.v1.DiskState
+	200, // 137: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
+	197, // 138: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
+	198, // 139: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
+	199, // 140: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
+	203, // 141: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
+	196, // 142: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
+	205, // 143: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
+	7,   // 144: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
+	21,  // 145: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
+	9,   // 146: weir.v1.Publisher.PublishMessages:input_type -> weir.v1.PublishMessagesRequest
+	17,  // 147: weir.v1.Publisher.PublishToExchange:input_type -> weir.v1.PublishToExchangeRequest
+	19,  // 148: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
+	24,  // 149: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
+	32,  // 150: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
+	32,  // 151: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
+	26,  // 152: weir.v1.Log.Read:input_type -> weir.v1.ReadRequest
+	35,  // 153: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
+	37,  // 154: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
+	28,  // 155: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
+	30,  // 156: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
+	75,  // 157: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
+	49,  // 158: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
+	52,  // 159: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
+	55,  // 160: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
+	56,  // 161: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
+	57,  // 162: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
+	60,  // 163: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
+	64,  // 164: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
+	61,  // 165: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
+	66,  // 166: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
+	68,  // 167: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
+	89,  // 168: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
+	87,  // 169: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
+	39,  // 170: weir.v1.Subscriber.ListConsumers:input_type -> weir.v1.ListConsumersRequest
+	42,  // 171: weir.v1.Subscriber.DescribeMessage:input_type -> weir.v1.MessageRequest
+	44,  // 172: weir.v1.Subscriber.Skip:input_type -> weir.v1.SkipRequest
+	42,  // 173: weir.v1.Subscriber.Redrive:input_type -> weir.v1.MessageRequest
+	46,  // 174: weir.v1.Connections.ListConnections:input_type -> weir.v1.ListConnectionsRequest
+	96,  // 175: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
+	91,  // 176: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
+	118, // 177: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
+	120, // 178: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
+	122, // 179: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
+	124, // 180: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
+	126, // 181: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
+	128, // 182: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
+	130, // 183: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
+	132, // 184: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
+	137, // 185: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
+	131, // 186: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
+	133, // 187: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
+	137, // 188: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
+	134, // 189: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
+	134, // 190: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
+	135, // 191: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
+	138, // 192: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
+	140, // 193: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
+	141, // 194: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
+	142, // 195: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
+	144, // 196: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
+	149, // 197: weir.v1.Exchanges.ApplyExchange:input_type -> weir.v1.ApplyExchangeRequest
+	137, // 198: weir.v1.Exchanges.DeleteExchange:input_type -> weir.v1.DeleteRequest
+	148, // 199: weir.v1.Exchanges.Bind:input_type -> weir.v1.Binding
+	148, // 200: weir.v1.Exchanges.Unbind:input_type -> weir.v1.Binding
+	150, // 201: weir.v1.Exchanges.GetExchange:input_type -> weir.v1.GetExchangeRequest
+	151, // 202: weir.v1.Exchanges.ListExchanges:input_type -> weir.v1.ListExchangesRequest
+	153, // 203: weir.v1.Exchanges.ListBindings:input_type -> weir.v1.ListBindingsRequest
+	156, // 204: weir.v1.Queues.DeclareDefinitions:input_type -> weir.v1.DeclareDefinitionsRequest
+	161, // 205: weir.v1.Queues.ApplyQueuePolicy:input_type -> weir.v1.ApplyQueuePolicyRequest
+	137, // 206: weir.v1.Queues.DeleteQueuePolicy:input_type -> weir.v1.DeleteRequest
+	162, // 207: weir.v1.Queues.GetQueuePolicy:input_type -> weir.v1.GetQueuePolicyRequest
+	163, // 208: weir.v1.Queues.ListQueuePolicies:input_type -> weir.v1.ListQueuePoliciesRequest
+	186, // 209: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
+	189, // 210: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
+	189, // 211: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
+	191, // 212: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
+	193, // 213: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
+	195, // 214: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
+	184, // 215: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
+	168, // 216: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
+	169, // 217: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
+	175, // 218: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
+	179, // 219: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
+	172, // 220: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
+	182, // 221: weir.v1.Peer.Transact:input_type -> weir.v1.TransactRequest
+	177, // 222: weir.v1.Peer.AwaitVersion:input_type -> weir.v1.AwaitVersionRequest
+	165, // 223: weir.v1.Peer.Survey:input_type -> weir.v1.SurveyRequest
+	15,  // 224: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
+	22,  // 225: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
+	12,  // 226: weir.v1.Publisher.PublishMessages:output_type -> weir.v1.PublishMessagesResponse
+	18,  // 227: weir.v1.Publisher.PublishToExchange:output_type -> weir.v1.PublishToExchangeResponse
+	20,  // 228: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
+	25,  // 229: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
+	33,  // 230: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
+	33,  // 231: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
+	27,  // 232: weir.v1.Log.Read:output_type -> weir.v1.ReadResponse
+	36,  // 233: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
+	38,  // 234: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
+	29,  // 235: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
+	31,  // 236: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
+	81,  // 237: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
+	50,  // 238: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
+	53,  // 239: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
+	58,  // 240: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
+	58,  // 241: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
+	58,  // 242: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
+	63,  // 243: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
+	65,  // 244: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
+	62,  // 245: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
+	67,  // 246: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
+	71,  // 247: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
+	90,  // 248: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
+	88,  // 249: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
+	40,  // 250: weir.v1.Subscriber.ListConsumers:output_type -> weir.v1.ListConsumersResponse
+	43,  // 251: weir.v1.Subscriber.DescribeMessage:output_type -> weir.v1.DescribeMessageResponse
+	45,  // 252: weir.v1.Subscriber.Skip:output_type -> weir.v1.SkipResponse
+	62,  // 253: weir.v1.Subscriber.Redrive:output_type -> weir.v1.AcknowledgeWithPublishResponse
+	47,  // 254: weir.v1.Connections.ListConnections:output_type -> weir.v1.ListConnectionsResponse
+	97,  // 255: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
+	92,  // 256: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
+	119, // 257: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
+	121, // 258: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
+	123, // 259: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
+	125, // 260: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
+	127, // 261: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
+	129, // 262: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
+	145, // 263: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
+	145, // 264: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
+	145, // 265: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
+	145, // 266: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
+	145, // 267: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
+	145, // 268: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
+	145, // 269: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
+	145, // 270: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
+	136, // 271: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
+	139, // 272: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
+	145, // 273: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
+	145, // 274: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
+	143, // 275: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
+	145, // 276: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
+	145, // 277: weir.v1.Exchanges.ApplyExchange:output_type -> weir.v1.ApplyResponse
+	145, // 278: weir.v1.Exchanges.DeleteExchange:output_type -> weir.v1.ApplyResponse
+	145, // 279: weir.v1.Exchanges.Bind:output_type -> weir.v1.ApplyResponse
+	145, // 280: weir.v1.Exchanges.Unbind:output_type -> weir.v1.ApplyResponse
+	147, // 281: weir.v1.Exchanges.GetExchange:output_type -> weir.v1.Exchange
+	152, // 282: weir.v1.Exchanges.ListExchanges:output_type -> weir.v1.ListExchangesResponse
+	154, // 283: weir.v1.Exchanges.ListBindings:output_type -> weir.v1.ListBindingsResponse
+	145, // 284: weir.v1.Queues.DeclareDefinitions:output_type -> weir.v1.ApplyResponse
+	145, // 285: weir.v1.Queues.ApplyQueuePolicy:output_type -> weir.v1.ApplyResponse
+	145, // 286: weir.v1.Queues.DeleteQueuePolicy:output_type -> weir.v1.ApplyResponse
+	159, // 287: weir.v1.Queues.GetQueuePolicy:output_type -> weir.v1.QueuePolicy
+	164, // 288: weir.v1.Queues.ListQueuePolicies:output_type -> weir.v1.ListQueuePoliciesResponse
+	187, // 289: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
+	190, // 290: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
+	190, // 291: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
+	192, // 292: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
+	194, // 293: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
+	206, // 294: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
+	185, // 295: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
+	129, // 296: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
+	170, // 297: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
+	176, // 298: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
+	180, // 299: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
+	174, // 300: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
+	183, // 301: weir.v1.Peer.Transact:output_type -> weir.v1.TransactResponse
+	178, // 302: weir.v1.Peer.AwaitVersion:output_type -> weir.v1.AwaitVersionResponse
+	166, // 303: weir.v1.Peer.Survey:output_type -> weir.v1.SurveyResponse
+	224, // [224:304] is the sub-list for method output_type
+	144, // [144:224] is the sub-list for method input_type
+	144, // [144:144] is the sub-list for extension type_name
+	144, // [144:144] is the sub-list for extension extendee
+	0,   // [0:144] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_weir_proto_init() }
@@ -16803,14 +16873,14 @@ func file_weir_v1_weir_proto_init() {
 	file_weir_v1_weir_proto_msgTypes[111].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[127].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[128].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[196].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[197].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_weir_proto_rawDesc), len(file_weir_v1_weir_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   205,
+			NumMessages:   206,
 			NumExtensions: 0,
 			NumServices:   11,
 		},

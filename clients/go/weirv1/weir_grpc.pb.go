@@ -3162,7 +3162,7 @@ type QueuesClient interface {
 	DeclareDefinitions(ctx context.Context, in *DeclareDefinitionsRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
 	// Creates or replaces a policy. It needs Manage, Read and Publish on all topics of its namespace,
 	// Manage and Consume on all its subscriptions, and feature level 11.
-	ApplyQueuePolicy(ctx context.Context, in *QueuePolicy, opts ...grpc.CallOption) (*ApplyResponse, error)
+	ApplyQueuePolicy(ctx context.Context, in *ApplyQueuePolicyRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
 	// Deletes a policy, with the same grants, or fails with NOT_FOUND.
 	DeleteQueuePolicy(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
 	// Returns a policy, or fails with NOT_FOUND.
@@ -3189,7 +3189,7 @@ func (c *queuesClient) DeclareDefinitions(ctx context.Context, in *DeclareDefini
 	return out, nil
 }
 
-func (c *queuesClient) ApplyQueuePolicy(ctx context.Context, in *QueuePolicy, opts ...grpc.CallOption) (*ApplyResponse, error) {
+func (c *queuesClient) ApplyQueuePolicy(ctx context.Context, in *ApplyQueuePolicyRequest, opts ...grpc.CallOption) (*ApplyResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ApplyResponse)
 	err := c.cc.Invoke(ctx, Queues_ApplyQueuePolicy_FullMethodName, in, out, cOpts...)
@@ -3241,7 +3241,7 @@ type QueuesServer interface {
 	DeclareDefinitions(context.Context, *DeclareDefinitionsRequest) (*ApplyResponse, error)
 	// Creates or replaces a policy. It needs Manage, Read and Publish on all topics of its namespace,
 	// Manage and Consume on all its subscriptions, and feature level 11.
-	ApplyQueuePolicy(context.Context, *QueuePolicy) (*ApplyResponse, error)
+	ApplyQueuePolicy(context.Context, *ApplyQueuePolicyRequest) (*ApplyResponse, error)
 	// Deletes a policy, with the same grants, or fails with NOT_FOUND.
 	DeleteQueuePolicy(context.Context, *DeleteRequest) (*ApplyResponse, error)
 	// Returns a policy, or fails with NOT_FOUND.
@@ -3261,7 +3261,7 @@ type UnimplementedQueuesServer struct{}
 func (UnimplementedQueuesServer) DeclareDefinitions(context.Context, *DeclareDefinitionsRequest) (*ApplyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeclareDefinitions not implemented")
 }
-func (UnimplementedQueuesServer) ApplyQueuePolicy(context.Context, *QueuePolicy) (*ApplyResponse, error) {
+func (UnimplementedQueuesServer) ApplyQueuePolicy(context.Context, *ApplyQueuePolicyRequest) (*ApplyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ApplyQueuePolicy not implemented")
 }
 func (UnimplementedQueuesServer) DeleteQueuePolicy(context.Context, *DeleteRequest) (*ApplyResponse, error) {
@@ -3313,7 +3313,7 @@ func _Queues_DeclareDefinitions_Handler(srv interface{}, ctx context.Context, de
 }
 
 func _Queues_ApplyQueuePolicy_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(QueuePolicy)
+	in := new(ApplyQueuePolicyRequest)
 	if err := dec(in); err != nil {
 		return nil, err
 	}
@@ -3325,7 +3325,7 @@ func _Queues_ApplyQueuePolicy_Handler(srv interface{}, ctx context.Context, dec 
 		FullMethod: Queues_ApplyQueuePolicy_FullMethodName,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(QueuesServer).ApplyQueuePolicy(ctx, req.(*QueuePolicy))
+		return srv.(QueuesServer).ApplyQueuePolicy(ctx, req.(*ApplyQueuePolicyRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }

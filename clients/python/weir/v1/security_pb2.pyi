@@ -103,18 +103,26 @@ class ApplyPolicyRequest(_message.Message):
     def __init__(self, name: _Optional[str] = ..., rules: _Optional[_Iterable[_Union[AccessRule, _Mapping]]] = ..., owner_uid: _Optional[str] = ..., generation: _Optional[int] = ...) -> None: ...
 
 class AccessRule(_message.Message):
-    __slots__ = ("subjects", "actions", "topics", "subscriptions", "transactional_id_prefixes")
+    __slots__ = ("subjects", "actions", "topics", "subscriptions", "transactional_id_prefixes", "without_temporary_queues")
     SUBJECTS_FIELD_NUMBER: _ClassVar[int]
     ACTIONS_FIELD_NUMBER: _ClassVar[int]
     TOPICS_FIELD_NUMBER: _ClassVar[int]
     SUBSCRIPTIONS_FIELD_NUMBER: _ClassVar[int]
     TRANSACTIONAL_ID_PREFIXES_FIELD_NUMBER: _ClassVar[int]
+    WITHOUT_TEMPORARY_QUEUES_FIELD_NUMBER: _ClassVar[int]
     subjects: _containers.RepeatedScalarFieldContainer[str]
     actions: _containers.RepeatedScalarFieldContainer[Action]
     topics: _containers.RepeatedScalarFieldContainer[str]
     subscriptions: _containers.RepeatedScalarFieldContainer[str]
     transactional_id_prefixes: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, subjects: _Optional[_Iterable[str]] = ..., actions: _Optional[_Iterable[_Union[Action, str]]] = ..., topics: _Optional[_Iterable[str]] = ..., subscriptions: _Optional[_Iterable[str]] = ..., transactional_id_prefixes: _Optional[_Iterable[str]] = ...) -> None: ...
+    without_temporary_queues: bool
+    def __init__(self, subjects: _Optional[_Iterable[str]] = ..., actions: _Optional[_Iterable[_Union[Action, str]]] = ..., topics: _Optional[_Iterable[str]] = ..., subscriptions: _Optional[_Iterable[str]] = ..., transactional_id_prefixes: _Optional[_Iterable[str]] = ..., without_temporary_queues: bool = ...) -> None: ...
+
+class CheckPoliciesRequest(_message.Message):
+    __slots__ = ("policies",)
+    POLICIES_FIELD_NUMBER: _ClassVar[int]
+    policies: _containers.RepeatedCompositeFieldContainer[ApplyPolicyRequest]
+    def __init__(self, policies: _Optional[_Iterable[_Union[ApplyPolicyRequest, _Mapping]]] = ...) -> None: ...
 
 class ApplyUserRequest(_message.Message):
     __slots__ = ("name", "verifiers", "owner_uid", "generation")

@@ -215,6 +215,11 @@ class SecurityStub(object):
                 request_serializer=weir_dot_v1_dot_security__pb2.ApplyPolicyRequest.SerializeToString,
                 response_deserializer=weir_dot_v1_dot_weir__pb2.ApplyResponse.FromString,
                 _registered_method=True)
+        self.CheckPolicies = channel.unary_unary(
+                '/weir.v1.Security/CheckPolicies',
+                request_serializer=weir_dot_v1_dot_security__pb2.CheckPoliciesRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_weir__pb2.ApplyResponse.FromString,
+                _registered_method=True)
         self.DeletePolicy = channel.unary_unary(
                 '/weir.v1.Security/DeletePolicy',
                 request_serializer=weir_dot_v1_dot_weir__pb2.DeleteRequest.SerializeToString,
@@ -279,6 +284,13 @@ class SecurityServicer(object):
 
     def ApplyPolicy(self, request, context):
         """Creates or changes a policy.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def CheckPolicies(self, request, context):
+        """Checks that policies are valid and fit the limits together, and changes nothing.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -366,6 +378,11 @@ def add_SecurityServicer_to_server(servicer, server):
                     request_deserializer=weir_dot_v1_dot_security__pb2.ApplyPolicyRequest.FromString,
                     response_serializer=weir_dot_v1_dot_weir__pb2.ApplyResponse.SerializeToString,
             ),
+            'CheckPolicies': grpc.unary_unary_rpc_method_handler(
+                    servicer.CheckPolicies,
+                    request_deserializer=weir_dot_v1_dot_security__pb2.CheckPoliciesRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_weir__pb2.ApplyResponse.SerializeToString,
+            ),
             'DeletePolicy': grpc.unary_unary_rpc_method_handler(
                     servicer.DeletePolicy,
                     request_deserializer=weir_dot_v1_dot_weir__pb2.DeleteRequest.FromString,
@@ -450,6 +467,33 @@ class Security(object):
             target,
             '/weir.v1.Security/ApplyPolicy',
             weir_dot_v1_dot_security__pb2.ApplyPolicyRequest.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.ApplyResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CheckPolicies(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Security/CheckPolicies',
+            weir_dot_v1_dot_security__pb2.CheckPoliciesRequest.SerializeToString,
             weir_dot_v1_dot_weir__pb2.ApplyResponse.FromString,
             options,
             channel_credentials,

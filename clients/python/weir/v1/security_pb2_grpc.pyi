@@ -122,6 +122,8 @@ class SecurityStub:
     def __new__(cls, channel: _aio.Channel) -> SecurityAsyncStub: ...
     ApplyPolicy: _grpc.UnaryUnaryMultiCallable[_security_pb2.ApplyPolicyRequest, _weir_pb2.ApplyResponse]
     """Creates or changes a policy."""
+    CheckPolicies: _grpc.UnaryUnaryMultiCallable[_security_pb2.CheckPoliciesRequest, _weir_pb2.ApplyResponse]
+    """Checks that policies are valid and fit the limits together, and changes nothing."""
     DeletePolicy: _grpc.UnaryUnaryMultiCallable[_weir_pb2.DeleteRequest, _weir_pb2.ApplyResponse]
     ApplyUser: _grpc.UnaryUnaryMultiCallable[_security_pb2.ApplyUserRequest, _weir_pb2.ApplyResponse]
     """Creates or changes a user."""
@@ -151,6 +153,8 @@ class SecurityAsyncStub(SecurityStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     ApplyPolicy: _aio.UnaryUnaryMultiCallable[_security_pb2.ApplyPolicyRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
     """Creates or changes a policy."""
+    CheckPolicies: _aio.UnaryUnaryMultiCallable[_security_pb2.CheckPoliciesRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    """Checks that policies are valid and fit the limits together, and changes nothing."""
     DeletePolicy: _aio.UnaryUnaryMultiCallable[_weir_pb2.DeleteRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
     ApplyUser: _aio.UnaryUnaryMultiCallable[_security_pb2.ApplyUserRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
     """Creates or changes a user."""
@@ -183,6 +187,14 @@ class SecurityServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]:
         """Creates or changes a policy."""
+
+    @_abc_1.abstractmethod
+    def CheckPolicies(
+        self,
+        request: _security_pb2.CheckPoliciesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]:
+        """Checks that policies are valid and fit the limits together, and changes nothing."""
 
     @_abc_1.abstractmethod
     def DeletePolicy(

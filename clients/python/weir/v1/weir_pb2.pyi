@@ -1981,6 +1981,16 @@ class QueuePolicySpec(_message.Message):
     definition: _containers.ScalarMap[str, str]
     def __init__(self, pattern: _Optional[str] = ..., apply_to: _Optional[str] = ..., priority: _Optional[int] = ..., definition: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
+class ApplyQueuePolicyRequest(_message.Message):
+    __slots__ = ("policy", "validate_only", "preceding")
+    POLICY_FIELD_NUMBER: _ClassVar[int]
+    VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
+    PRECEDING_FIELD_NUMBER: _ClassVar[int]
+    policy: QueuePolicy
+    validate_only: bool
+    preceding: _containers.RepeatedCompositeFieldContainer[QueuePolicy]
+    def __init__(self, policy: _Optional[_Union[QueuePolicy, _Mapping]] = ..., validate_only: bool = ..., preceding: _Optional[_Iterable[_Union[QueuePolicy, _Mapping]]] = ...) -> None: ...
+
 class GetQueuePolicyRequest(_message.Message):
     __slots__ = ("name",)
     NAME_FIELD_NUMBER: _ClassVar[int]

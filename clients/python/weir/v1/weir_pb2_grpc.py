@@ -3041,7 +3041,7 @@ class QueuesStub(object):
                 _registered_method=True)
         self.ApplyQueuePolicy = channel.unary_unary(
                 '/weir.v1.Queues/ApplyQueuePolicy',
-                request_serializer=weir_dot_v1_dot_weir__pb2.QueuePolicy.SerializeToString,
+                request_serializer=weir_dot_v1_dot_weir__pb2.ApplyQueuePolicyRequest.SerializeToString,
                 response_deserializer=weir_dot_v1_dot_weir__pb2.ApplyResponse.FromString,
                 _registered_method=True)
         self.DeleteQueuePolicy = channel.unary_unary(
@@ -3113,7 +3113,7 @@ def add_QueuesServicer_to_server(servicer, server):
             ),
             'ApplyQueuePolicy': grpc.unary_unary_rpc_method_handler(
                     servicer.ApplyQueuePolicy,
-                    request_deserializer=weir_dot_v1_dot_weir__pb2.QueuePolicy.FromString,
+                    request_deserializer=weir_dot_v1_dot_weir__pb2.ApplyQueuePolicyRequest.FromString,
                     response_serializer=weir_dot_v1_dot_weir__pb2.ApplyResponse.SerializeToString,
             ),
             'DeleteQueuePolicy': grpc.unary_unary_rpc_method_handler(
@@ -3186,7 +3186,7 @@ class Queues(object):
             request,
             target,
             '/weir.v1.Queues/ApplyQueuePolicy',
-            weir_dot_v1_dot_weir__pb2.QueuePolicy.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.ApplyQueuePolicyRequest.SerializeToString,
             weir_dot_v1_dot_weir__pb2.ApplyResponse.FromString,
             options,
             channel_credentials,

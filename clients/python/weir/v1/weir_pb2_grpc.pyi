@@ -1179,7 +1179,7 @@ class QueuesStub:
     """Creates exchanges, then queues, then bindings, as a client does and with the same grants. Those
     that exist stay as they are. After a failure, some may have been created.
     """
-    ApplyQueuePolicy: _grpc.UnaryUnaryMultiCallable[_weir_pb2.QueuePolicy, _weir_pb2.ApplyResponse]
+    ApplyQueuePolicy: _grpc.UnaryUnaryMultiCallable[_weir_pb2.ApplyQueuePolicyRequest, _weir_pb2.ApplyResponse]
     """Creates or replaces a policy. It needs Manage, Read and Publish on all topics of its namespace,
     Manage and Consume on all its subscriptions, and feature level 11.
     """
@@ -1201,7 +1201,7 @@ class QueuesAsyncStub(QueuesStub):
     """Creates exchanges, then queues, then bindings, as a client does and with the same grants. Those
     that exist stay as they are. After a failure, some may have been created.
     """
-    ApplyQueuePolicy: _aio.UnaryUnaryMultiCallable[_weir_pb2.QueuePolicy, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
+    ApplyQueuePolicy: _aio.UnaryUnaryMultiCallable[_weir_pb2.ApplyQueuePolicyRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
     """Creates or replaces a policy. It needs Manage, Read and Publish on all topics of its namespace,
     Manage and Consume on all its subscriptions, and feature level 11.
     """
@@ -1230,7 +1230,7 @@ class QueuesServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
     def ApplyQueuePolicy(
         self,
-        request: _weir_pb2.QueuePolicy,
+        request: _weir_pb2.ApplyQueuePolicyRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_weir_pb2.ApplyResponse, _abc.Awaitable[_weir_pb2.ApplyResponse]]:
         """Creates or replaces a policy. It needs Manage, Read and Publish on all topics of its namespace,

@@ -72,6 +72,8 @@ cluster:
   finalizeUpgrade: ""
   # How long the cluster must be healthy before the operator finalizes an upgrade, from 0s to 30d. Empty: 1h.
   finalizeAfter: ""
+  # Moves of replicas between brokers. Empty: {paused: false, bytesPerSecond: 96Mi, replaceAfter: 30m}.
+  balancing: {}
   # Limits of Subscriptions that set none, such as {backlogQuota: {bytes: 1Gi}, expireAfter: 30d}. Empty: no limits.
   subscriptionDefaults: {}
   # Clients that may connect to the brokers: {enabled: false} for no NetworkPolicy, {from: [...]} for these clients only. Empty: those in the release's namespace and in allowedNamespaces.

@@ -1,6 +1,6 @@
-//! `weir cluster`: status, brokers and the end of an upgrade.
+//! `weir cluster`: status, brokers, moves and the end of an upgrade.
 
-use crate::{Output, args, health, upgrade};
+use crate::{Output, args, health, moves, upgrade};
 use clap::Subcommand;
 use serde_json::json;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use weir_proto::v1;
 
 #[derive(Subcommand)]
 pub(crate) enum Cluster {
-    /// Prints the brokers, whether they answer, and the distribution of partitions among them.
+    /// Prints the brokers, whether they answer, and their zones, partitions, bytes and load.
     #[command(after_help = "Example: weir cluster status")]
     Status,
     /// Says whether the cluster is healthy, and otherwise what is wrong and what to do.
@@ -25,6 +25,25 @@ pub(crate) enum Cluster {
         #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
         contains: Option<String>,
     },
+    /// Lists the partitions that move between brokers, with reason, remaining bytes and obstacle.
+    #[command(after_help = "Example: weir cluster moves")]
+    Moves,
+    /// Moves one replica of a partition to another broker. Refused if that would break the spread
+    /// over zones or fill a disk. Balancing then leaves the partition alone for 24 hours.
+    #[command(
+        after_help = "Example: weir cluster move-replica orders --partition 0 --from 1 --to 4"
+    )]
+    MoveReplica {
+        #[command(flatten)]
+        destination: moves::Destination,
+        /// Id of the broker that gives up its replica.
+        #[arg(long, value_name = "ID", value_parser = args::count)]
+        from: u64,
+    },
+    /// Lets another replica lead a partition, which copies nothing. Balancing then leaves the
+    /// partition alone for 24 hours.
+    #[command(after_help = "Example: weir cluster move-leader orders --partition 0 --to 2")]
+    MoveLeader(moves::Destination),
     /// Registers a broker, which may then join. To keep a broker that is being drained, use `weir
     /// cluster drain ID --cancel`.
     #[command(after_help = "Example: weir cluster add b4")]
@@ -70,6 +89,11 @@ pub(crate) async fn cluster(
             let listed = connections(client, &contains.unwrap_or_default()).await?;
             output.print(&ConnectionList::new(listed))?;
         }
+        Cluster::Moves => moves::list(client, output).await?,
+        Cluster::MoveReplica { destination, from } => {
+            moves::begin(client, Some(from), destination, output).await?;
+        }
+        Cluster::MoveLeader(destination) => moves::begin(client, None, destination, output).await?,
         Cluster::Add { name } => {
             let answer =
                 client.admin().await?.add_broker(v1::AddBrokerRequest { name: name.clone() }).await;

@@ -23,6 +23,7 @@ mod health;
 mod held_back;
 mod kubectl;
 mod man;
+mod moves;
 mod objects;
 mod outcome;
 mod position;

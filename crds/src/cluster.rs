@@ -1,6 +1,7 @@
 //! StreamCluster: a cluster of brokers.
 
 pub mod access;
+pub mod balancing;
 pub mod listeners;
 mod rules;
 pub mod security;
@@ -86,6 +87,9 @@ pub struct StreamClusterSpec {
     /// Nodes on which brokers run, and how brokers are spread over them.
     #[serde(default)]
     pub placement: Placement,
+    /// Moves of replicas between brokers; changes need no restart.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub balancing: Option<balancing::Balancing>,
     /// Pod template that is merged over the operator's; a change replaces the pods one at a time.
     /// It cannot change the broker's image, command, ports, probes or volumes, nor the operator's
     /// labels. The condition `TemplateIgnored` names such fields.
@@ -420,6 +424,9 @@ pub struct StreamClusterStatus {
     pub under_replicated: Option<i32>,
     /// Replicas that are moving between brokers.
     pub moves: Option<Moves>,
+    /// What balancing does, and the goals that it cannot meet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub balancing: Option<balancing::BalancingStatus>,
     /// Brokers as recorded in the cluster's metadata.
     #[serde(default)]
     pub members: Vec<Member>,
@@ -446,8 +453,17 @@ pub struct Moves {
     pub planned: i32,
     /// Partitions whose set of replicas is changing.
     pub running: i32,
-    /// Estimated size of the data that the new replicas still lack, such as `1.5Gi`.
+    /// Estimated size of the data that the moves still have to copy, such as `1.5Gi`.
     pub bytes_left: String,
+    /// Estimated time for that data, such as `4m`; absent while nothing is being copied.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time_left: Option<String>,
+    /// Moves that wait for other moves.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<i32>,
+    /// Moves that cannot continue. `weir cluster moves` names their obstacles.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub blocked: Option<i32>,
 }
 
 /// A broker as recorded in the cluster's metadata.

@@ -17,6 +17,8 @@ macro_rules! part {
 
 /// Pattern of a duration, zero included.
 pub(crate) const PATTERN: &str = concat!("^", part!(), "+$");
+/// Pattern of a duration or of the word `never`.
+pub(crate) const OR_NEVER_PATTERN: &str = concat!("^(never|", part!(), "+)$");
 /// Pattern of a duration above zero.
 pub(crate) const SET_PATTERN: &str =
     concat!("^", part!(), r"*(0*[1-9][0-9]*(\.[0-9]+)?|0+\.0*[1-9][0-9]*)", unit!(), part!(), "*$");

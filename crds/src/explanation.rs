@@ -28,6 +28,7 @@ fn explain(field: &mut Value) {
     let expected = match pattern.as_str() {
         quantity::PATTERN | quantity::KUBERNETES_PATTERN => SIZE,
         duration::PATTERN => "a duration such as 30s, 1h30m or 7d",
+        duration::OR_NEVER_PATTERN => "a duration such as 30m or 1d, or never",
         duration::SET_PATTERN => "a duration above zero, such as 30s, 1h30m or 7d",
         time::PATTERN => "a time with seconds and a zone, such as 2026-01-31T08:00:00Z",
         _ => return,

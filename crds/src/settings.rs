@@ -1,6 +1,7 @@
 //! Validates a StreamCluster, and converts its security fields to the brokers' settings.
 
 use crate::cluster::access::{self, Quota, Rate};
+use crate::cluster::balancing::Balancing;
 use crate::cluster::listeners::{self, Listener, ORDINAL, Rotation};
 use crate::cluster::{Kafka, Storage, StreamClusterSpec, TopicDefaults};
 use crate::wire::{Invalid, bytes, check_replicas, invalid, millis};
@@ -106,6 +107,7 @@ impl StreamClusterSpec {
             metrics_topics_max: self.monitoring.topics_max,
             declare: self.declare,
             kafka: self.kafka.clone().unwrap_or_default().settings()?,
+            balancing: self.balancing.clone().unwrap_or_default().into_settings()?,
             topic_defaults: self.defaults_for_brokers(),
             ..Default::default()
         };
@@ -194,6 +196,19 @@ impl Kafka {
     }
 }
 
+impl Balancing {
+    fn into_settings(self) -> Result<settings::Balancing, Invalid> {
+        let rate = self.bytes_per_second.as_ref().map(amount).transpose();
+        let balancing = settings::Balancing {
+            paused: self.paused,
+            bytes_per_second: rate.map_err(at("spec.balancing.bytesPerSecond"))?,
+            replace_after: self.replace_after,
+        };
+        balancing.check().map_err(at("spec.balancing"))?;
+        Ok(balancing)
+    }
+}
+
 impl Rotation {
     /// Returns `leaf` in ms.
     pub fn leaf_ms(&self) -> Result<u64, Invalid> {
@@ -267,13 +282,17 @@ fn quotas(quotas: &access::Quotas, namespace: &str) -> Result<settings::Quotas, 
     Ok(out)
 }
 
+fn amount(rate: &Rate) -> Result<u64, String> {
+    match rate {
+        Rate::Number(number) => Ok(number.as_u64().unwrap_or(0)),
+        Rate::Text(text) => quantity::bytes(text),
+    }
+}
+
 fn quota(quota: &Quota) -> Result<settings::Quota, String> {
     let rate = |rate: &Option<Rate>| {
-        let amount = match rate {
-            None => return Ok(None),
-            Some(Rate::Number(number)) => number.as_u64().unwrap_or(0),
-            Some(Rate::Text(text)) => quantity::bytes(text)?,
-        };
+        let Some(rate) = rate else { return Ok(None) };
+        let amount = amount(rate)?;
         require((1..=1 << 40).contains(&amount), "a rate must be 1 to 1Ti; omit it for no limit")
             .map(|()| Some(amount))
     };
@@ -292,6 +311,15 @@ mod tests {
 
     fn spec(text: &str) -> StreamClusterSpec {
         serde_yaml_ng::from_str(text).unwrap()
+    }
+
+    #[test]
+    fn balancing_is_checked_and_is_omitted_for_older_brokers_unless_it_is_set() {
+        let refused = spec("balancing: {bytesPerSecond: 96}").validate().unwrap_err();
+        assert_eq!(refused.to_string(), "spec.balancing: bytesPerSecond: use 1Mi to 1Ti");
+
+        let unset = spec("balancing: {paused: false}").settings("a").unwrap();
+        assert!(!serde_yaml_ng::to_string(&unset).unwrap().contains("balancing"));
     }
 
     #[test]

@@ -125,6 +125,7 @@ pub fn cases() -> Vec<(String, &'static str)> {
         (cluster("other", "listeners: [{name: a, exposure: {bootstrapHost: a}}]"), "needs hosts"),
         (cluster("o", "listeners: [{name: a, exposure: {type: PortForward, hosts: [a]}}]"), "need"),
         (cluster("other", "tokenIssuers: [{name: a, issuer: a, jwks: {}}]"), "either uri or keys"),
+        (cluster("other", "balancing: {replaceAfter: soon}"), "or never"),
         (cluster("other", "authorization: {sameNamespace: [Administer]}"), "use administrators"),
         (cluster("other", "logLevel: inof"), "spec.logLevel"),
         (cluster("other", "logLevel: 'info,weir_core'"), "spec.logLevel"),

@@ -17,5 +17,6 @@ mod recovery;
 mod release;
 mod repair;
 mod resource_remedies;
+mod scale;
 mod schema;
 mod tools;

@@ -84,13 +84,16 @@ impl ClusterSnapshot {
         partitions.into_iter().filter(lacks).count()
     }
 
-    /// Same as [`Self::under_replicated`], but as a status shows it.
+    /// Same as [`Self::under_replicated`], but as a status shows it. Balancing moves partitions of
+    /// healthy clusters, so a replica that leaves counts for as long as it votes.
     pub fn shown_under_replicated<'a>(
         &self,
         partitions: impl IntoIterator<Item = &'a v1::Partition>,
     ) -> usize {
-        let lacks =
-            |p: &&v1::Partition| !p.settled || self.shown_in_sync(p).len() < p.replicas.len();
+        let lacks = |p: &&v1::Partition| {
+            let is_changing_metadata = p.group == 0 && !p.settled;
+            is_changing_metadata || self.shown_in_sync(p).len() < p.replicas.len()
+        };
         partitions.into_iter().filter(lacks).count()
     }
 

@@ -83,6 +83,14 @@ pub fn common_feature_level(metadata: &v1::GetMetadataResponse) -> u32 {
     levels.min().unwrap_or(0).max(metadata.feature_level)
 }
 
+/// Returns the controller if it has the service `Balancing`, and the caller may use that. Only
+/// administrators see admin addresses.
+pub fn balancing_controller(metadata: &v1::GetMetadataResponse) -> Option<&v1::Broker> {
+    let controller = metadata.brokers.iter().find(|broker| broker.id == metadata.controller)?;
+    let has_service = controller.feature_level_max >= levels::SAFEGUARDS;
+    (has_service && !controller.admin_address.is_empty()).then_some(controller)
+}
+
 /// The API as an encoded `FileDescriptorSet`, for the gRPC reflection service.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("gen/descriptor.bin");
 

@@ -10,6 +10,7 @@ fn the_generated_code_is_current() {
         "weir/v1/security.proto",
         "weir/v1/backup.proto",
         "weir/v1/transactions.proto",
+        "weir/v1/balancing.proto",
     ];
     check(
         ".".as_ref(),

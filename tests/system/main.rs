@@ -5,6 +5,7 @@ mod amqp;
 mod away;
 mod backlogs;
 mod backup;
+mod balancing;
 mod clients;
 mod cluster;
 mod commands;

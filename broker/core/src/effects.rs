@@ -1,6 +1,7 @@
 //! Values that cross the boundary of the core: messages between brokers, replies to requests, and
 //! [`Effects`], which state when each output may take effect.
 
+use crate::balance::report::ReportMessage;
 use crate::features::Unsupported;
 use crate::ids::{BrokerId, Incarnation, RaftGroupId, ReplicaId, Ticket};
 use crate::machine::channel::ChannelMessage;
@@ -31,7 +32,7 @@ pub struct Envelope {
 }
 
 /// Announces the leader of a group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeaderAnnouncement {
     /// Raft group.
     pub group: RaftGroupId,
@@ -41,6 +42,8 @@ pub struct LeaderAnnouncement {
     pub settled_epoch: Option<u64>,
     /// Whether the leader cannot read or repair a part of its log, so that a move waits.
     pub is_blocked: bool,
+    /// Whether the sender withdraws its announcement of this term; feature level 11.
+    pub has_ended: bool,
 }
 
 /// Reports a replica of the sender whose data is damaged. The metadata leader replaces it.
@@ -161,6 +164,12 @@ pub enum PeerMessage {
     Raft(Envelope),
     /// Groups that the sender leads.
     Leaders(Vec<LeaderAnnouncement>),
+    /// Hash of all that the sender has announced and not withdrawn; feature level 11.
+    LeadersHash(u64),
+    /// Asks for a [`Self::LeaderList`], because the receiver has sent an unexpected hash.
+    LeaderQuery,
+    /// All that the sender has announced and not withdrawn.
+    LeaderList(Vec<LeaderAnnouncement>),
     /// Damaged replicas of the sender.
     DamagedReplicas(Vec<DamagedReplica>),
     /// Replicas of the sender in compacted partitions that the receiver leads, or follows with a
@@ -172,6 +181,8 @@ pub enum PeerMessage {
     Channel(ChannelMessage),
     /// A request for the copy of an entry, or its answer.
     Repair(RepairMessage),
+    /// A request of the controller for the receiver's bytes and load, or its answer.
+    Report(ReportMessage),
 }
 
 /// Why a request was not carried out. It changed nothing, except after [`Refusal::LeadershipLost`],
@@ -380,6 +391,8 @@ pub struct Effects {
     pub repair_reads: Vec<RepairRead>,
     /// Groups led here, to announce to all other brokers.
     pub announce: Vec<LeaderAnnouncement>,
+    /// See [`PeerMessage::LeadersHash`]. It follows `pulse` and `announce` in their frame.
+    pub leaders_hash: Option<u64>,
     /// Damaged replicas, to report to all other brokers.
     pub damaged_replicas: Vec<DamagedReplica>,
     /// Whether this broker's disk is too full for batches, to report to all other brokers.

@@ -67,6 +67,12 @@ pub const LEVEL_SAFEGUARDS: FeatureLevel = FeatureLevel(11);
 /// All leaders accept numbered messages, and extend leases without a start.
 pub const LEVEL_SERVICES: FeatureLevel = FeatureLevel(11);
 
+/// All brokers report their bytes and load, and assignments record the reasons and rests of moves.
+pub const LEVEL_BALANCING: FeatureLevel = FeatureLevel(11);
+
+/// Brokers announce only the changes of what they lead, and its hash.
+pub const LEVEL_LEADER_HASHES: FeatureLevel = FeatureLevel(11);
+
 /// The highest level that this program supports.
 pub const LEVEL_MAX: FeatureLevel = FeatureLevel(11);
 

@@ -6,6 +6,9 @@ pub use weir_limits as fields;
 /// Default of [`Limits::behind_bytes_min`].
 pub const BEHIND_BYTES_MIN: u64 = 64 << 20;
 
+/// Default of [`Limits::catch_up_bytes_per_second`].
+pub const CATCH_UP_BYTES_PER_SECOND: u64 = 96 << 20;
+
 /// Named bounds of a node.
 #[derive(Clone, Debug)]
 pub struct Limits {
@@ -67,6 +70,8 @@ pub struct Limits {
     pub fetch_bytes: u64,
     /// Times of consumer groups.
     pub groups: GroupLimits,
+    /// Times and thresholds of balancing.
+    pub balance: BalanceLimits,
     /// Time without a batch after which a partition may forget a producer, ms.
     pub producer_idle_ms: u64,
     /// Number of the last producers of a partition that it does not forget for being idle.
@@ -111,6 +116,40 @@ impl Default for GroupLimits {
     }
 }
 
+/// Times and thresholds of balancing.
+#[derive(Clone, Copy, Debug)]
+pub struct BalanceLimits {
+    /// Time between two reports of a broker, ms.
+    pub report_ms: u64,
+    /// Time over which a broker averages rates, and for which a controller observes them before it
+    /// acts, ms.
+    pub measure_ms: u64,
+    /// Time over which the controller averages load, ms.
+    pub window_ms: u64,
+    /// Time for which balancing leaves a partition alone after it has moved it, ms.
+    pub rest_ms: u64,
+    /// The same after a manual move.
+    pub manual_rest_ms: u64,
+    /// Deviation of a broker's load that is never worth a move, bytes each second.
+    pub load_floor: u64,
+    /// The same for its bytes.
+    pub bytes_floor: u64,
+}
+
+impl Default for BalanceLimits {
+    fn default() -> Self {
+        Self {
+            report_ms: 5_000,
+            measure_ms: 30_000,
+            window_ms: 300_000,
+            rest_ms: 1_800_000,
+            manual_rest_ms: 86_400_000,
+            load_floor: 64 << 10,
+            bytes_floor: 64 << 20,
+        }
+    }
+}
+
 impl Default for Limits {
     fn default() -> Self {
         Self {
@@ -129,7 +168,7 @@ impl Default for Limits {
             memory_lost_ticks: 200,
             rounds_max: 32,
             term_jump_max: 1 << 20,
-            catch_up_bytes_per_second: 96 << 20,
+            catch_up_bytes_per_second: CATCH_UP_BYTES_PER_SECOND,
             repair_bytes_per_second: 96 << 20,
             balance_after_ms: 5_000,
             idle_ticks: 5,
@@ -141,6 +180,7 @@ impl Default for Limits {
             behind_bytes_min: BEHIND_BYTES_MIN,
             fetch_bytes: 4 << 20,
             groups: GroupLimits::default(),
+            balance: BalanceLimits::default(),
             producer_idle_ms: 86_400_000,
             idle_producers_kept: 100,
             compaction_ticks: 20,

@@ -247,7 +247,10 @@ pub(crate) fn placements(
     }
 
     let placed = match spec.memory {
-        true => placement::place_in_memory(meta, outages, name, spec.partitions)?,
+        true => {
+            let brokers = outages.mark(meta.memory_candidates());
+            placement::place_in_memory(meta, brokers, name, spec.partitions)?
+        }
         false => {
             let brokers = outages.mark(meta.candidates());
             placement::place_topic(meta, brokers, name, spec.partitions, spec.replicas)?

@@ -205,6 +205,8 @@ kinds! {
     AlreadyAcknowledged = "ALREADY_ACKNOWLEDGED",
     /// The cluster has too few brokers for the replicas.
     TooFewBrokers = "TOO_FEW_BROKERS",
+    /// The partition cannot move there, for example because of its zones or a disk.
+    MoveRefused = "MOVE_REFUSED",
     /// The change needs a higher feature level than the cluster has.
     FeatureNotEnabled = "FEATURE_NOT_ENABLED",
     /// Clients may not create topics and subscriptions, or the namespace has reached its limit.

@@ -6,6 +6,7 @@
 
 pub mod alone;
 pub mod auth;
+pub mod balancing;
 mod declarations;
 mod engine;
 pub mod error;

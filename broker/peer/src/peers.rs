@@ -128,8 +128,10 @@ fn weight(frame: &v1::PeerFrame) -> usize {
         .map_or(0, |a| (a.members.len() + a.rolled_back.len()) / 16);
     let messages =
         frame.raft.len() + frame.asleep.len() + frame.leaders.len() + frame.damaged.len() + answer;
-    let messages = messages + frame.cleaned.len();
-    let encoded: usize = frame.channels.iter().chain(&frame.repairs).map(|bytes| bytes.len()).sum();
+    let listed = frame.leader_list.as_ref().map_or(0, |list| list.leaders.len());
+    let messages = messages + frame.cleaned.len() + listed;
+    let encoded = frame.channels.iter().chain(&frame.repairs).chain(&frame.reports);
+    let encoded: usize = encoded.map(|bytes| bytes.len()).sum();
     frame.raft.iter().map(data).sum::<usize>() + encoded + (messages + 1) * MESSAGE_BYTES
 }
 
@@ -160,10 +162,14 @@ impl Queue {
             frame.raft.extend(more.raft);
             frame.asleep.extend(more.asleep);
             frame.leaders.extend(more.leaders);
+            frame.leaders_hash = more.leaders_hash.or(frame.leaders_hash);
+            frame.leader_query |= more.leader_query;
+            frame.leader_list = more.leader_list.or(frame.leader_list);
             frame.damaged.extend(more.damaged);
             frame.cleaned.extend(more.cleaned);
             frame.channels.extend(more.channels);
             frame.repairs.extend(more.repairs);
+            frame.reports.extend(more.reports);
             if more.disk != v1::DiskState::Unspecified as i32 {
                 frame.disk = more.disk;
             }
@@ -221,8 +227,14 @@ impl PeerSender for Peers {
         let has_reports = !leaders.is_empty() || !damaged.is_empty();
         if has_reports || effects.disk_full.is_some() || effects.pulse.is_some() {
             let pulse = effects.pulse.take().map(pulse_to_wire);
-            let frame =
-                v1::PeerFrame { leaders, damaged, disk: disk.into(), pulse, ..Default::default() };
+            let frame = v1::PeerFrame {
+                leaders,
+                leaders_hash: effects.leaders_hash,
+                damaged,
+                disk: disk.into(),
+                pulse,
+                ..Default::default()
+            };
             let meta = self.view.metadata();
             for id in meta.brokers.keys() {
                 self.queue(BrokerId(*id), frame.clone());
@@ -437,8 +449,13 @@ mod tests {
     #[test]
     fn a_leader_and_a_damaged_replica_are_different_messages_of_one_frame() {
         let group = RaftGroupId(7);
-        let leader =
-            LeaderAnnouncement { group, term: 3, settled_epoch: Some(2), is_blocked: true };
+        let leader = LeaderAnnouncement {
+            group,
+            term: 3,
+            settled_epoch: Some(2),
+            is_blocked: true,
+            has_ended: true,
+        };
         let damaged = DamagedReplica { group, replica: ReplicaId(9) };
         let leaders = vec![leader_to_wire(&leader)];
         let frame = v1::PeerFrame {
@@ -449,6 +466,30 @@ mod tests {
         let leaders = PeerMessage::Leaders(vec![leader]);
         let damaged = PeerMessage::DamagedReplicas(vec![damaged]);
         assert_eq!(from_frame(frame), [PeerMessage::Alive, leaders, damaged]);
+    }
+
+    #[tokio::test]
+    async fn a_combined_frame_has_the_list_of_leaders_then_their_changes_and_then_the_last_hash() {
+        let leader = LeaderAnnouncement::default();
+        let change = |hash| v1::PeerFrame {
+            leaders: vec![leader_to_wire(&leader)],
+            leaders_hash: Some(hash),
+            ..Default::default()
+        };
+        let list = PeerMessage::LeaderList(Vec::new());
+        let query = PeerMessage::LeaderQuery;
+
+        let (sender, frames) = mpsc::unbounded_channel();
+        for frame in
+            [change(1), direct_to_wire(list.clone()), change(0), direct_to_wire(query.clone())]
+        {
+            sender.send((frame, 0)).unwrap();
+        }
+        let combined = Queue { frames, queued: Arc::default() }.next().await.unwrap();
+
+        let changes = PeerMessage::Leaders(vec![leader; 2]);
+        let hash = PeerMessage::LeadersHash(0);
+        assert_eq!(from_frame(combined), [PeerMessage::Alive, list, changes, hash, query]);
     }
 
     #[test]

@@ -106,6 +106,7 @@ impl DiskReserve {
             // Kafka's DescribeLogDirs reads these gauges, also if nothing scrapes them.
             if let Some((free, size)) = self.update(store.unflushed_bytes()) {
                 metrics.set_disk(free, size);
+                driver.set_disk_size(size.saturating_sub(withheld_bytes(&self.folder)), free);
             }
             // flushed data is no longer needed in the log
             let is_idle = flush.as_ref().is_none_or(JoinHandle::is_finished);
@@ -148,6 +149,12 @@ impl DiskReserve {
             }
         }
     }
+}
+
+/// Free bytes that the file system keeps from this process. As for `df`, they are no capacity.
+fn withheld_bytes(folder: &Path) -> u64 {
+    let disk = rustix::fs::statvfs(folder);
+    disk.map_or(0, |disk| disk.f_bfree.saturating_sub(disk.f_bavail).saturating_mul(disk.f_frsize))
 }
 
 /// Next state of a disk with `usable` bytes, which include those of the reserve if it is `there`.

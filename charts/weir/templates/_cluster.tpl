@@ -57,6 +57,9 @@ finalizeUpgrade: {{ . }}
 {{- with .Values.cluster.finalizeAfter }}
 finalizeAfter: {{ . }}
 {{- end }}
+{{- with .Values.cluster.balancing }}
+balancing: {{- toYaml . | nindent 2 }}
+{{- end }}
 {{- with .Values.cluster.subscriptionDefaults }}
 subscriptionDefaults: {{- toYaml . | nindent 2 }}
 {{- end }}

@@ -1,5 +1,6 @@
 //! What is wrong with a cluster, with causes and remedies. All functions are pure.
 
+mod balancing;
 mod cluster;
 mod finding;
 mod lag;
@@ -19,6 +20,7 @@ pub fn findings(survey: &Survey, rates: Option<&Rates>) -> Vec<Finding> {
         all.extend(of_subscription(summary, rates));
     }
     all.extend(lag::missing_dead_letter_topics(survey));
+    all.extend(balancing::of_balancing(survey));
     all.sort_by_key(|finding| finding.severity);
     all
 }

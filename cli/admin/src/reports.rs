@@ -7,6 +7,7 @@ pub mod dead_letters;
 pub mod exchanges;
 pub mod groups;
 pub mod health;
+pub mod moves;
 pub mod queue_policies;
 pub mod scheduled;
 pub mod security;

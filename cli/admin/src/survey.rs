@@ -1,5 +1,6 @@
 //! The state of a cluster at one time: its metadata, and what the leaders of partitions report.
 
+use crate::balancing::balance_at;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 use tonic::Status;
@@ -21,6 +22,8 @@ pub struct Survey {
     pub silent: BTreeMap<u64, String>,
     /// Reports of the leaders, by Raft group. Only administrators see that of the metadata.
     pub partitions: BTreeMap<u64, v1::PartitionStatus>,
+    /// Report of the controller, if it has answered. Only administrators see it.
+    pub balance: Option<v1::Balance>,
     /// Time at which the brokers were asked, ms since the epoch.
     pub taken_ms: u64,
 }
@@ -34,6 +37,8 @@ pub struct BrokerSummary<'a> {
     pub replicas: usize,
     /// Size of the logs of its replicas.
     pub bytes: u64,
+    /// What it has reported to the controller.
+    pub usage: Option<&'a v1::BrokerUsage>,
 }
 
 /// A topic with the sums over its partitions.
@@ -106,6 +111,11 @@ async fn describe(
     }
 }
 
+async fn balance(client: &Client, metadata: &v1::GetMetadataResponse) -> Option<v1::Balance> {
+    let address = weir_proto::balancing_controller(metadata)?.client_address.clone();
+    tokio::time::timeout(PAGE_WITHIN, balance_at(client, address)).await.ok()?.ok()
+}
+
 impl Survey {
     /// Reads the metadata, and then asks all brokers at once. Fails only if no broker answers.
     pub async fn take(client: &Client) -> Result<Self, Error> {
@@ -115,8 +125,9 @@ impl Survey {
         for broker in metadata.brokers.iter().filter(|b| !b.client_address.is_empty()) {
             asked.push(async move { (broker.id, describe(client, broker).await) });
         }
-        let answers = futures::future::join_all(asked).await;
-        let mut survey = Self { metadata, taken_ms, ..Self::default() };
+        let answers = futures::future::join_all(asked);
+        let (answers, balance) = futures::future::join(answers, balance(client, &metadata)).await;
+        let mut survey = Self { metadata, balance, taken_ms, ..Self::default() };
         for (broker, answer) in answers {
             match answer {
                 Ok(partitions) => partitions.into_iter().for_each(|status| survey.add(status)),
@@ -179,11 +190,13 @@ impl Survey {
         let mut all = Vec::new();
         for broker in &self.metadata.brokers {
             let held = || self.assignments().filter(|p| p.replicas.contains(&broker.id));
+            let mut reports = self.balance.iter().flat_map(|balance| &balance.brokers);
             all.push(BrokerSummary {
                 broker,
                 answers: self.answers(broker.id),
                 leads: self.assignments().filter(|p| p.leader == broker.id).count(),
                 replicas: held().count(),
+                usage: reports.find(|usage| usage.broker == broker.id),
                 bytes: held().filter_map(|p| self.status(p)).map(|s| s.log_bytes).sum(),
             });
         }

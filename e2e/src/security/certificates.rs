@@ -30,6 +30,10 @@ const PARTNERS: u16 = 7430;
 /// Makes all changes under load. No broker restarts, no partition elects a leader, and no message
 /// is delivered twice.
 pub async fn change_under_load(k: &Kubernetes) -> anyhow::Result<()> {
+    // Leaders would otherwise move for the load.
+    k.change_cluster(json!({"balancing": {"paused": true}})).await?;
+    k.settings_are_loaded().await?;
+
     k.apply(&invalid::subscription("rotation", "topic: load, mode: exclusive")).await?;
     k.ready::<Subscription>("rotation").await?;
     let (load, ()) = tokio::try_join!(
@@ -41,6 +45,7 @@ pub async fn change_under_load(k: &Kubernetes) -> anyhow::Result<()> {
     rotate(k).await?;
     add_listener(k).await?;
     let after = (containers(k).await?, terms(k).await?);
+    k.change_cluster(json!({"balancing": null})).await?;
     // The jobs end first: later tests count the records of this topic.
     let published = load.verify(k, "certificates, CAs and listeners changed").await?;
     let delivered = consumed(k, "rotation", published).await?;

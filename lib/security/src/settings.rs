@@ -2,6 +2,7 @@
 //! `weir serve` write it. Omitted fields have secure values; a broker without the file has
 //! [`Settings::open`].
 
+mod balancing;
 mod check;
 mod declare;
 mod forms;
@@ -9,6 +10,7 @@ mod kafka;
 mod protocols;
 mod unused;
 
+pub use balancing::Balancing;
 pub use declare::{Declare, DeclaredLimits, TopicDefaults};
 pub use kafka::Kafka;
 pub use protocols::{Protocol, ProtocolRow};
@@ -64,6 +66,9 @@ pub struct Settings {
     /// Times of the transactions and consumer groups of Kafka's clients.
     #[serde(skip_serializing_if = "is_default")]
     pub kafka: Kafka,
+    /// Moves of replicas between brokers. Give all brokers the same values.
+    #[serde(skip_serializing_if = "is_default")]
+    pub balancing: Balancing,
 }
 
 /// Returns true if a field can be omitted. Older brokers refuse fields that they do not know.

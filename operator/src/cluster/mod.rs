@@ -1,6 +1,7 @@
 //! Reconciles a StreamCluster: dereference → plan → apply → call the brokers → status. All
 //! decisions are in [`plan`].
 
+mod balance;
 pub mod build;
 mod calls;
 mod cause;

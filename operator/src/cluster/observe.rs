@@ -2,7 +2,7 @@
 
 use super::names::{ADMIN_PORT, Names};
 use super::seen::{self, ClaimSeen, EventSeen, PodSeen, Seen};
-use super::{ClusterError, build, cause, kube, lost, queue};
+use super::{ClusterError, balance, build, cause, kube, lost, queue};
 use crate::brokers::{BrokerError, ClusterSnapshot};
 use crate::context::Context;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -72,6 +72,7 @@ pub(super) async fn observe(
         (None, reports.await)
     };
     let (snapshot, rolled_back, unreachable) = describe(found);
+    let balance = balance::read(&context.brokers, &address, snapshot.as_deref()).await;
     let spec = set.as_ref().and_then(|s| s.spec.as_ref());
     let mut claims = Vec::from_iter(claims.iter().filter_map(|c| ClaimSeen::new(c, names)));
     claims.sort_by_key(|claim| claim.ordinal);
@@ -100,6 +101,7 @@ pub(super) async fn observe(
         events: Default::default(),
         ahead: queue::ahead(cluster, &clusters, &queue::operator(&context.settings)),
         snapshot,
+        balance,
         reports,
         services,
         rolled_back,

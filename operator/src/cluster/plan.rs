@@ -21,6 +21,7 @@ use self::disruption::disruption;
 use self::health::Health;
 use self::membership::{drain_replaced, known_brokers, racks, scale};
 use self::roll::roll;
+use super::balance;
 use super::claims::{self, Claims};
 use super::kstatus::Outlook;
 use super::names::Names;
@@ -109,7 +110,8 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
         partitions: snapshot.map(|s| s.partitions().count() as i32),
         leaderless: snapshot.map(|_| health.leaderless as i32),
         under_replicated: snapshot.map(|_| health.under_replicated as i32),
-        moves: snapshot.is_some().then_some(moving),
+        moves: snapshot.is_some().then_some(balance::with_progress(moving, seen)),
+        balancing: balance::status(seen),
         members: snapshot.map_or(before.members, members),
         ..before // versions, feature levels and security
     };

@@ -166,6 +166,8 @@ pub struct Seen {
     pub ahead: Option<String>,
     /// State of the brokers, if one responded.
     pub snapshot: Option<Arc<ClusterSnapshot>>,
+    /// Moves and unmet goals, if the controller has reported them.
+    pub balance: Option<weir_proto::v1::Balance>,
     /// What each broker that responded has loaded, by its name.
     pub reports: BTreeMap<String, SecurityReport>,
     /// Services of the cluster.

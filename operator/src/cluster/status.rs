@@ -29,6 +29,7 @@ pub(super) fn moves(snapshot: &ClusterSnapshot, names: &Names) -> Moves {
         planned: snapshot.partitions().map(on_draining).sum::<usize>() as i32,
         running: running.len() as i32,
         bytes_left: human_bytes(running.iter().map(lacks).sum()),
+        ..Default::default()
     }
 }
 

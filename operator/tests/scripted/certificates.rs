@@ -595,3 +595,16 @@ async fn authenticated_metrics_get_a_listener_and_a_rule_of_the_network_policy_w
     assert!(world.server.get(policy).unwrap()["spec"].to_string().contains("9465"));
     assert_eq!((world.reason("Secured"), world.server.get(SET)), (json!("Secured"), set));
 }
+
+#[tokio::test]
+async fn balancing_reaches_the_brokers_without_a_roll_and_an_invalid_change_does_not() {
+    let world = World::secured().await;
+    let set = world.server.get(SET);
+    let valid = json!({"paused": true, "bytesPerSecond": 8 << 20, "replaceAfter": "never"});
+    for balancing in [valid.clone(), json!({"replaceAfter": "1s"})] {
+        world.server.change_spec(CLUSTER, "balancing", balancing);
+        world.steps(2).await;
+        assert_eq!(json!(world.first().settings.balancing), valid);
+        assert_eq!(world.server.get(SET), set);
+    }
+}

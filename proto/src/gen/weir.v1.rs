@@ -2805,6 +2805,19 @@ pub struct PeerFrame {
     /// Encoded requests for copies of damaged entries, and their answers.
     #[prost(bytes = "bytes", repeated, tag = "32")]
     pub repairs: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Encoded requests of the controller for reports of bytes and load, and their answers.
+    #[prost(bytes = "bytes", repeated, tag = "33")]
+    pub reports: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Hash of all leaders that the sender has announced and not withdrawn, including `leaders`;
+    /// feature level 11.
+    #[prost(fixed64, optional, tag = "40")]
+    pub leaders_hash: ::core::option::Option<u64>,
+    /// Asks for the receiver's `leader_list`, because its hash was not the expected one.
+    #[prost(bool, tag = "41")]
+    pub leader_query: bool,
+    /// The answer. It takes effect before `leaders`.
+    #[prost(message, optional, tag = "42")]
+    pub leader_list: ::core::option::Option<LeaderList>,
 }
 /// States that a replica has durably removed all records that are superseded by one before `offset`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2914,6 +2927,15 @@ pub struct LeaderAnnouncement {
     /// True if the leader cannot read or repair a part of its log, so that a move of the group waits.
     #[prost(bool, tag = "4")]
     pub is_blocked: bool,
+    /// True if the sender withdraws its announcement of this term; feature level 11.
+    #[prost(bool, tag = "5")]
+    pub has_ended: bool,
+}
+/// All leaders that a broker has announced and not withdrawn.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LeaderList {
+    #[prost(message, repeated, tag = "1")]
+    pub leaders: ::prost::alloc::vec::Vec<LeaderAnnouncement>,
 }
 /// Reports a replica that has lost its data and must be replaced.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -10764,7 +10786,8 @@ pub mod peer_client {
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Peer", "AwaitVersion"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns the counts of queues that the called broker leads, or its connections.
+        /// Returns the counts of queues that the called broker leads, or its connections. The metadata
+        /// leader also reports the balance of the cluster, and begins manual moves.
         pub async fn survey(
             &mut self,
             request: impl tonic::IntoRequest<super::SurveyRequest>,
@@ -10896,7 +10919,8 @@ pub mod peer_server {
             tonic::Response<super::AwaitVersionResponse>,
             tonic::Status,
         >;
-        /// Returns the counts of queues that the called broker leads, or its connections.
+        /// Returns the counts of queues that the called broker leads, or its connections. The metadata
+        /// leader also reports the balance of the cluster, and begins manual moves.
         async fn survey(
             &self,
             request: tonic::Request<super::SurveyRequest>,
@@ -16689,6 +16713,506 @@ pub mod transactions_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "weir.v1.Transactions";
     impl<T> tonic::server::NamedService for TransactionsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetBalanceRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Balance {
+    /// active, paused, awaitingReports (a broker has not reported to this controller yet), or
+    /// countsOnly (until the upgrade is finalized).
+    #[prost(string, tag = "1")]
+    pub state: ::prost::alloc::string::String,
+    /// The brokers that have reported.
+    #[prost(message, repeated, tag = "2")]
+    pub brokers: ::prost::alloc::vec::Vec<BrokerUsage>,
+    /// At most 500 moves. Those that only wait for other moves come last.
+    #[prost(message, repeated, tag = "3")]
+    pub moves: ::prost::alloc::vec::Vec<PartitionMove>,
+    /// Number of the moves that make progress, including those that are not listed.
+    #[prost(uint64, tag = "4")]
+    pub running: u64,
+    /// Number of the moves that wait for other moves.
+    #[prost(uint64, tag = "5")]
+    pub waiting: u64,
+    /// Number of the moves with any other obstacle.
+    #[prost(uint64, tag = "6")]
+    pub blocked: u64,
+    /// Bytes that all moves still have to copy.
+    #[prost(uint64, tag = "7")]
+    pub remaining_bytes: u64,
+    /// Estimated time for these bytes; absent while nothing is being copied.
+    #[prost(uint64, optional, tag = "8")]
+    pub remaining_ms: ::core::option::Option<u64>,
+    /// At most 500 goals.
+    #[prost(message, repeated, tag = "9")]
+    pub unmet_goals: ::prost::alloc::vec::Vec<UnmetGoal>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrokerUsage {
+    /// Broker id.
+    #[prost(uint64, tag = "1")]
+    pub broker: u64,
+    /// Size of its volume; 0 if it is unknown.
+    #[prost(uint64, tag = "2")]
+    pub capacity_bytes: u64,
+    /// Bytes of the volume that are not free.
+    #[prost(uint64, tag = "3")]
+    pub used_bytes: u64,
+    /// Size of its stored replicas.
+    #[prost(uint64, tag = "4")]
+    pub replica_bytes: u64,
+    /// Bytes in and out each second, with a charge for each log entry, averaged over 30 seconds.
+    #[prost(uint64, tag = "5")]
+    pub load: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartitionMove {
+    /// Empty for the metadata.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// Ids of the brokers that lose their replicas.
+    #[prost(uint64, repeated, tag = "3")]
+    pub from_brokers: ::prost::alloc::vec::Vec<u64>,
+    /// Ids of the brokers that get one. A drain or a repair that waits has not chosen them yet.
+    #[prost(uint64, repeated, tag = "4")]
+    pub to_brokers: ::prost::alloc::vec::Vec<u64>,
+    /// Id of the broker that is to lead afterwards. Only that changes if both lists are empty.
+    #[prost(uint64, tag = "5")]
+    pub leader: u64,
+    /// repair, drain, replicas, silence, zones, disk, load, bytes, topic, count, leaders or manual;
+    /// unknown below feature level 11.
+    #[prost(string, tag = "6")]
+    pub reason: ::prost::alloc::string::String,
+    /// Size of all its copies.
+    #[prost(uint64, tag = "7")]
+    pub total_bytes: u64,
+    #[prost(uint64, tag = "8")]
+    pub remaining_bytes: u64,
+    /// running, waiting or blocked.
+    #[prost(string, tag = "9")]
+    pub state: ::prost::alloc::string::String,
+    /// What it waits for, in words; empty while it is running.
+    #[prost(string, tag = "10")]
+    pub obstacle: ::prost::alloc::string::String,
+}
+/// A goal that a broker misses even after all planned moves.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnmetGoal {
+    /// disk, load or bytes.
+    #[prost(string, tag = "1")]
+    pub goal: ::prost::alloc::string::String,
+    /// Broker id.
+    #[prost(uint64, tag = "2")]
+    pub broker: u64,
+    /// The used share of its disk, or its load or bytes in relation to the mean.
+    #[prost(uint32, tag = "3")]
+    pub percent: u32,
+    /// Why no move helps, in words.
+    #[prost(string, tag = "4")]
+    pub cause: ::prost::alloc::string::String,
+    /// What does help.
+    #[prost(string, tag = "5")]
+    pub remedy: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MovePartitionRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// Id of the broker that gives up its replica. Without it, only the leadership moves.
+    #[prost(uint64, optional, tag = "3")]
+    pub from_broker: ::core::option::Option<u64>,
+    /// Id of the broker that gets the replica or the leadership.
+    #[prost(uint64, tag = "4")]
+    pub to_broker: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MovePartitionResponse {
+    /// A version of the metadata that contains the move.
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+}
+/// Generated client implementations.
+pub mod balancing_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Any broker takes these calls, and passes them to the controller. They need the grant Administer.
+    #[derive(Debug, Clone)]
+    pub struct BalancingClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl BalancingClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> BalancingClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> BalancingClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            BalancingClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Returns the bytes and the load of the brokers, the moves, and the goals that no move can meet.
+        pub async fn get_balance(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetBalanceRequest>,
+        ) -> std::result::Result<tonic::Response<super::Balance>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Balancing/GetBalance",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Balancing", "GetBalance"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Begins to move a replica, or the leadership, of one partition. Balancing then leaves the
+        /// partition alone for 24 hours. Fails with the reason MOVE_REFUSED if the move would break the
+        /// spread over zones or fill a disk, or if the partition is moving. Requires feature level 11.
+        pub async fn move_partition(
+            &mut self,
+            request: impl tonic::IntoRequest<super::MovePartitionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MovePartitionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Balancing/MovePartition",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Balancing", "MovePartition"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod balancing_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with BalancingServer.
+    #[async_trait]
+    pub trait Balancing: std::marker::Send + std::marker::Sync + 'static {
+        /// Returns the bytes and the load of the brokers, the moves, and the goals that no move can meet.
+        async fn get_balance(
+            &self,
+            request: tonic::Request<super::GetBalanceRequest>,
+        ) -> std::result::Result<tonic::Response<super::Balance>, tonic::Status>;
+        /// Begins to move a replica, or the leadership, of one partition. Balancing then leaves the
+        /// partition alone for 24 hours. Fails with the reason MOVE_REFUSED if the move would break the
+        /// spread over zones or fill a disk, or if the partition is moving. Requires feature level 11.
+        async fn move_partition(
+            &self,
+            request: tonic::Request<super::MovePartitionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MovePartitionResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Any broker takes these calls, and passes them to the controller. They need the grant Administer.
+    #[derive(Debug)]
+    pub struct BalancingServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> BalancingServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for BalancingServer<T>
+    where
+        T: Balancing,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/weir.v1.Balancing/GetBalance" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetBalanceSvc<T: Balancing>(pub Arc<T>);
+                    impl<
+                        T: Balancing,
+                    > tonic::server::UnaryService<super::GetBalanceRequest>
+                    for GetBalanceSvc<T> {
+                        type Response = super::Balance;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetBalanceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Balancing>::get_balance(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetBalanceSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Balancing/MovePartition" => {
+                    #[allow(non_camel_case_types)]
+                    struct MovePartitionSvc<T: Balancing>(pub Arc<T>);
+                    impl<
+                        T: Balancing,
+                    > tonic::server::UnaryService<super::MovePartitionRequest>
+                    for MovePartitionSvc<T> {
+                        type Response = super::MovePartitionResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::MovePartitionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Balancing>::move_partition(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = MovePartitionSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for BalancingServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "weir.v1.Balancing";
+    impl<T> tonic::server::NamedService for BalancingServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -8,6 +8,7 @@
 //! | `groups.rs` | members of a consumer group, and what their coordinator must answer |
 //! | `transactions/` | producers with transactions, and what readers may see of them |
 //! | `faults.rs`, `damage.rs`, `versions.rs` | faults, an administrator, damaged entries, and upgrades |
+//! | `balancing.rs` | uneven load, new brokers and manual moves |
 //! | `compaction/` | a compacted topic, its keys, and the passes of each broker |
 //! | `policies.rs` | changes of a policy and a user, and the generations that brokers enforce |
 //! | `queues.rs` | declarations of queues, exchanges and bindings |
@@ -17,6 +18,7 @@
 //! | `single.rs` | one core, whose disk and messages a test controls |
 //! | `specs.rs` | arbitrary topics and subscriptions on one broker |
 
+mod balancing;
 mod clients;
 mod compaction;
 mod creations;
@@ -512,13 +514,14 @@ impl World {
         for (to, message) in effects.direct {
             self.post(id, to, vec![message]);
         }
-        if let Some(pulse) = effects.pulse {
-            self.send_to_others(id, &[PeerMessage::Pulse(pulse)]);
-        }
+        let mut frame = Vec::from_iter(effects.pulse.map(PeerMessage::Pulse));
         let (leaders, damaged) = (effects.announce, effects.damaged_replicas);
         if !leaders.is_empty() || !damaged.is_empty() {
-            let messages = [PeerMessage::Leaders(leaders), PeerMessage::DamagedReplicas(damaged)];
-            self.send_to_others(id, &messages);
+            frame.extend([PeerMessage::Leaders(leaders), PeerMessage::DamagedReplicas(damaged)]);
+        }
+        frame.extend(effects.leaders_hash.map(PeerMessage::LeadersHash));
+        if !frame.is_empty() {
+            self.send_to_others(id, &frame);
         }
         if let Some(full) = effects.disk_full {
             self.send_to_others(id, &[PeerMessage::DiskFull(full)]);

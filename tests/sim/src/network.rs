@@ -65,6 +65,9 @@ impl World {
                     PeerMessage::Raft(e) if e.group != METADATA_GROUP => {
                         self.work.partition_messages += 1
                     }
+                    PeerMessage::Leaders(list) | PeerMessage::LeaderList(list) => {
+                        self.work.announcements += list.len() as u64
+                    }
                     _ => self.work.other_messages += 1,
                 }
                 let PeerMessage::Raft(Envelope { group, message: m }) = message else { continue };

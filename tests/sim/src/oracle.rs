@@ -1,5 +1,6 @@
 //! Properties that must hold for a simulated cluster.
 
+use crate::balancing::BUSY_TOPIC;
 use crate::compaction::key_of;
 use crate::host::Host;
 use crate::{Faults, World};
@@ -23,6 +24,7 @@ impl World {
         let Some(controller) = self.controller() else { return false };
         let meta = self.hosts[&controller].node.as_ref().expect("it leads").metadata().clone();
         let groups = self.groups.iter().copied().chain([METADATA_GROUP]).chain(meta.coordinators());
+        let groups = groups.chain((0..).map_while(|at| meta.group_of(BUSY_TOPIC, at)));
         let queues = meta.subscriptions.values().filter(|s| s.queue.is_some());
         let groups = groups.chain(queues.filter_map(|queue| meta.group_of(&queue.name, 0)));
         groups.chain(self.transactors.iter().flat_map(|all| all.outputs())).all(|id| {
@@ -42,6 +44,16 @@ impl World {
                     g.replica().0 == replica.id && g.applied() + 8 >= leader.applied()
                 })
             })
+        })
+    }
+
+    /// Returns true if each broker of the cluster knows the leaders of the clients' partitions.
+    pub fn knows_all_leaders(&self) -> bool {
+        let Some(meta) = self.metadata() else { return false };
+        let nodes = self.hosts.values().filter_map(|host| host.node.as_ref());
+        nodes.filter(|node| meta.follows_metadata(node.broker().0)).all(|node| {
+            let known = |group| node.leader_of(group).map(|(_, broker)| broker);
+            self.groups.iter().all(|group| known(*group) == self.leader_of(*group))
         })
     }
 
@@ -85,7 +97,11 @@ impl World {
     pub(crate) fn become_whole(&mut self) {
         let begun = self.now;
         self.heal();
-        while !(self.is_whole() && self.joining.is_empty() && self.draining.is_none()) {
+        while !(self.is_whole()
+            && self.knows_all_leaders()
+            && self.joining.is_empty()
+            && self.draining.is_none())
+        {
             self.run(500, Faults::None);
             self.heal();
             let waited = self.now - begun;

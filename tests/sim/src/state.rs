@@ -225,6 +225,8 @@ pub struct Work {
     pub rounds: u64,
     /// Raft messages of partitions that were received.
     pub partition_messages: u64,
+    /// Leaders whose announcements were received.
+    pub announcements: u64,
     /// All other messages that were received.
     pub other_messages: u64,
 }

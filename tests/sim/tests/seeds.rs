@@ -1,9 +1,11 @@
 //! Random schedules. A failing seed is printed; run it again with `make sim SEED=n`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{RefUnwindSafe, catch_unwind};
 use std::sync::Mutex;
+use weir_core::balance::status::{BalanceSettings, MoveReason};
 use weir_core::features::{LEVEL_BASE, LEVEL_MAX};
+use weir_core::limits::BalanceLimits;
 use weir_sim::{Faults, World};
 
 fn run(seed: u64) -> World {
@@ -276,4 +278,40 @@ fn memory_topics_stay_off_the_disk_and_use_no_offset_twice_whatever_breaks() {
     let gone: usize = counts.iter().sum();
     println!("{gone} partitions in memory were replaced or deleted");
     assert!(gone > 0 || counts.len() < 20);
+}
+
+/// Returns the reasons for which partitions have moved.
+fn run_with_balancing(seed: u64) -> BTreeSet<MoveReason> {
+    let limits = BalanceLimits {
+        report_ms: 200,
+        measure_ms: 400,
+        window_ms: 2_000,
+        rest_ms: 1_000,
+        manual_rest_ms: 2_000,
+        load_floor: 1_000,
+        bytes_floor: 1_000,
+    };
+    let racks = ["     ", "abcabc", "       "][seed as usize % 3];
+    let mut world = World::balanced(seed, racks, 4, limits);
+    let mut reasons = BTreeSet::new();
+    for step in 0..200 {
+        world.set_balancing(BalanceSettings { replace_after_ms: Some(0), ..Default::default() });
+        world.use_partition(step % 4, 0);
+        world.upset_balance();
+        world.run(100, if step % 2 == 1 { Faults::All } else { Faults::None });
+        reasons.extend(world.balance_status().iter().flat_map(|s| &s.moves).map(|m| m.reason));
+    }
+    world.finish();
+    reasons
+}
+
+/// Has a fifth as many schedules as the test of records, and the same variables.
+#[test]
+fn acknowledged_records_survive_balancing_whatever_breaks() {
+    let schedules = schedules(runs().div_ceil(5), run_with_balancing);
+
+    let reasons = BTreeSet::from_iter(schedules.iter().flatten().copied());
+    println!("{} schedules with moves for {reasons:?}", schedules.len());
+    let expected = [MoveReason::Disk, MoveReason::Load, MoveReason::Bytes, MoveReason::Manual];
+    assert!(reasons.is_superset(&expected.into()) || schedules.len() < 20);
 }

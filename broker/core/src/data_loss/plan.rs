@@ -271,6 +271,7 @@ impl<'a> Survivors<'a> {
             epoch: before.epoch + 1,
             first_term: meta.first_term,
             joining_from,
+            last_move: None,
             ..*before
         };
         meta.groups.insert(group, assignment);

@@ -42,13 +42,21 @@ pub(super) struct CatchUp {
     first: Option<First>,
 }
 
+/// The budget of two ticks, in case one is late.
+fn burst(rate: u64, limits: &Limits) -> u64 {
+    rate.saturating_mul(2 * limits.tick_ms) / 1_000
+}
+
 impl CatchUp {
     pub(super) fn new(limits: &Limits, now_ms: u64) -> Self {
         let rate = limits.catch_up_bytes_per_second;
-        // The budget of two ticks, in case one is late.
-        let burst = rate * 2 * limits.tick_ms / 1_000;
-        let budget = Bucket::new(rate, burst, now_ms);
+        let budget = Bucket::new(rate, burst(rate, limits), now_ms);
         Self { waiting: VecDeque::new(), budget, paces: BTreeMap::new(), first: None }
+    }
+
+    /// Changes the bytes that may be read each second.
+    pub(super) fn set_rate(&mut self, rate: u64, limits: &Limits, now_ms: u64) {
+        self.budget.set_rate(rate, burst(rate, limits), now_ms);
     }
 
     /// Adds reads that followers wait for.

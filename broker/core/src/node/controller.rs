@@ -1,14 +1,11 @@
-//! Commands that the metadata leader proposes on its own: it records what brokers report, replaces
-//! damaged replicas, and carries out the plan (see [`plan`]).
+//! Commands that the metadata leader proposes on its own: it records what brokers report, and
+//! replaces damaged replicas. `balancing.rs` plans the other changes.
 
 use crate::ids::{BrokerId, RaftGroupId, ReplicaId};
 use crate::machine::metadata::command::{Command, CommandKind, Settled};
-use crate::machine::metadata::index::Metadata;
-use crate::machine::metadata::outages::Outages;
 use crate::machine::metadata::plan;
 use crate::machine::metadata::state::{Assignment, MetadataState, ReplicaRecord};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 /// Reports of the groups' leaders. Every broker keeps them, since it may become the metadata
 /// leader.
@@ -19,9 +16,7 @@ pub(super) struct Controller {
     /// Damaged replicas that the metadata still assigns.
     damaged: BTreeSet<(RaftGroupId, ReplicaId)>,
     /// Groups whose moves wait for a repair.
-    blocked: BTreeSet<u64>,
-    /// The metadata for which the plan was empty.
-    planned: Option<Arc<Metadata>>,
+    pub(super) blocked: BTreeSet<u64>,
 }
 
 impl Controller {
@@ -37,16 +32,11 @@ impl Controller {
 
     /// Records whether the moves of a group wait for a repair.
     pub(super) fn set_blocked(&mut self, RaftGroupId(group): RaftGroupId, is_blocked: bool) {
-        let has_changed =
-            if is_blocked { self.blocked.insert(group) } else { self.blocked.remove(&group) };
-        if has_changed {
-            self.plan_again();
+        if is_blocked {
+            self.blocked.insert(group);
+        } else {
+            self.blocked.remove(&group);
         }
-    }
-
-    /// The outages have changed, so an empty plan may not be empty any more.
-    pub(super) fn plan_again(&mut self) {
-        self.planned = None;
     }
 
     /// Forgets reports that new metadata contains.
@@ -59,12 +49,7 @@ impl Controller {
     }
 
     /// The commands to propose now. `starts` are those that record starts of brokers.
-    pub(super) fn commands(
-        &mut self,
-        meta: &Arc<Metadata>,
-        outages: &Outages,
-        starts: Vec<Command>,
-    ) -> Vec<Command> {
+    pub(super) fn commands(&self, meta: &MetadataState, starts: Vec<Command>) -> Vec<Command> {
         let settled = self.settled.iter().filter(|(group, epoch)| {
             meta.assignment(**group).is_some_and(|a| a.epoch == **epoch && !a.is_settled())
         });
@@ -74,14 +59,7 @@ impl Controller {
         let replacements = self.damaged.iter().filter_map(|(group, replica)| {
             plan::replace_replica(*group, meta.assignment(*group)?, *replica).map(Command::from)
         });
-        let reported: Vec<Command> = settled.chain(starts).chain(replacements).collect();
-        let is_planned = self.planned.as_ref().is_some_and(|of| Arc::ptr_eq(of, meta));
-        if !reported.is_empty() || is_planned {
-            return reported;
-        }
-        let planned = plan::plan(meta, outages, &self.blocked);
-        self.planned = planned.is_empty().then(|| meta.clone());
-        planned
+        settled.chain(starts).chain(replacements).collect()
     }
 }
 

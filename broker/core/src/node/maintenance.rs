@@ -15,6 +15,7 @@ use crate::machine::partition::cursor::{CursorUpdate, STAGED_IDS, staged_id};
 use crate::node::Node;
 use crate::node::catch_up::Lag;
 use crate::node::incarnation::members;
+use crate::node::leaders::ANNOUNCE_TICKS;
 use crate::replica::Replica;
 use crate::replica::log::CheckpointInfo;
 use crate::replica::membership::Step;
@@ -27,12 +28,6 @@ const MEMBERSHIP_TICKS: u64 = 4;
 /// Ticks between two checks of replicas that are behind, of logs without readers, and of
 /// reservations.
 const PACE_TICKS: u64 = 20;
-/// Ticks between two announcements of all groups led.
-const ANNOUNCE_TICKS: u64 = 40;
-/// Ticks after which a leader counts as lost if it is no longer announced.
-const UNNAMED_TICKS: u64 = 3 * ANNOUNCE_TICKS;
-/// Ticks after which a quiescent follower wakes if its leader is no longer announced.
-const FORGOTTEN_TICKS: u64 = 4 * ANNOUNCE_TICKS;
 /// Ticks between two checks of retention.
 const RETENTION_TICKS: u64 = 100;
 /// Time between the checkpoints of a queue with few messages, ms. Each lets it free their space.
@@ -58,13 +53,16 @@ impl Node {
             self.compare_with_others();
             self.maintain_leaders();
             self.observe_outages();
+            self.ask_for_reports();
             self.run_controller();
             self.progress.observe(self.quiescence.awake(&self.groups), self.now.mono_ms);
             self.enforce_size_limits();
             self.relieve_memory();
         }
         if is_due(ANNOUNCE_TICKS, tick) {
-            self.announce_all();
+            self.review_known_leaders();
+            self.review_claims();
+            self.out.disk_full = Some(self.disk.is_low());
             // A group may have become quiescent while no follower was fit to take it over.
             self.recheck_all |= self.disk.is_low() || self.holds_back();
         }
@@ -120,26 +118,6 @@ impl Node {
         self.out.direct.extend(queries);
     }
 
-    /// Announces all groups led here, and forgets leaders that are no longer announced.
-    fn announce_all(&mut self) {
-        for leader in self.groups.values().filter(|g| g.is_leader()) {
-            let is_blocked = self.has_lasting_damage(leader.id());
-            self.controller.set_blocked(leader.id(), is_blocked);
-            self.out.announce.push(LeaderAnnouncement {
-                group: leader.id(),
-                term: leader.term(),
-                settled_epoch: None,
-                is_blocked,
-            });
-        }
-
-        self.out.disk_full = Some(self.disk.is_low());
-        let tick = self.ticks;
-        let outdated = self.liveness.forget_leaders(|l| tick - l.tick > UNNAMED_TICKS);
-        self.out.leaders.extend(outdated);
-        self.quiescence.wake_forgotten(&mut self.groups, tick.saturating_sub(FORGOTTEN_TICKS));
-    }
-
     /// Slows publishers of groups led here that have a replica far behind.
     fn adjust_paces(&mut self) {
         let led = self.quiescence.awake(&self.groups);
@@ -169,7 +147,10 @@ impl Node {
             return;
         }
         let starts = self.guard.unrecorded_starts(&self.meta);
-        let mut commands = self.controller.commands(&self.meta, &self.outages, starts);
+        let mut commands = self.controller.commands(&self.meta, starts);
+        if commands.is_empty() {
+            commands = self.plan_moves();
+        }
         if self.ticks.is_multiple_of(PACE_TICKS) {
             let silence =
                 |b| if b == self.broker { 0 } else { self.liveness.silence(b, self.ticks) };
@@ -302,7 +283,7 @@ impl Node {
                 group: id,
                 term,
                 settled_epoch: Some(epoch),
-                is_blocked: false,
+                ..Default::default()
             });
         }
         let is_preferred = assignment.replicas.first().is_some_and(|r| r.broker == self.broker.0);

@@ -1,6 +1,6 @@
 //! Messages of other brokers: each is passed to the part, or to the replica, that it concerns.
 
-use crate::effects::{Alarm, DamagedReplica, Envelope, LeaderAnnouncement, PeerMessage, Pulse};
+use crate::effects::{Alarm, DamagedReplica, Envelope, PeerMessage, Pulse};
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
 use crate::machine::MachineProfile;
 use crate::node::Node;
@@ -35,12 +35,16 @@ impl Node {
             }
             PeerMessage::Raft(envelope) => self.raft_message(from, envelope),
             PeerMessage::Leaders(list) => list.iter().for_each(|a| self.leader_announced(from, a)),
+            PeerMessage::LeadersHash(hash) => self.take_leaders_hash(from, hash),
+            PeerMessage::LeaderQuery => self.send_leader_list(from),
+            PeerMessage::LeaderList(list) => self.take_leader_list(from, list),
             PeerMessage::DamagedReplicas(list) => {
                 list.into_iter().for_each(|damaged| self.replica_damaged(damaged));
             }
             PeerMessage::Cleaned(list) => list.iter().for_each(|r| self.take_cleaned(from, r)),
             PeerMessage::Channel(message) => self.take_channel(message),
             PeerMessage::Repair(message) => self.take_repair(from, message),
+            PeerMessage::Report(message) => self.take_report(from, message),
             PeerMessage::DiskFull(low) => self.recheck_all |= self.disk.peer_reported(from, low),
         }
     }
@@ -69,7 +73,7 @@ impl Node {
         {
             self.clocks.forget(from);
             // The process that led these groups has ended.
-            self.out.leaders.extend(self.liveness.forget_leaders(|l| l.broker == from));
+            self.out.leaders.extend(self.known_leaders.forget(from));
         }
     }
 
@@ -119,21 +123,6 @@ impl Node {
     fn replica_damaged(&mut self, DamagedReplica { group, replica }: DamagedReplica) {
         self.controller.replace(group, replica);
         self.wake(group);
-    }
-
-    fn leader_announced(&mut self, from: BrokerId, announcement: &LeaderAnnouncement) {
-        let LeaderAnnouncement { group: id, term, settled_epoch, is_blocked } = *announcement;
-        self.controller.set_blocked(id, is_blocked);
-        let tick = self.ticks;
-        if self.groups.get_mut(&id).is_some_and(|g| !g.still_led(from, term, tick)) {
-            self.wake(id);
-        }
-        if self.liveness.announced(from, announcement, tick) {
-            self.out.leaders.push(id);
-        }
-        if let Some(epoch) = settled_epoch {
-            self.controller.settled(id, epoch);
-        }
     }
 
     pub(super) fn raft_message(&mut self, from: BrokerId, envelope: Envelope) {

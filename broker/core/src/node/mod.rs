@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `rounds.rs`, `progress.rs` | group commit, and groups that commit nothing |
 //! | `liveness.rs`, `clocks.rs`, `sync_times.rs` | the other brokers: contact, clocks, disks |
+//! | `leaders.rs`, `announcements.rs` | what each broker says that it leads |
 //! | `quiescence.rs` | which replicas take part in ticks |
 //! | `disk_pressure.rs` | free space |
 //! | `catch_up.rs`, `pace.rs` | followers that are behind |
@@ -14,6 +15,7 @@
 //! | `aborted.rs` | aborted batches that neither retention nor compaction removes |
 //! | `repair_state.rs`, `repair.rs` | damaged entries, and the search for their copies |
 //! | `controller.rs` | what the metadata leader proposes on its own |
+//! | `balancing.rs` | reports of bytes and load, and the controller's planner |
 //! | `coordinators.rs` | requests and deadlines of consumer groups |
 //! | `transactions.rs` | requests about transactions, and the messages of their channels |
 //! | `volatile.rs`, `memory_topics.rs` | the replicas of memory topics, and their memory |
@@ -24,6 +26,8 @@
 //! passes, `outages.rs` observes which brokers get no new replicas, and `status.rs` reports.
 
 mod aborted;
+mod announcements;
+mod balancing;
 mod catch_up;
 mod cleaner;
 mod clocks;
@@ -32,6 +36,7 @@ mod controller;
 mod coordinators;
 mod disk_pressure;
 pub mod incarnation;
+mod leaders;
 mod liveness;
 mod maintenance;
 mod memory_topics;
@@ -59,12 +64,14 @@ use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
 use crate::limits::Limits;
 use crate::machine::metadata::index::Metadata;
 use crate::machine::metadata::outages::Outages;
+use crate::node::balancing::Balancing;
 use crate::node::catch_up::CatchUp;
 use crate::node::cleaner::Cleaner;
 use crate::node::clocks::Clocks;
 use crate::node::controller::Controller;
 use crate::node::disk_pressure::DiskPressure;
 use crate::node::incarnation::Guard;
+use crate::node::leaders::{Claims, KnownLeaders};
 use crate::node::liveness::Liveness;
 use crate::node::progress::Progress;
 use crate::node::quiescence::Quiescence;
@@ -125,6 +132,7 @@ pub struct Node {
     /// Whether a planned stop has begun.
     resigning: bool,
 
+    balancing: Balancing,
     catch_up: CatchUp,
     cleaner: Cleaner,
     clocks: Clocks,
@@ -134,6 +142,9 @@ pub struct Node {
     known_since: BTreeMap<BrokerId, u64>,
     disk: DiskPressure,
     guard: Guard,
+    /// What this broker has announced to lead.
+    claims: Claims,
+    known_leaders: KnownLeaders,
     liveness: Liveness,
     progress: Progress,
     quiescence: Quiescence,
@@ -217,6 +228,7 @@ impl Node {
             recheck_all: false,
             rechecks: BTreeSet::new(),
             resigning: false,
+            balancing: Balancing::new(seed),
             catch_up: CatchUp::new(&limits, now.mono_ms),
             cleaner: Cleaner::default(),
             clocks: Clocks::new(limits.clock_offset_ms_max),
@@ -225,6 +237,8 @@ impl Node {
             known_since: BTreeMap::new(),
             disk: DiskPressure::new(broker),
             guard,
+            claims: Claims::default(),
+            known_leaders: KnownLeaders::default(),
             liveness: Liveness::new(&limits),
             progress: Progress::default(),
             quiescence: Quiescence::new(&limits),
@@ -313,7 +327,7 @@ impl Node {
             self.quiescence.wake_with(&mut self.groups, broker, silence as usize);
         }
         for broker in self.liveness.silent_for(self.limits.gone_ticks, tick) {
-            self.out.leaders.extend(self.liveness.forget_leaders(|l| l.broker == broker));
+            self.out.leaders.extend(self.known_leaders.forget(broker));
         }
     }
 
@@ -396,6 +410,9 @@ impl Node {
         }
         while let Some(fetch) = self.catch_up.next_read(self.now.mono_ms) {
             self.out.fetches.push(fetch);
+        }
+        if self.out.pulse.is_some() || !self.out.announce.is_empty() {
+            self.hash_announcements();
         }
         if may_write && self.out.fatal.is_none() {
             return std::mem::take(&mut self.out); // without a second copy of the large value

@@ -27,6 +27,9 @@ impl Node {
     pub(super) fn observe_outages(&mut self) {
         self.known_since.retain(|id, _| self.meta.broker(*id).is_some());
 
+        self.balancing.overdue.clear();
+        let replace_after_ms = self.balancing.settings.replace_after_ms.unwrap_or(u64::MAX);
+
         let mut outages = Outages::default();
         for id in self.meta.brokers.keys().map(|id| BrokerId(*id)) {
             let since = *self.known_since.entry(id).or_insert(self.ticks);
@@ -40,10 +43,12 @@ impl Node {
                 Some(Outage::Absent)
             };
             outages.0.extend(outage.map(|outage| (id, outage)));
+            if outage == Some(Outage::Absent) && silence * self.limits.tick_ms >= replace_after_ms {
+                self.balancing.overdue.insert(id);
+            }
         }
 
         if outages != self.outages {
-            self.controller.plan_again();
             self.out.outages = Some(outages.clone());
             self.outages = outages;
         }

@@ -136,7 +136,7 @@ impl Node {
         });
         // An announcement of an earlier term than the replica's is outdated.
         let newest = here.map_or(0, |g| g.term());
-        let announced = self.liveness.leader_of(group).filter(|l| l.term >= newest);
+        let announced = self.known_leaders.leader_of(group).filter(|l| l.term >= newest);
         own.into_iter().chain(announced.map(|l| (l.term, l.broker))).max()
     }
 

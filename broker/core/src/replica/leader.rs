@@ -85,12 +85,7 @@ impl Replica {
             self.leader_since_ms = 0;
             self.report_election(out);
             // Brokers without a replica of the group direct clients to the announced leader.
-            out.announce.push(LeaderAnnouncement {
-                group: self.id,
-                term,
-                settled_epoch: None,
-                is_blocked: false,
-            });
+            out.announce.push(LeaderAnnouncement { group: self.id, term, ..Default::default() });
             out.leaders.push(self.id);
         }
         let serves = self.serves();

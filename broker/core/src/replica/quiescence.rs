@@ -13,7 +13,7 @@
 //!   connection. If that broker was only silent, and is active again before any replica has started
 //!   an election, the followers become quiescent again;
 //! - the leader's broker no longer lists the group, in the current term, among those that it leads
-//!   (it sends that list every two seconds), or reports the replica there as damaged.
+//!   (its pulses carry a hash of that list), or reports the replica there as damaged.
 //!
 //! An error in this file can only delay a group. Raft alone decides what is acknowledged.
 

@@ -16,6 +16,9 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+/// Load of an entry beside its bytes, since small entries cost more than their size.
+const ENTRY_LOAD: u64 = 256;
+
 /// A record batch from the log, with its offset, term and append time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogBatch {
@@ -86,6 +89,7 @@ struct Inner {
     held: VecDeque<TailEntry>,
     end_offset: u64,
     bytes: u64,
+    written_load: u64,
 }
 
 /// The recent entries of one Raft group.
@@ -101,6 +105,7 @@ pub struct Tail {
     /// Index of the first damaged entry whose repair has failed; 0 if there is none.
     first_unrepaired: AtomicU64,
     deliveries: Mutex<QueueDeliveries>,
+    read_bytes: AtomicU64,
 }
 
 impl Tail {
@@ -218,6 +223,22 @@ impl Tail {
         self.read().bytes
     }
 
+    /// Bytes that were appended since the last reset, with a charge for each entry.
+    pub(crate) fn written_load(&self) -> u64 {
+        self.read().written_load
+    }
+
+    /// Adds batches that were read for a consumer to the load of this replica.
+    pub fn count_read(&self, batches: &[LogBatch]) {
+        let bytes = batches.iter().map(|batch| batch.data.len() as u64).sum();
+        self.read_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// The total of [`Self::count_read`].
+    pub(crate) fn read_bytes(&self) -> u64 {
+        self.read_bytes.load(Ordering::Relaxed)
+    }
+
     /// Appends entries. If they overlap held ones, these are removed from the first new index on;
     /// returns the index and the offset from which old entries were replaced.
     pub fn append(&self, entries: &[Entry]) -> Option<(u64, u64)> {
@@ -238,6 +259,7 @@ impl Tail {
                 inner.end_offset = context.end_offset();
             }
             inner.bytes += entry_bytes(entry);
+            inner.written_load += entry.data.len() as u64 + ENTRY_LOAD;
             let end_offset = inner.end_offset;
             inner.held.push_back(TailEntry { entry: entry.clone(), base_offset, end_offset });
         }

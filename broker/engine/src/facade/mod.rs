@@ -15,6 +15,7 @@
 //! | `catalog` | `catalog`: queues with their counts, exchanges, bindings and connections of all brokers |
 //! | `connections` | the `connections` of clients |
 //! | `admin` | changes of topics, subscriptions, snapshots, brokers, policies and users; restores |
+//! | `balancing` | `balance`: load, moves and unmet goals; `move_partition` |
 //! | `grants` | `check_access`, `who_can`, `denials` |
 //! | `broker` | memory budget, quotas, metrics, settings and readiness |
 //!
@@ -29,6 +30,7 @@
 //! | `inboxes` | replies to requesters |
 
 pub(crate) mod admin;
+mod balancing;
 pub(crate) mod broker;
 pub(crate) mod catalog;
 pub mod cluster;

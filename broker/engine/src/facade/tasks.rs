@@ -18,6 +18,7 @@ pub fn tasks(broker: &Broker) -> Vec<(&'static str, BoxFuture<'static, ()>)> {
         ("compaction", engine().compact_topics().boxed()),
         ("the adoption of groups", engine().follow_adopted_groups().boxed()),
         ("the settings of groups", engine().follow_group_settings().boxed()),
+        ("the settings of balancing", engine().follow_balancing_settings().boxed()),
         ("the policy compiler", grants::follow(engine()).boxed()),
         ("the grants of transactions", broker.transactions.clone().follow_grants().boxed()),
         ("the division of quotas", engine().report_demand().boxed()),

@@ -150,6 +150,7 @@ impl Engine {
             partitions,
             groups,
             transactions: self.driver.inspect(Node::transaction_counts).await.unwrap_or_default(),
+            balance: self.balance_here().await.unwrap_or_default(),
             log_ms: view.stamp_ms(),
             group_lags: self.group_lags().await,
             leaderless,

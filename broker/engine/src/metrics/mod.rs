@@ -1,6 +1,7 @@
 //! Prometheus metrics.
 
 mod backlogs;
+mod balancing;
 mod compaction;
 mod counters;
 mod deliveries;
@@ -150,6 +151,7 @@ table! {
         pub store: store::StoreMetrics,
         pub(crate) deliveries: deliveries::DeliveryMetrics,
         partitions: partitions::PartitionGauges,
+        balancing: balancing::BalancingGauges,
         pub(crate) backlogs: backlogs::BacklogMetrics,
         /// Exchanges and bindings.
         pub(crate) exchanges: exchanges::ExchangeMetrics,
@@ -402,6 +404,7 @@ impl Metrics {
         self.folded.set(choice.folded() as i64);
         self.set_clocks(status);
         self.partitions.set(status, choice);
+        self.balancing.set(status);
         self.backlogs.set(status, choice);
         self.groups.set(status, choice);
         self.transactions.set(&status.transactions, status.log_ms);
@@ -437,6 +440,7 @@ mod tests {
     /// Status of broker 1, which leads nothing.
     fn follower(meta: MetadataState) -> BrokerStatus {
         BrokerStatus {
+            balance: Default::default(),
             broker: BrokerId(1),
             metadata: std::sync::Arc::new(meta.into()),
             partitions: Vec::new(),

@@ -85,6 +85,8 @@ pub(crate) struct BrokerStatus {
     pub metadata: Arc<Metadata>,
     /// Partitions that it leads, with the backlogs of their subscriptions.
     pub partitions: Vec<(PartitionStatus, Vec<Backlog>)>,
+    /// Empty unless it is the controller.
+    pub balance: crate::balancing::Balance,
     /// Consumer groups that it coordinates.
     pub groups: Vec<GroupSummary>,
     /// Transactions of the coordinators and partitions that it leads.

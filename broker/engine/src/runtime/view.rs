@@ -102,10 +102,13 @@ impl PartitionReader {
     pub async fn read(&self, offset: u64, bytes_max: usize) -> Result<Vec<LogBatch>, StoreError> {
         if let Some(batches) = self.tail.batches_for(self.isolation, offset, bytes_max) {
             count(&self.read_bytes.memory, &batches);
+            self.tail.count_read(&batches);
             return Ok(batches);
         }
-        let read = self.read_stored(offset, bytes_max).await;
-        read.inspect(|batches| count(&self.read_bytes.store, batches))
+        let batches = self.read_stored(offset, bytes_max).await?;
+        count(&self.read_bytes.store, &batches);
+        self.tail.count_read(&batches);
+        Ok(batches)
     }
 
     /// As [`Self::read`], for measurements, whose reads the metrics leave out.

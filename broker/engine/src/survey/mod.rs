@@ -1,7 +1,9 @@
-//! Collects what only single brokers know: the counts of the queues that they lead, and their
-//! connections. Nothing here is authorized; listeners use a [`Catalog`](crate::Catalog).
+//! Collects what only single brokers know: the counts of the queues that they lead, their
+//! connections, and the controller's view of the balance. Nothing here is authorized; listeners use
+//! the facade, for example a [`Catalog`](crate::Catalog).
 
 mod connections;
+mod controller;
 mod counts;
 mod rates;
 
@@ -10,6 +12,7 @@ pub use counts::QueueCounts;
 pub use rates::Flow;
 
 use crate::auth::authenticate::Authenticator;
+use crate::balancing::{Balance, MoveRequest};
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
 use bytes::Bytes;
@@ -31,6 +34,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 enum Question {
     Counts(Vec<Place>),
     Connections(ConnectionFilter),
+    Balance,
+    Move(MoveRequest),
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -40,6 +45,9 @@ struct Answer {
     connections: Vec<OpenConnection>,
     /// Number of the connections that match, also beyond the page.
     connection_count: usize,
+    balance: Option<Balance>,
+    /// Version of the metadata that contains a move.
+    version: Option<u64>,
 }
 
 /// Asks brokers, and answers them. Clones share all state.
@@ -71,6 +79,12 @@ impl Survey {
                 Answer { counts: self.count_here(places).await?, ..Answer::default() }
             }
             Question::Connections(filter) => self.connections_here(&filter),
+            Question::Balance => {
+                Answer { balance: Some(self.engine.balance_here().await?), ..Answer::default() }
+            }
+            Question::Move(request) => {
+                Answer { version: Some(self.engine.move_here(request).await?), ..Answer::default() }
+            }
         })
     }
 

@@ -5,6 +5,7 @@ mod admin;
 mod apis;
 mod authentication;
 mod backup;
+mod balancing;
 mod change;
 mod clients;
 mod exchanges;

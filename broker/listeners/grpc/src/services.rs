@@ -7,12 +7,12 @@ use tonic_reflection::server::Error;
 use weir_engine::memory::budget::Requests;
 use weir_proto::v1::{
     access_server::AccessServer, admin_server::AdminServer, backup_server::BackupServer,
-    connections_server::ConnectionsServer, exchanges_server::ExchangesServer,
-    groups_server::GroupsServer, log_server::LogServer, metadata_server::MetadataServer,
-    publisher_server::PublisherServer, queues_server::QueuesServer,
-    requester_server::RequesterServer, security_server::SecurityServer,
-    session_server::SessionServer, subscriber_server::SubscriberServer,
-    transactions_server::TransactionsServer,
+    balancing_server::BalancingServer, connections_server::ConnectionsServer,
+    exchanges_server::ExchangesServer, groups_server::GroupsServer, log_server::LogServer,
+    metadata_server::MetadataServer, publisher_server::PublisherServer,
+    queues_server::QueuesServer, requester_server::RequesterServer,
+    security_server::SecurityServer, session_server::SessionServer,
+    subscriber_server::SubscriberServer, transactions_server::TransactionsServer,
 };
 use weir_rpc::call_layer::CallLayer;
 use weir_rpc::response::Reserving;
@@ -27,7 +27,7 @@ impl GrpcContext {
     /// Builds the services of the client listener.
     pub fn client_services(&self) -> Result<Routes, Error> {
         let listed = "Publisher Subscriber Requester Log Groups Session Metadata Admin Security Access Backup \
-                      Transactions Exchanges Queues Connections";
+                      Transactions Exchanges Queues Connections Balancing";
         Ok(self.for_clients(self.reflection(listed)?))
     }
 
@@ -61,7 +61,7 @@ impl GrpcContext {
     /// Builds the services of the admin listener.
     pub fn admin_services(&self) -> Result<Routes, Error> {
         let requests = &self.budget().admin_requests();
-        let listed = "Admin Metadata Security Access Exchanges Queues";
+        let listed = "Admin Metadata Security Access Exchanges Queues Balancing";
         Ok(self.authenticated(self.common_services(self.reflection(listed)?, requests)))
     }
 
@@ -87,6 +87,7 @@ impl GrpcContext {
         first
             .add_service(health.max_decoding_message_size(SMALL_REQUEST_BYTES_MAX))
             .add_service(self.layered(AdminServer::new(self.clone()), requests))
+            .add_service(self.layered(BalancingServer::new(self.clone()), requests))
             .add_service(self.layered(ExchangesServer::new(self.clone()), requests))
             .add_service(self.layered(queues, requests))
             .add_service(self.layered(SecurityServer::new(self.clone()), requests))

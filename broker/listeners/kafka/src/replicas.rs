@@ -173,7 +173,8 @@ fn check_reassignment(assignment: &Assignment, wanted: Option<&[i32]>) -> Result
         }
         _ => {
             let text = "the brokers place and balance replicas themselves; \
-                        scale the cluster, or change the replicas of the topic";
+                        scale the cluster, change the replicas of the topic, \
+                        or use `weir cluster move-replica`";
             Err(AdminError::new(Code::INVALID_REPLICA_ASSIGNMENT, text))
         }
     }

@@ -2,6 +2,7 @@
 
 use super::*;
 use prost::Message as _;
+use weir_core::balance::report::ReportMessage;
 use weir_core::effects::CleanedReplica;
 use weir_core::machine::channel::ChannelMessage;
 use weir_core::repair::message::RepairMessage;
@@ -45,6 +46,12 @@ pub(super) fn direct_to_wire(message: PeerMessage) -> v1::PeerFrame {
         }
         PeerMessage::Channel(message) => frame.channels.push(message.encode_to_vec().into()),
         PeerMessage::Repair(message) => frame.repairs.push(message.encode_to_vec().into()),
+        PeerMessage::Report(message) => frame.reports.push(message.encode_to_vec().into()),
+        PeerMessage::LeaderQuery => frame.leader_query = true,
+        PeerMessage::LeaderList(list) => {
+            let leaders = list.iter().map(leader_to_wire).collect();
+            frame.leader_list = Some(v1::LeaderList { leaders });
+        }
         // all other kinds are sent to all brokers or by group
         _ => {}
     }
@@ -70,8 +77,14 @@ pub(super) fn answer_from_wire(a: v1::IncarnationAnswer) -> IncarnationAnswer {
 }
 
 pub(super) fn leader_to_wire(announcement: &LeaderAnnouncement) -> v1::LeaderAnnouncement {
-    let LeaderAnnouncement { group, term, settled_epoch, is_blocked } = *announcement;
-    v1::LeaderAnnouncement { group: group.0, term, settled_epoch, is_blocked }
+    let LeaderAnnouncement { group, term, settled_epoch, is_blocked, has_ended } = *announcement;
+    v1::LeaderAnnouncement { group: group.0, term, settled_epoch, is_blocked, has_ended }
+}
+
+fn leader_from_wire(announcement: &v1::LeaderAnnouncement) -> LeaderAnnouncement {
+    let v1::LeaderAnnouncement { group, term, settled_epoch, is_blocked, has_ended } =
+        *announcement;
+    LeaderAnnouncement { group: RaftGroupId(group), term, settled_epoch, is_blocked, has_ended }
 }
 
 pub(super) fn damaged_to_wire(damaged: &DamagedReplica) -> v1::DamagedReplica {
@@ -98,15 +111,15 @@ pub fn from_frame(frame: v1::PeerFrame) -> Vec<PeerMessage> {
             |a: &v1::Asleep| Asleep { group: RaftGroupId(a.group), term: a.term, index: a.index };
         out.push(PeerMessage::Asleep(frame.asleep.iter().map(asleep).collect()));
     }
-    if !frame.leaders.is_empty() {
-        let announcement = |l: &v1::LeaderAnnouncement| LeaderAnnouncement {
-            group: RaftGroupId(l.group),
-            term: l.term,
-            settled_epoch: l.settled_epoch,
-            is_blocked: l.is_blocked,
-        };
-        out.push(PeerMessage::Leaders(frame.leaders.iter().map(announcement).collect()));
+    // a combined frame may have changes from after its list, and earlier ones do no harm
+    if let Some(list) = frame.leader_list {
+        out.push(PeerMessage::LeaderList(list.leaders.iter().map(leader_from_wire).collect()));
     }
+    if !frame.leaders.is_empty() {
+        out.push(PeerMessage::Leaders(frame.leaders.iter().map(leader_from_wire).collect()));
+    }
+    out.extend(frame.leaders_hash.map(PeerMessage::LeadersHash));
+    out.extend(frame.leader_query.then_some(PeerMessage::LeaderQuery));
     if !frame.damaged.is_empty() {
         let replica = |d: &v1::DamagedReplica| DamagedReplica {
             group: RaftGroupId(d.group),
@@ -127,6 +140,8 @@ pub fn from_frame(frame: v1::PeerFrame) -> Vec<PeerMessage> {
     out.extend(channels.map(PeerMessage::Channel));
     let repairs = frame.repairs.into_iter().filter_map(|bytes| RepairMessage::decode(bytes).ok());
     out.extend(repairs.map(PeerMessage::Repair));
+    let reports = frame.reports.into_iter().filter_map(|bytes| ReportMessage::decode(bytes).ok());
+    out.extend(reports.map(PeerMessage::Report));
     out.extend(disk);
     out
 }

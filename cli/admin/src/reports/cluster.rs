@@ -1,8 +1,11 @@
 //! The result of `weir cluster status`.
 
-use crate::reports::Report;
+use crate::balancing::progress;
+use crate::reports::moves::MoveTotals;
+use crate::reports::{Report, non_empty};
 use crate::survey::{BrokerSummary, Survey};
 use crate::table::{Column, Layout, Table};
+use crate::words::{or_dash, size};
 use serde::Serialize;
 use weir_proto::v1;
 
@@ -20,6 +23,9 @@ pub struct ClusterStatus<'a> {
     rolled_back: Vec<String>,
     feature_level: u32,
     feature_level_supported: u32,
+    balancing: Option<MoveTotals<'a>>,
+    #[serde(skip)]
+    progress: Option<String>,
     #[serde(skip)]
     metadata: &'a v1::GetMetadataResponse,
 }
@@ -37,37 +43,54 @@ struct BrokerRow<'a> {
     replicas: usize,
     version: &'a str,
     feature_level_max: u32,
+    zone: Option<&'a str>,
+    bytes: u64,
+    disk_percent: Option<u64>,
+    load: Option<u64>,
+}
+
+impl<'a> BrokerRow<'a> {
+    fn new(summary: BrokerSummary<'a>) -> Self {
+        let BrokerSummary { broker, answers, leads, replicas, bytes, usage } = summary;
+        let disk_percent = |usage: &v1::BrokerUsage| {
+            usage.used_bytes.saturating_mul(100).checked_div(usage.capacity_bytes)
+        };
+        Self {
+            id: broker.id,
+            name: &broker.name,
+            phase: &broker.phase,
+            answers,
+            client: &broker.client_address,
+            admin: &broker.admin_address,
+            leads,
+            replicas,
+            version: &broker.version,
+            feature_level_max: broker.feature_level_max,
+            zone: non_empty(&broker.rack),
+            bytes: usage.map_or(bytes, |usage| usage.replica_bytes),
+            disk_percent: usage.and_then(disk_percent),
+            load: usage.map(|usage| usage.load),
+        }
+    }
 }
 
 impl<'a> ClusterStatus<'a> {
     pub fn new(survey: &'a Survey) -> Self {
-        let row =
-            |BrokerSummary { broker, answers, leads, replicas, .. }: BrokerSummary<'a>| BrokerRow {
-                id: broker.id,
-                name: &broker.name,
-                phase: &broker.phase,
-                answers,
-                client: &broker.client_address,
-                admin: &broker.admin_address,
-                leads,
-                replicas,
-                version: &broker.version,
-                feature_level_max: broker.feature_level_max,
-            };
-
         let metadata = &survey.metadata;
         let groups = survey.assignments().chain(&metadata.metadata_group);
         Self {
             cluster_id: &metadata.cluster_id,
             version: metadata.version,
             controller: metadata.controller,
-            brokers: survey.brokers().into_iter().map(row).collect(),
+            brokers: survey.brokers().into_iter().map(BrokerRow::new).collect(),
             leaderless: survey.assignments().filter(|partition| partition.leader == 0).count(),
             under_replicated: groups.filter(|group| survey.is_under_replicated(group)).count(),
             moving: survey.assignments().filter(|partition| !partition.settled).count(),
             rolled_back: weir_proto::rolled_back(metadata),
             feature_level: metadata.feature_level,
             feature_level_supported: weir_proto::common_feature_level(metadata),
+            balancing: survey.balance.as_ref().map(MoveTotals::new),
+            progress: survey.balance.as_ref().and_then(progress),
             metadata,
         }
     }
@@ -104,6 +127,7 @@ impl Report for ClusterStatus<'_> {
 
         if layout == Layout::Fitted {
             lines.push(self.partition_totals());
+            lines.extend(self.progress.iter().map(|progress| format!("moves: {progress}")));
         }
         if !self.rolled_back.is_empty() {
             let brokers = self.rolled_back.join(", ");
@@ -116,7 +140,7 @@ impl Report for ClusterStatus<'_> {
             ));
         }
 
-        // Scripts may look for the title `CLIENTS`.
+        // Scripts may look for the title `CLIENTS`, and count the columns up to it.
         let address_title = if layout == Layout::Fitted { "ADDRESS" } else { "CLIENTS" };
         let mut table = Table::new([
             Column::right("ID", 4),
@@ -126,12 +150,23 @@ impl Report for ClusterStatus<'_> {
             Column::left("VERSION", 9),
             Column::right("LEADS", 6),
             Column::right("REPLICAS", 8),
-            Column::unpadded(address_title),
+            Column::left(address_title, 21),
+            Column::left("ZONE", 12),
+            Column::right("BYTES", 11),
+            Column::right("DISK", 4),
+            Column::right("LOAD", 13),
         ]);
         for broker in &self.brokers {
             let BrokerRow { id, name, phase, version, leads, replicas, client, .. } = broker;
             let answers = if broker.answers { "yes" } else { "NO" };
-            table.add_row(&[id, name, phase, &answers, version, leads, replicas, client]);
+            let zone = or_dash(broker.zone);
+            let bytes = size(broker.bytes);
+            let disk = or_dash(broker.disk_percent.map(|percent| format!("{percent}%")));
+            let load = or_dash(broker.load.map(|load| format!("{}/s", size(load))));
+            table.add_row(&[
+                id, name, phase, &answers, version, leads, replicas, client, &zone, &bytes, &disk,
+                &load,
+            ]);
         }
         lines.extend(table.lines(layout));
         lines
@@ -162,9 +197,9 @@ mod tests {
             fitted[2],
             "  out of 25: 8 in user topics, 16 in internal topics, 1 for metadata"
         );
-        assert!(fitted.last().unwrap().ends_with("ADDRESS"), "{fitted:?}");
+        assert!(fitted.last().unwrap().contains("ADDRESS"), "{fitted:?}");
 
         let piped = status.lines(Layout::Fixed).join("\n");
-        assert!(!piped.contains("out of") && piped.ends_with("CLIENTS"), "{piped}");
+        assert!(!piped.contains("out of") && piped.contains("REPLICAS CLIENTS"), "{piped}");
     }
 }

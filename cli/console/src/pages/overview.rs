@@ -12,6 +12,7 @@ use crate::html::table::Table;
 use crate::visit::Visit;
 use maud::{Markup, html};
 use std::cmp::Reverse;
+use weir_admin::balancing::{moved_topic, progress, route};
 use weir_admin::findings::{Finding, Severity};
 
 /// Number of rows of each list.
@@ -60,6 +61,7 @@ pub(crate) fn overview(visit: &Visit) -> Result<Page, Failure> {
                     findings_table(&view.findings).first(TOP)))
             }
         }
+        div.optional { @if let Some(moves) = moves_card(visit) { (moves) } }
         div.pair {
             (chart(visit, "Messages per second", &Of::Cluster, &[PUBLISHED, ACKNOWLEDGED]))
             (chart(visit, "Backlog of all subscriptions", &Of::Cluster, &[BACKLOG]))
@@ -113,6 +115,30 @@ pub(crate) fn findings(visit: &Visit) -> Result<Page, Failure> {
     Ok(Page::new(OVERVIEW, "What is wrong", body).live())
 }
 
+/// Shows the first moves, and the progress of all; `None` if nothing moves.
+fn moves_card(visit: &Visit) -> Option<Markup> {
+    let survey = &visit.view().survey;
+    let balance = survey.balance.as_ref()?;
+    let progress = progress(balance)?;
+
+    let table = Table::new("moves", Vec::from_iter(&balance.moves))
+        .text("Topic", |row| html! { (format::visible(moved_topic(row))) })
+        .number("Partition", |row| f64::from(row.partition), format::plain)
+        .text("Brokers", |row| {
+            let (from, to) = route(&survey.metadata, row);
+            html! { (from) " → " (to) }
+        })
+        .minor()
+        .text("Reason", |row| html! { (format::sentence(&row.reason)) })
+        .minor()
+        .number("Size", |row| row.total_bytes as f64, format::bytes)
+        .minor()
+        .number("Left", |row| row.remaining_bytes as f64, format::bytes)
+        .text("Obstacle", |row| html! { div.prose { (format::sentence(&row.obstacle)) } })
+        .first(TOP);
+    Some(card("Moves", html! { span.hint { (progress) } }, table))
+}
+
 fn busiest(visit: &Visit) -> Markup {
     let view = visit.view();
     let topics = view.survey.metadata.topics.iter().filter(|topic| !topic.internal);
@@ -148,5 +174,7 @@ fn brokers_table(visit: &Visit) -> Markup {
         .number("Replicas", |row| row.replicas as f64, format::count)
         .minor()
         .number("Stored", |row| row.bytes as f64, format::bytes)
+        .number("Load / s", |row| row.usage.map_or(f64::NAN, |usage| usage.load as f64), format::bytes)
+        .minor()
         .first(usize::MAX)
 }

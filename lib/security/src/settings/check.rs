@@ -51,6 +51,7 @@ impl Settings {
         )?;
         check_quotas(&self.quotas)?;
         self.kafka.check()?;
+        self.balancing.check().map_err(|why| format!("balancing.{why}"))?;
         require(
             self.topic_defaults.partitions != Some(0),
             "topicDefaults.partitions: use at least 1",

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use weir_crds::cluster::Kafka;
 use weir_crds::cluster::access::{Audit, Authorization, Monitoring, PushRules, Quotas};
+use weir_crds::cluster::balancing::Balancing;
 use weir_crds::cluster::listeners::{Listener, Tls};
 use weir_crds::{Invalid, StreamCluster, StreamClusterSpec};
 use weir_security::settings::{AddressLimits, AuthorizationMode, InternalMode, Mechanism, TlsMode};
@@ -87,6 +88,8 @@ pub(super) struct Accepted {
     monitoring: Monitoring,
     #[serde(skip_serializing_if = "Option::is_none")]
     kafka: Option<Kafka>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    balancing: Option<Balancing>,
 }
 
 impl State {
@@ -129,6 +132,7 @@ impl State {
                 per_address: spec.per_address,
                 monitoring: spec.monitoring.clone(),
                 kafka: spec.kafka.clone(),
+                balancing: spec.balancing.clone(),
             },
             Err(invalid) => self.accepted.clone().ok_or(invalid)?,
         };
@@ -142,6 +146,7 @@ impl State {
             per_address,
             monitoring,
             kafka,
+            balancing,
         } = self.accepted.insert(accepted).clone();
         self.is_open &= listeners.is_empty();
         let mut spec = StreamClusterSpec {
@@ -154,6 +159,7 @@ impl State {
             per_address,
             monitoring,
             kafka,
+            balancing,
             ..spec.clone()
         };
         spec.listeners = spec.listeners_or_default();

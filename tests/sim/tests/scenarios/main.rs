@@ -1,6 +1,8 @@
 //! Scenarios: single nodes with scripted messages, and simulated clusters with one fault each. This
 //! file has what several subjects share. See `seeds.rs` for random schedules.
 
+mod announcements;
+mod balancing;
 mod catch_up;
 mod checkpoints;
 mod damage;

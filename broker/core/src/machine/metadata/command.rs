@@ -154,6 +154,9 @@ pub struct Reassign {
     /// A damaged replica, which is replaced by a new one on the same broker; 0 for none.
     #[prost(uint64, tag = "5")]
     pub replaced: u64,
+    /// The reason of the move, and the rest after it; feature level 11.
+    #[prost(message, optional, tag = "80")]
+    pub note: Option<MoveNote>,
 }
 
 /// Records that a group has the membership of an assignment's epoch.

@@ -69,6 +69,8 @@ struct Index {
     closing: OrdSet<u64>,
     /// Of the stored replicas.
     loads: Loads,
+    /// Of the replicas in memory.
+    memory_loads: Loads,
 }
 
 impl Index {
@@ -92,8 +94,13 @@ impl Index {
         self.supervised.extend(present.map(|s| (s.id, Arc::new(s.clone()))));
         let (removed, added) =
             Changes::of(&old.groups, &new.groups).replaced(|a| (a.topic, &a.replicas));
-        removed.into_iter().filter(|a| !a.is_volatile).for_each(|a| self.loads.count(a, -1));
-        added.into_iter().filter(|a| !a.is_volatile).for_each(|a| self.loads.count(a, 1));
+        for (groups, step) in [(removed, -1), (added, 1)] {
+            for group in groups {
+                let loads =
+                    if group.is_volatile { &mut self.memory_loads } else { &mut self.loads };
+                loads.count(group, step);
+            }
+        }
         left.into_iter().for_each(|s| self.set_subscription(s, false));
         for topic in deleted {
             self.set_matches(topic.id, false, |_, matched| {
@@ -306,6 +313,11 @@ impl Metadata {
     /// All active brokers with their loads of stored replicas, without visiting these.
     pub fn candidates(&self) -> Vec<Candidate> {
         self.index.loads.candidates(self)
+    }
+
+    /// As [`Self::candidates`], with the loads of replicas in memory.
+    pub fn memory_candidates(&self) -> Vec<Candidate> {
+        self.index.memory_loads.candidates(self)
     }
 
     /// Topics that a subscription reads, in the order of their creation.

@@ -6,11 +6,11 @@ use super::security::*;
 use super::state::specs::{of_name, of_subscription, of_topic, of_topic_name};
 use super::state::{
     Argument, Binding, Broker, Conditions, DeadLetterExchange, EarlierLifetime, ExchangeSpec,
-    Owner, Queue, QueuePolicy,
+    MoveNote, Owner, Queue, QueuePolicy,
 };
 use crate::features::{
-    FeatureLevel, LEVEL_BASE, LEVEL_KAFKA, LEVEL_QUEUES, LEVEL_REACH, LEVEL_RESTORE,
-    LEVEL_SAFEGUARDS, LEVEL_SECURITY,
+    FeatureLevel, LEVEL_BALANCING, LEVEL_BASE, LEVEL_KAFKA, LEVEL_QUEUES, LEVEL_REACH,
+    LEVEL_RESTORE, LEVEL_SAFEGUARDS, LEVEL_SECURITY,
 };
 
 impl CommandKind {
@@ -41,7 +41,12 @@ impl CommandKind {
                 brokers: _,
                 voters_max: _,
                 replaced: _,
+                note: None,
             }) => LEVEL_BASE,
+            Self::Reassign(Reassign {
+                note: Some(MoveNote { reason: _, rests_until_ms: _, cluster_epoch: _ }),
+                ..
+            }) => LEVEL_BALANCING,
             Self::RecordUse(RecordUse { names: _, at_ms: _ })
             | Self::ExpireSubscription(ExpireSubscription { name: _, at_ms: _ }) => LEVEL_REACH,
             Self::Restore(Restore { id: _, step }) => step.as_ref().map_or(LEVEL_RESTORE, of_step),

@@ -20,7 +20,7 @@
 //! | `restore.rs` | the staged topics of a restore, and its commit |
 //! | `placement.rs`, `outages.rs` | the choice of brokers for replicas, and those that it avoids |
 //! | `plan.rs` | commands that the metadata leader proposes on its own |
-//! | `moves.rs`, `voters.rs` | its changes to the replicas of partitions, and of the metadata |
+//! | `moves.rs`, `voters.rs` | its repairs and drains of partitions, and the members of the metadata |
 //! | `legacy.rs` | the effects of commands that a build before 0.1.0 has logged |
 //! | `names.rs` | names of internal objects |
 
@@ -42,7 +42,7 @@ mod levels;
 mod loss;
 mod machine;
 mod memory;
-mod moves;
+pub(crate) mod moves;
 pub mod names;
 pub mod outages;
 pub mod placement;
@@ -56,7 +56,7 @@ pub mod security;
 pub mod state;
 mod subscriptions;
 mod topics;
-mod voters;
+pub(crate) mod voters;
 
 #[cfg(test)]
 mod tests;

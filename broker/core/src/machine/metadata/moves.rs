@@ -1,146 +1,219 @@
-//! Moves of the replicas of partitions. The goals are, in this order: every group has its replicas
-//! on active brokers, the replicas are spread over racks, and all brokers have similar numbers of
-//! replicas and of leaders. No move worsens an earlier goal, so the moves end. Pure.
+//! The moves that come before any balance: every group gets its replicas on active brokers, and
+//! then these are spread over racks. No move worsens an earlier goal, so the moves end. Pure.
 
-use super::command::{Command, CommandKind, Reassign};
+use super::command::Command;
+use super::index::Metadata;
 use super::names::COORDINATORS;
-use super::outages::{Outage, Outages};
-use super::placement::{Candidate, REPLICAS_MAX, candidates, in_rack_of, next_broker, rack_of};
-use super::state::{Assignment, MetadataState, Phase, ReplicaRecord};
-use crate::ids::BrokerId;
-use std::cmp::Reverse;
+use super::outages::Outage;
+use super::placement::{Candidate, REPLICAS_MAX, in_rack_of, next_broker, rack_of};
+use super::state::{Assignment, MetadataState, MoveReason, Phase, ReplicaRecord};
+use crate::balance::situation::{FILL_MAX, Room, Situation};
+use crate::balance::status::{MoveObstacle, MoveStatus};
+use crate::balance::usage::Usage;
+use crate::ids::{BrokerId, RaftGroupId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Limit of the groups that change their replicas at one time, which protects live traffic.
-pub(super) const MOVES_MAX: usize = 4;
+/// Number of moves without a free slot after which a plan chooses no further targets.
+const QUEUED_MAX: usize = 256;
 
-/// Returns the moves to begin now. Balancing waits for the other moves, and also for
-/// `may_balance`. A `blocked` group waits for a repair, and does not keep others from moving.
-pub(super) fn plan(
-    meta: &MetadataState,
-    outages: &Outages,
-    blocked: &BTreeSet<u64>,
-    may_balance: bool,
-) -> Vec<Command> {
-    let brokers = outages.mark(candidates(meta));
-    let mut planner = Planner { meta, outages, brokers, moving: 0, planned: BTreeMap::new() };
-    let unblocked = stored_groups(meta).filter(|(id, _)| !blocked.contains(id));
-    planner.moving = unblocked.filter(|(_, group)| planner.is_moving(group)).count();
+/// Everything about the brokers that decides whether a group needs such a move.
+#[derive(Default, PartialEq)]
+pub(crate) struct Needs {
+    /// The active brokers, with the numbers of their racks if these are known.
+    active: BTreeMap<BrokerId, Option<usize>>,
+    racks: usize,
+    /// The overdue brokers in whose racks another one runs.
+    replaced: BTreeSet<BrokerId>,
+    coordinator_replicas: u32,
+}
 
-    planner.complete_groups();
-    planner.spread_over_racks();
-    if may_balance && planner.moving == 0 {
-        planner.balance();
+impl Needs {
+    pub(crate) fn new(situation: &Situation<'_>) -> Self {
+        let meta = situation.meta;
+        let mut racks = BTreeMap::new();
+        let mut active = BTreeMap::new();
+        for broker in meta.brokers.values().filter(|broker| broker.phase() == Phase::Active) {
+            let next = racks.len();
+            let rack =
+                (!broker.rack.is_empty()).then(|| *racks.entry(&broker.rack).or_insert(next));
+            active.insert(BrokerId(broker.id), rack);
+        }
+
+        let running = active.iter().filter(|(id, _)| !situation.outages.is_absent(id.0));
+        let running_racks = BTreeSet::from_iter(running.map(|(_, rack)| rack));
+        let has_peer = |id: &BrokerId| active.get(id).is_some_and(|r| running_racks.contains(r));
+        let overdue = situation.overdue.iter().filter(|_| situation.uses_reports());
+        Self {
+            replaced: overdue.copied().filter(has_peer).collect(),
+            active,
+            racks: racks.len(),
+            coordinator_replicas: meta.coordinator_replicas(),
+        }
     }
 
-    let command = |(group, brokers): (u64, Vec<BrokerId>)| {
-        let expected_epoch = meta.groups[&group].epoch;
-        let brokers = brokers.iter().map(|broker| broker.0).collect();
-        let change = Reassign { group, expected_epoch, brokers, ..Default::default() };
-        Command::from(CommandKind::Reassign(change))
+    /// Returns true for a stored group that moves, or needs to.
+    pub(crate) fn is_open(&self, meta: &Metadata, group: &Assignment) -> bool {
+        group.is_stored() && (!group.is_settled() || self.reason(meta, group).is_some())
+    }
+
+    fn wanted_replicas(&self, meta: &Metadata, group: &Assignment) -> usize {
+        match meta.topic(TopicId(group.topic)) {
+            Some(topic) if topic.name == COORDINATORS => self.coordinator_replicas as usize,
+            Some(topic) => topic.spec.replicas as usize,
+            None => group.replicas.len(),
+        }
+    }
+
+    fn reason(&self, meta: &Metadata, group: &Assignment) -> Option<MoveReason> {
+        if group.brokers().any(|id| !self.active.contains_key(&id)) {
+            Some(if waits_for_the_lost(meta, group) {
+                MoveReason::Repair
+            } else {
+                MoveReason::Drain
+            })
+        } else if group.replicas.len() != self.wanted_replicas(meta, group) {
+            Some(MoveReason::Replicas)
+        } else if group.brokers().any(|id| self.replaced.contains(&id)) {
+            Some(MoveReason::Silence)
+        } else {
+            self.is_crowded(group).then_some(MoveReason::Zones)
+        }
+    }
+
+    /// Returns true if one rack has at least two replicas more than another.
+    fn is_crowded(&self, group: &Assignment) -> bool {
+        let racks = Vec::from_iter(group.brokers().filter_map(|id| *self.active.get(&id)?));
+        let count = |rack: usize| racks.iter().filter(|other| **other == rack).count();
+        let most = racks.iter().map(|rack| count(*rack)).max().unwrap_or(0);
+        most > 1 && (0..self.racks).any(|rack| count(rack) + 1 < most)
+    }
+}
+
+/// The moves that begin now, and those that wait.
+#[derive(Default)]
+pub(crate) struct Repairs {
+    pub(crate) commands: Vec<Command>,
+    pub(crate) waiting: Vec<MoveStatus>,
+}
+
+/// Plans for the groups that are [open](Needs::is_open), those with the gravest reasons first.
+pub(crate) fn plan(
+    situation: &Situation<'_>,
+    usage: &Usage,
+    needs: &Needs,
+    open: &BTreeSet<u64>,
+    room: &mut Room,
+) -> Repairs {
+    let meta = situation.meta;
+    let brokers = situation.outages.mark(meta.candidates());
+    let mut planner = Planner { meta, situation, usage, needs, room, brokers, queued: 0 };
+
+    let with_reason = |id: &u64| {
+        let group = meta.groups.get(id).filter(|g| g.is_settled() || planner.may_redirect(g))?;
+        Some((needs.reason(meta, group).unwrap_or(group.move_reason()), *id, group))
     };
-    planner.planned.into_iter().map(command).collect()
+    let mut due = Vec::from_iter(open.iter().filter_map(with_reason));
+    due.sort_by_key(|(reason, _, group)| (group.is_settled(), *reason));
+
+    let mut repairs = Repairs::default();
+    for (reason, id, group) in due {
+        match planner.begin(id, group) {
+            Ok(members) => repairs.commands.push(situation.reassign(id, &members, reason, 0)),
+            Err(obstacle) if group.is_settled() => {
+                repairs.waiting.push(planner.describe(id, group, reason, obstacle));
+            }
+            Err(_) => {}
+        }
+    }
+    repairs
 }
 
 /// Returns true if a replica is assigned to a broker whose disk was lost.
 pub(super) fn waits_for_the_lost(meta: &MetadataState, assignment: &Assignment) -> bool {
-    assignment.replicas.iter().any(|r| is_lost(meta, r.broker))
+    assignment.replicas.iter().any(|r| meta.is_lost(r.broker))
 }
 
-fn is_lost(meta: &MetadataState, broker: u64) -> bool {
-    meta.brokers.get(&broker).is_none_or(|broker| broker.phase() == Phase::Lost)
-}
-
-fn stored_groups(meta: &MetadataState) -> impl Iterator<Item = (u64, &Assignment)> {
-    let stored = meta.groups.iter().filter(|(_, group)| group.topic != 0 && !group.is_volatile);
-    stored.map(|(id, group)| (*id, group))
-}
-
-fn brokers_of(group: &Assignment) -> Vec<BrokerId> {
-    group.replicas.iter().map(|replica| BrokerId(replica.broker)).collect()
-}
-
-fn replaced(members: &[BrokerId], from: BrokerId, to: BrokerId) -> Vec<BrokerId> {
+pub(crate) fn replaced(members: &[BrokerId], from: BrokerId, to: BrokerId) -> Vec<BrokerId> {
     members.iter().map(|member| if *member == from { to } else { *member }).collect()
 }
 
 struct Planner<'a> {
-    meta: &'a MetadataState,
-    outages: &'a Outages,
+    meta: &'a Metadata,
+    situation: &'a Situation<'a>,
+    usage: &'a Usage,
+    needs: &'a Needs,
+    room: &'a mut Room,
     /// Their numbers of replicas include the planned moves.
     brokers: Vec<Candidate>,
-    /// Number of the moves that make progress, with the planned ones.
-    moving: usize,
-    /// The new brokers of groups.
-    planned: BTreeMap<u64, Vec<BrokerId>>,
+    /// Number of the moves that have found no free slot.
+    queued: usize,
 }
 
 impl Planner<'_> {
-    fn runs(&self, broker: u64) -> bool {
-        !self.outages.is_silent(broker) && !is_lost(self.meta, broker)
-    }
-
-    /// Returns true if a majority of the replicas that have the group's data runs.
-    fn has_majority(&self, group: &Assignment) -> bool {
-        let members =
-            || group.replicas.iter().chain(&group.leaving).filter(|r| !group.is_joining(r));
-        2 * members().filter(|replica| self.runs(replica.broker)).count() > members().count()
-    }
-
-    /// A move that waits for a broker copies nothing, so it does not keep others from beginning.
-    /// Nor does a group that only loses replicas, which may wait for a repair.
-    fn is_moving(&self, group: &Assignment) -> bool {
-        let is_stalled = |broker: u64| self.outages.affects(broker) || is_lost(self.meta, broker);
-        let only_shrinks = group.joining_from > 0
-            && !group.leaving.is_empty()
-            && !group.replicas.iter().any(|r| group.is_joining(r));
-        !group.is_settled()
-            && !only_shrinks
-            && self.has_majority(group)
-            && !group.replicas.iter().any(|r| group.is_joining(r) && is_stalled(r.broker))
-    }
-
     /// Returns true for the target of a move with an outage. But a silent one may be restarting.
     fn is_given_up(&self, group: &Assignment, replica: &ReplicaRecord) -> bool {
-        let outage = self.outages.0.get(&BrokerId(replica.broker));
+        let outage = self.situation.outages.0.get(&BrokerId(replica.broker));
         group.is_joining(replica) && outage.is_some_and(|outage| *outage != Outage::Silent)
-    }
-
-    fn may_begin(&self, group: &Assignment) -> bool {
-        self.moving < MOVES_MAX && group.is_settled() && self.has_majority(group)
     }
 
     /// A move gets another target if it waits for a broker that is lost or given up.
     fn may_redirect(&self, group: &Assignment) -> bool {
-        !group.is_settled()
-            && (self.moving < MOVES_MAX || self.is_moving(group))
-            && (waits_for_the_lost(self.meta, group)
-                || group.replicas.iter().any(|replica| self.is_given_up(group, replica)))
+        waits_for_the_lost(self.meta, group)
+            || group.replicas.iter().any(|replica| self.is_given_up(group, replica))
     }
 
-    fn reassign(&mut self, id: u64, group: &Assignment, members: Vec<BrokerId>) {
+    /// Chooses the new members of a group, and counts the move.
+    fn begin(&mut self, id: u64, group: &Assignment) -> Result<Vec<BrokerId>, MoveObstacle> {
+        if group.is_settled() && !self.situation.has_majority(group) {
+            return Err(MoveObstacle::NoMajority);
+        }
+        if self.queued >= QUEUED_MAX {
+            return Err(MoveObstacle::Queued);
+        }
+
+        let weight = self.situation.weight(self.usage, id);
+        let bytes = if weight.is_light(self.situation.limits) { 0 } else { weight.bytes };
+        self.room.rank(&mut self.brokers, bytes);
+        let mut members = self.completed(group, self.needs.wanted_replicas(self.meta, group));
+        if members.is_none() && group.is_settled() {
+            let present = Vec::from_iter(group.brokers());
+            members = self.without_overdue(&present, bytes).or_else(|| self.spread(&present));
+        }
+        let members = members.ok_or(MoveObstacle::NoTarget)?;
+
+        if !self.room.begin(&group.without_replica(&members), weight.bytes) {
+            self.queued += 1;
+            return Err(MoveObstacle::Queued);
+        }
         for broker in &mut self.brokers {
             broker.replicas += u32::from(members.contains(&broker.id));
             broker.replicas -= u32::from(group.replica_on(broker.id).is_some());
         }
-        self.moving += usize::from(!self.is_moving(group));
-        self.planned.insert(id, members);
+        Ok(members)
     }
 
-    /// Changes the groups that have too many or too few replicas, or some on brokers that leave.
-    fn complete_groups(&mut self) {
-        let meta = self.meta;
-        let mut wanted: BTreeMap<u64, u32> =
-            meta.topics.values().map(|topic| (topic.id, topic.spec.replicas)).collect();
-        wanted.extend(meta.topics.get(COORDINATORS).map(|t| (t.id, meta.coordinator_replicas())));
-
-        for (id, group) in stored_groups(meta) {
-            if (self.may_begin(group) || self.may_redirect(group))
-                && let Some(replicas) = wanted.get(&group.topic)
-                && let Some(members) = self.completed(group, *replicas as usize)
-            {
-                self.reassign(id, group, members);
-            }
+    fn describe(
+        &self,
+        id: u64,
+        group: &Assignment,
+        reason: MoveReason,
+        obstacle: MoveObstacle,
+    ) -> MoveStatus {
+        let Needs { active, replaced, .. } = self.needs;
+        let (staying, from): (Vec<_>, Vec<_>) =
+            group.brokers().partition(|id| active.contains_key(id) && !replaced.contains(id));
+        let lacking = self.needs.wanted_replicas(self.meta, group).saturating_sub(staying.len());
+        let copies = if reason == MoveReason::Zones { 1 } else { lacking as u64 };
+        let bytes = copies * self.usage.bytes(id);
+        MoveStatus {
+            group: RaftGroupId(id),
+            leader: staying.first().or(from.first()).copied().unwrap_or_default(),
+            from,
+            to: Vec::new(),
+            reason,
+            total_bytes: bytes,
+            remaining_bytes: bytes,
+            obstacle: Some(obstacle),
         }
     }
 
@@ -149,8 +222,7 @@ impl Planner<'_> {
         let (mut members, mut departing) = (Vec::new(), Vec::new());
         for replica in &group.replicas {
             let broker = BrokerId(replica.broker);
-            let is_active = self.meta.broker(broker).is_some_and(|b| b.phase() == Phase::Active);
-            if is_active && !self.is_given_up(group, replica) {
+            if self.situation.is_active(broker) && !self.is_given_up(group, replica) {
                 members.push(broker);
             } else {
                 departing.push(broker);
@@ -202,25 +274,23 @@ impl Planner<'_> {
     ) -> Option<BrokerId> {
         among.max_by_key(|id| {
             let replicas = self.brokers.iter().find(|b| b.id == *id).map(|b| b.replicas);
-            (!self.runs(id.0), in_rack_of(self.meta, *id, members), *id != members[0], replicas)
+            let is_silent = !self.situation.runs(id.0);
+            (is_silent, in_rack_of(self.meta, *id, members), *id != members[0], replicas)
         })
     }
 
-    fn spread_over_racks(&mut self) {
-        let mut racks = self.brokers.iter().map(|b| &b.rack).filter(|rack| !rack.is_empty());
-        let first = racks.next();
-        if racks.all(|rack| Some(rack) == first) {
-            return;
+    /// Replaces an overdue broker within its rack. That must not fill the disk of one that runs.
+    fn without_overdue(&self, members: &[BrokerId], bytes: u64) -> Option<Vec<BrokerId>> {
+        if self.situation.lacks_reports(self.usage) {
+            return None;
         }
 
-        for (id, group) in stored_groups(self.meta) {
-            if self.may_begin(group)
-                && !self.planned.contains_key(&id)
-                && let Some(members) = self.spread(&brokers_of(group))
-            {
-                self.reassign(id, group, members);
-            }
-        }
+        members.iter().filter(|id| self.needs.replaced.contains(id)).find_map(|from| {
+            let rack = rack_of(self.meta, *from);
+            let fits = |id| bytes == 0 || self.room.disk(id).fill_with(bytes as f64) <= FILL_MAX;
+            let is_allowed = |b: &Candidate| b.rack == rack && !b.is_avoided && fits(b.id);
+            Some(replaced(members, *from, next_broker(&self.brokers, members, is_allowed)?))
+        })
     }
 
     /// Moves a replica to a rack that has at least two fewer. A broker without a rack takes no
@@ -236,68 +306,5 @@ impl Planner<'_> {
         let to = next_broker(&self.brokers, members, is_allowed)?;
         let sources = crowded.filter(|from| in_rack(*from) > in_rack(to) + 1);
         Some(replaced(members, self.most_dispensable(sources, members)?, to))
-    }
-
-    /// Balances the numbers of replicas, and after that the numbers of preferred leaders.
-    fn balance(&mut self) {
-        if let Some((id, members)) = self.balance_replicas().or_else(|| self.balance_leaders()) {
-            self.planned.insert(id, members);
-        }
-    }
-
-    /// The groups whose brokers all run.
-    fn whole_groups(&self) -> impl Iterator<Item = (u64, &Assignment)> {
-        stored_groups(self.meta).filter(|(_, group)| {
-            group.is_settled() && group.replicas.iter().all(|replica| self.runs(replica.broker))
-        })
-    }
-
-    /// Moves one replica between two brokers that differ by more than one, beginning with the pair
-    /// that differs most.
-    fn balance_replicas(&self) -> Option<(u64, Vec<BrokerId>)> {
-        let sources = self.brokers.iter().filter(|from| self.runs(from.id.0));
-        let mut pairs: Vec<(&Candidate, &Candidate)> = sources
-            .flat_map(|from| self.brokers.iter().map(move |to| (from, to)))
-            .filter(|(from, to)| from.replicas > to.replicas + 1 && !to.is_avoided)
-            .collect();
-        pairs.sort_by_key(|(from, to)| {
-            (Reverse(from.replicas - to.replicas), to.id, Reverse(from.id))
-        });
-
-        pairs.into_iter().find_map(|(from, to)| self.movable(from, to))
-    }
-
-    /// Finds a group whose replica can move without a worse spread over racks.
-    fn movable(&self, from: &Candidate, to: &Candidate) -> Option<(u64, Vec<BrokerId>)> {
-        let keeps_spread = |members: &[BrokerId]| {
-            from.rack == to.rack
-                || in_rack_of(self.meta, to.id, members) < in_rack_of(self.meta, from.id, members)
-        };
-        let (id, members) = self
-            .whole_groups()
-            .filter(|(_, g)| g.replica_on(from.id).is_some() && g.replica_on(to.id).is_none())
-            .map(|(id, group)| (id, brokers_of(group)))
-            .filter(|(_, members)| keeps_spread(members))
-            // Followers are preferred: the move of a leader changes leadership.
-            .min_by_key(|(id, members)| (members[0] == from.id, *id))?;
-        Some((id, replaced(&members, from.id, to.id)))
-    }
-
-    /// Gives one group another preferred leader. No data moves.
-    fn balance_leaders(&self) -> Option<(u64, Vec<BrokerId>)> {
-        let fit = self.brokers.iter().filter(|broker| !broker.is_avoided);
-        let leaders: BTreeMap<u64, u32> = fit.map(|broker| (broker.id.0, broker.leaders)).collect();
-        let gain = |(id, group): (u64, &Assignment)| {
-            let (first, rest) = group.replicas.split_first()?;
-            let most = *leaders.get(&first.broker)?;
-            let others = rest.iter().filter_map(|r| Some((*leaders.get(&r.broker)?, r.broker)));
-            let (least, leader) = others.min()?;
-            (most > least + 1).then(|| (Reverse(most - least), id, BrokerId(leader)))
-        };
-        let (_, id, leader) = self.whole_groups().filter_map(gain).min()?;
-
-        let mut members = brokers_of(&self.meta.groups[&id]);
-        members.sort_by_key(|member| *member != leader);
-        Some((id, members))
     }
 }

@@ -32,7 +32,7 @@ impl Outages {
     }
 
     /// Returns true for a broker that cannot take a copy now.
-    pub(super) fn affects(&self, broker: u64) -> bool {
+    pub(crate) fn affects(&self, broker: u64) -> bool {
         self.0.contains_key(&BrokerId(broker))
     }
 

@@ -1,5 +1,5 @@
 //! Choice of brokers for replicas. Brokers with an outage come last. Among the others, replicas are
-//! spread over racks first, and then by load. Pure.
+//! spread over racks first, and then follow the order of the goals of balancing. Pure.
 
 use super::outages::Outages;
 use super::state::{Assignment, MetadataState, Phase};
@@ -39,7 +39,7 @@ pub enum PlacementError {
 }
 
 /// An active broker with its load.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Candidate {
     /// Broker id.
     pub id: BrokerId,
@@ -51,6 +51,14 @@ pub struct Candidate {
     pub leaders: u32,
     /// Whether it gets a new replica only if no other broker is left.
     pub is_avoided: bool,
+    /// Higher for a disk that has less room for the replica. Only the controller knows it.
+    pub(crate) disk_rank: u64,
+    /// The same for more load.
+    pub(crate) load_rank: u64,
+    /// The part of `replicas` that belongs to the topic being placed.
+    topic_replicas: u32,
+    /// The same for `leaders`.
+    topic_leaders: u32,
 }
 
 impl Outages {
@@ -65,12 +73,8 @@ impl Outages {
 
 /// All active brokers with their loads of stored replicas.
 pub fn candidates(meta: &MetadataState) -> Vec<Candidate> {
-    loads(meta, false)
-}
-
-fn loads(meta: &MetadataState, are_volatile: bool) -> Vec<Candidate> {
     let mut loads = Loads::default();
-    let counted = meta.groups.values().filter(|a| a.is_volatile == are_volatile);
+    let counted = meta.groups.values().filter(|a| !a.is_volatile);
     counted.for_each(|assignment| loads.count(assignment, 1));
     loads.candidates(meta)
 }
@@ -100,7 +104,7 @@ impl Loads {
             .map(|b| {
                 let (replicas, leaders) = self.0.get(&b.id).copied().unwrap_or_default();
                 let rack = b.rack.clone();
-                Candidate { id: BrokerId(b.id), rack, replicas, leaders, is_avoided: false }
+                Candidate { id: BrokerId(b.id), rack, replicas, leaders, ..Default::default() }
             })
             .collect()
     }
@@ -138,6 +142,15 @@ pub fn place_topic(
     replicas: u32,
 ) -> Result<Vec<Vec<BrokerId>>, PlacementError> {
     let topic = meta.topics.get(name);
+    for group in topic.iter().flat_map(|t| &t.groups).filter_map(|g| meta.groups.get(g)) {
+        for (rank, id) in group.brokers().enumerate() {
+            if let Ok(at) = brokers.binary_search_by_key(&id, |broker| broker.id) {
+                brokers[at].topic_replicas += 1;
+                brokers[at].topic_leaders += u32::from(rank == 0);
+            }
+        }
+    }
+
     let schedule = topic.and_then(|t| meta.schedule_of(t));
     let groups = topic.into_iter().chain(schedule).flat_map(|t| &t.groups);
     for assignment in groups.filter_map(|g| meta.groups.get(g)) {
@@ -151,12 +164,12 @@ pub fn place_topic(
 /// Chooses brokers for the partitions that a memory topic lacks.
 pub fn place_in_memory(
     meta: &MetadataState,
-    outages: &Outages,
+    brokers: Vec<Candidate>,
     name: &str,
     partitions: u32,
 ) -> Result<Vec<Vec<BrokerId>>, PlacementError> {
     let had = meta.topics.get(name).map_or(0, |t| t.groups.len() as u32);
-    place(outages.mark(loads(meta, true)), partitions.saturating_sub(had), 1)
+    place(brokers, partitions.saturating_sub(had), 1)
 }
 
 /// Adds brokers to `chosen` until a partition has `replicas` of them, or no other broker is active.
@@ -169,7 +182,9 @@ fn add_replicas(
         && let Some(id) = next_broker(brokers, chosen, |_| true)
     {
         let free = brokers.iter_mut().find(|b| b.id == id && b.replicas < REPLICAS_MAX);
-        free.ok_or(PlacementError::TooManyReplicas)?.replicas += 1;
+        let broker = free.ok_or(PlacementError::TooManyReplicas)?;
+        broker.replicas += 1;
+        broker.topic_replicas += 1;
         chosen.push(id);
     }
     Ok(())
@@ -188,22 +203,24 @@ pub fn place(
     for _ in 0..partitions {
         let mut chosen: Vec<BrokerId> = Vec::new();
         add_replicas(&mut brokers, &mut chosen, replicas)?;
+
         // The broker that leads the fewest partitions is the preferred leader.
         let leader = brokers
-            .iter()
+            .iter_mut()
             .filter(|b| chosen.contains(&b.id))
-            .min_by_key(|b| (b.is_avoided, b.leaders, b.id))
-            .map(|b| b.id);
-        let leader = leader.expect("at least one replica");
-        chosen.sort_by_key(|id| *id != leader);
-        brokers.iter_mut().filter(|b| b.id == leader).for_each(|b| b.leaders += 1);
+            .min_by_key(|b| (b.is_avoided, b.topic_leaders, b.leaders, b.load_rank, b.id))
+            .expect("at least one replica");
+        leader.leaders += 1;
+        leader.topic_leaders += 1;
+        chosen.sort_by_key(|id| *id != leader.id);
         out.push(chosen);
     }
     Ok(out)
 }
 
 /// The best of the allowed brokers to add to `chosen`: one without an outage, in the rack that is
-/// used least, and of those the one with the fewest replicas.
+/// used least, with room, and of those the one with the fewest replicas. Load only breaks ties,
+/// because it does not show the partitions that were just placed.
 pub(super) fn next_broker(
     brokers: &[Candidate],
     chosen: &[BrokerId],
@@ -214,16 +231,32 @@ pub(super) fn next_broker(
     let in_rack = |b: &Candidate| racks.iter().filter(|rack| **rack == b.rack).count();
 
     let free = brokers.iter().filter(|b| !chosen.contains(&b.id) && is_allowed(b));
-    free.min_by_key(|b| (b.is_avoided, in_rack(b), b.replicas, b.leaders, b.id)).map(|b| b.id)
+    let best = free.min_by_key(|b| {
+        let room = (b.replicas >= REPLICAS_MAX, b.disk_rank);
+        let counts = (b.topic_replicas, b.replicas, b.topic_leaders, b.leaders);
+        (b.is_avoided, in_rack(b), room, counts, b.load_rank, b.id)
+    });
+    best.map(|b| b.id)
+}
+
+/// Returns true unless the move of a member spreads the members less evenly over the racks.
+pub(crate) fn keeps_spread<Member: Copy, Rack: PartialEq>(
+    members: &[Member],
+    from: Member,
+    to: Member,
+    rack: impl Fn(Member) -> Rack,
+) -> bool {
+    let beside = |broker| members.iter().filter(|member| rack(**member) == rack(broker)).count();
+    rack(from) == rack(to) || beside(to) < beside(from)
 }
 
 /// Returns the rack of a broker, which is empty if it is not known.
-pub(super) fn rack_of(meta: &MetadataState, broker: BrokerId) -> &str {
+pub(crate) fn rack_of(meta: &MetadataState, broker: BrokerId) -> &str {
     meta.broker(broker).map_or("", |broker| &broker.rack)
 }
 
 /// Counts the members that are in the rack of a broker.
-pub(super) fn in_rack_of(meta: &MetadataState, broker: BrokerId, members: &[BrokerId]) -> usize {
+pub(crate) fn in_rack_of(meta: &MetadataState, broker: BrokerId, members: &[BrokerId]) -> usize {
     let rack = rack_of(meta, broker);
     members.iter().filter(|member| rack_of(meta, **member) == rack).count()
 }
@@ -240,9 +273,7 @@ mod tests {
         let one = |(i, r): (usize, &&str)| Candidate {
             id: BrokerId(i as u64 + 1),
             rack: (*r).to_owned(),
-            replicas: 0,
-            leaders: 0,
-            is_avoided: false,
+            ..Default::default()
         };
         racks.iter().enumerate().map(one).collect()
     }

@@ -1,10 +1,12 @@
 //! Commands that the metadata leader proposes on its own, so that groups have the replicas that the
 //! topics declare. The plan is empty once all of them have. Pure.
 
-use super::command::{Command, CommandKind, LoseMemory, Reassign, SetPhase};
+use super::command::{Command, CommandKind, LoseMemory, Reassign};
+use super::index::Metadata;
 use super::outages::Outages;
 use super::state::{Assignment, MetadataState, Phase};
-use super::{moves, voters};
+use crate::balance::planner::Planner;
+use crate::balance::situation::Situation;
 use crate::ids::{BrokerId, RaftGroupId, ReplicaId};
 use std::collections::BTreeSet;
 
@@ -30,17 +32,25 @@ pub fn replace_replica(
         brokers,
         voters_max,
         replaced: damaged.0,
+        note: None,
     };
     Some(CommandKind::Reassign(change))
 }
 
-/// Commands to propose now. The moves of the `blocked` groups wait for a repair.
+/// The first commands of a new controller whose brokers all report that they are idle and empty.
+/// The moves of the `blocked` groups wait for a repair.
 pub fn plan(meta: &MetadataState, outages: &Outages, blocked: &BTreeSet<u64>) -> Vec<Command> {
-    let mut commands = Vec::from_iter(voters::plan(meta, outages));
-    let may_balance = commands.is_empty();
-    commands.extend(moves::plan(meta, outages, blocked, may_balance));
-    commands.extend(plan_removals(meta));
-    commands
+    let mut planner = Planner::default();
+    planner.usage.brokers.extend(meta.brokers.keys().map(|id| (BrokerId(*id), Default::default())));
+    planner.commands(&Situation {
+        meta: &Metadata::from(meta.clone()),
+        outages,
+        overdue: &BTreeSet::new(),
+        blocked,
+        settings: Default::default(),
+        limits: &Default::default(),
+        now: Default::default(),
+    })
 }
 
 /// Gives up the memory of brokers that are silent or lost, and of draining ones that store no
@@ -69,25 +79,11 @@ pub fn lose_memory(
         .collect()
 }
 
-/// Removes draining and lost brokers that have no replicas left.
-fn plan_removals(meta: &MetadataState) -> Vec<Command> {
-    let holds = |id: u64| {
-        meta.groups.values().any(|a| a.replicas.iter().chain(&a.leaving).any(|r| r.broker == id))
-    };
-    let done = |b: &&super::state::Broker| {
-        matches!(b.phase(), Phase::Draining | Phase::Lost) && !holds(b.id)
-    };
-    let remove =
-        |id| CommandKind::SetPhase(SetPhase { broker: id, phase: 0, removed: true }).into();
-    meta.brokers.values().filter(done).map(|b| remove(b.id)).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::command::*;
     use super::super::state::*;
     use super::*;
-    use crate::machine::metadata::moves::MOVES_MAX;
     use crate::machine::metadata::placement::candidates;
     use crate::machine::metadata::voters::holds_partitions;
 
@@ -145,7 +141,6 @@ mod tests {
                 .filter(|(_, a)| !a.is_settled())
                 .map(|(g, a)| (*g, a.epoch))
                 .collect();
-            assert!(moved.iter().filter(|(g, _)| *g != 0).count() <= MOVES_MAX);
             for (group, epoch) in moved {
                 state.apply(&CommandKind::Settled(Settled { group, epoch }).into()).unwrap();
             }

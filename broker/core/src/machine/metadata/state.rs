@@ -15,7 +15,7 @@ pub(super) mod specs;
 mod staged;
 
 pub use adoption::AdoptedGroup;
-pub use assignment::{Assignment, ReplicaRecord};
+pub use assignment::{Assignment, MoveNote, MoveReason, ReplicaRecord};
 pub use backlog::{BacklogQuota, Expired};
 pub use cleanup::{Cleanup, CleanupPolicy, DELETE_RETENTION_MS_DEFAULT, DIRTY_PERCENT_DEFAULT};
 pub use closing::{Closing, Conditions, Obstacle};
@@ -391,6 +391,11 @@ impl MetadataState {
     /// A broker by id.
     pub fn broker(&self, id: BrokerId) -> Option<&Broker> {
         self.brokers.get(&id.0)
+    }
+
+    /// Returns true if a broker's disk was lost, or the broker is removed.
+    pub(crate) fn is_lost(&self, broker: u64) -> bool {
+        self.brokers.get(&broker).is_none_or(|broker| broker.phase() == Phase::Lost)
     }
 
     /// The broker with a name, unless it is lost.

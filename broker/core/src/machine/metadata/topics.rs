@@ -229,6 +229,7 @@ impl MetadataState {
             assignment.founders.clone_from(&assignment.replicas);
         }
         assignment.replicas = replicas;
+        assignment.last_move = change.note.map(Box::new);
         assignment.epoch += 1;
         self.groups.insert(change.group, assignment);
         Ok(Answer::Done)

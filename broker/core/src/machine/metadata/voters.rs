@@ -12,7 +12,7 @@ use crate::ids::{BrokerId, METADATA_GROUP};
 const VOTERS_MIN: usize = 3;
 
 /// Returns the change of the members or of the voters that is due.
-pub(super) fn plan(meta: &MetadataState, outages: &Outages) -> Option<Command> {
+pub(crate) fn plan(meta: &MetadataState, outages: &Outages) -> Option<Command> {
     let group = meta.assignment(METADATA_GROUP)?;
     let waits_for_absent = group.replicas.iter().any(|r| !r.learner && outages.is_absent(r.broker));
     if !group.is_settled() && !waits_for_the_lost(meta, group) && !waits_for_absent {
@@ -33,7 +33,7 @@ pub(super) fn plan(meta: &MetadataState, outages: &Outages) -> Option<Command> {
         expected_epoch: group.epoch,
         brokers: members.iter().map(|member| member.0).collect(),
         voters_max: voters.len() as u32,
-        replaced: 0,
+        ..Default::default()
     };
     Some(CommandKind::Reassign(change).into())
 }

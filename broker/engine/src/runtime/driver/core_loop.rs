@@ -92,9 +92,9 @@ impl CoreLoop {
                 self.waiting.insert(ticket, PendingRequest::Control(group, to));
                 node.seal(ticket, group, restore);
             }
-            Event::Command(command, to) => {
+            Event::Command(mut command, to) => {
                 self.waiting.insert(ticket, PendingRequest::Command(to));
-                node.command(ticket, &command);
+                node.place_and_propose(ticket, &mut command);
             }
             Event::Coordinate(at, request, to) => {
                 let (group, request, turn) = *request;

@@ -112,6 +112,11 @@ impl Driver {
         self.send([Event::DiskSpace(space, batch_bytes_max, stored_before)]);
     }
 
+    /// See [`Node::set_disk_size`].
+    pub fn set_disk_size(&self, capacity_bytes: u64, free_bytes: u64) {
+        drop(self.update(move |node| node.set_disk_size(capacity_bytes, free_bytes)));
+    }
+
     /// See [`Node::set_rewrite_space`].
     pub fn set_rewrite_space(&self, bytes: u64) {
         drop(self.update(move |node| node.set_rewrite_space(bytes)));

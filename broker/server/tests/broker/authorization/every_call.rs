@@ -223,6 +223,10 @@ async fn refusals(channel: Channel) -> BTreeMap<String, Vec<u8>> {
     denied!(admin.finalize_upgrade(FinalizeUpgradeRequest {}));
     denied!(admin.set_log_level(SetLogLevelRequest { filter: "info".into() }));
 
+    let mut balancing = v1::balancing_client::BalancingClient::new(channel.clone());
+    denied!(balancing.get_balance(GetBalanceRequest {}));
+    denied!(balancing.move_partition(MovePartitionRequest { topic: name(), to_broker: 1 }));
+
     let mut exchanges = v1::exchanges_client::ExchangesClient::new(channel.clone());
     let spec = Some(v1::ExchangeSpec::default());
     denied!(exchanges.apply_exchange(ApplyExchangeRequest { name: name(), spec: spec }));

@@ -22,6 +22,52 @@ impl From<ReplicaRecord> for ReplicaPlacement {
     }
 }
 
+/// Why a partition moves. The goals of balancing, from `Disk` to `Leaders`, are in their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
+#[repr(i32)]
+pub enum MoveReason {
+    /// The move began below feature level 11.
+    Unknown = 0,
+    /// A replica is lost or damaged.
+    Repair = 1,
+    /// A broker is drained.
+    Drain = 2,
+    /// The number of replicas has changed.
+    Replicas = 3,
+    /// A broker has been silent for too long.
+    Silence = 4,
+    /// The replicas are not spread over the zones.
+    Zones = 5,
+    /// A disk is too full.
+    Disk = 6,
+    /// The brokers' loads differ.
+    Load = 7,
+    /// Their bytes differ.
+    Bytes = 8,
+    /// Their numbers of one topic's replicas differ.
+    Topic = 9,
+    /// Their numbers of all replicas differ.
+    Count = 10,
+    /// Their numbers of preferred leaders differ.
+    Leaders = 11,
+    /// An administrator has asked for it.
+    Manual = 12,
+}
+
+/// What later controllers must know of a move.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct MoveNote {
+    /// See [`MoveReason`].
+    #[prost(enumeration = "MoveReason", tag = "1")]
+    pub reason: i32,
+    /// Log time until which balancing leaves the group alone.
+    #[prost(uint64, tag = "2")]
+    pub rests_until_ms: u64,
+    /// Epoch of the metadata group's assignment when the move began.
+    #[prost(uint64, tag = "3")]
+    pub cluster_epoch: u64,
+}
+
 /// Assignment of a group's replicas to brokers.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Assignment {
@@ -59,9 +105,42 @@ pub struct Assignment {
     /// Whether its only replica is in memory. It is never reassigned. Feature level 10.
     #[prost(bool, tag = "70")]
     pub is_volatile: bool,
+    /// The note of the last reassignment; feature level 11.
+    #[prost(message, optional, boxed, tag = "80")]
+    pub last_move: Option<Box<MoveNote>>,
 }
 
 impl Assignment {
+    /// Returns true for a partition on disks, which can move.
+    pub(crate) fn is_stored(&self) -> bool {
+        self.topic != 0 && !self.is_volatile
+    }
+
+    /// Brokers of the assigned replicas, that of the preferred leader first.
+    pub(crate) fn brokers(&self) -> impl Iterator<Item = BrokerId> {
+        self.replicas.iter().map(|replica| BrokerId(replica.broker))
+    }
+
+    /// Brokers of the replicas that are [joining](Self::is_joining).
+    pub(crate) fn joining(&self) -> impl Iterator<Item = BrokerId> {
+        self.replicas.iter().filter(|r| self.is_joining(r)).map(|r| BrokerId(r.broker))
+    }
+
+    /// Those of some brokers that have no assigned replica.
+    pub(crate) fn without_replica(&self, brokers: &[BrokerId]) -> Vec<BrokerId> {
+        brokers.iter().copied().filter(|broker| self.replica_on(*broker).is_none()).collect()
+    }
+
+    /// The reason of the last reassignment. The replacement of a damaged replica has no note.
+    pub fn move_reason(&self) -> MoveReason {
+        let is_replaced = |old: &ReplicaRecord| self.replica_on(BrokerId(old.broker)).is_some();
+        match &self.last_move {
+            Some(note) => note.reason(),
+            None if self.leaving.iter().any(is_replaced) => MoveReason::Repair,
+            None => MoveReason::Unknown,
+        }
+    }
+
     /// Broker of a replica, which may also belong to an earlier assignment.
     pub fn broker_of(&self, replica: ReplicaId) -> Option<BrokerId> {
         self.replicas

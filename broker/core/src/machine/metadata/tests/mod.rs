@@ -94,6 +94,6 @@ fn leave_metadata(state: &mut MetadataState, broker: u64) {
     let assignment = state.groups[&0].clone();
     let brokers = assignment.replicas.iter().map(|r| r.broker).filter(|b| *b != broker).collect();
     let (expected_epoch, voters_max) = (assignment.epoch, 5);
-    let change = Reassign { group: 0, expected_epoch, brokers, voters_max, replaced: 0 };
+    let change = Reassign { group: 0, expected_epoch, brokers, voters_max, ..Default::default() };
     apply(state, CommandKind::Reassign(change)).unwrap();
 }

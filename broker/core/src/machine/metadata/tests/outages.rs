@@ -1,8 +1,8 @@
 //! What the plan does about racks, and about brokers that are silent or full.
 
 use super::*;
+use crate::balance::situation::MOVES_MAX;
 use crate::features::LEVEL_MAX;
-use crate::machine::metadata::moves::MOVES_MAX;
 use crate::machine::metadata::outages::{Outage, Outages};
 use crate::machine::metadata::plan::{plan, replace_replica};
 use proptest::prelude::*;
@@ -264,7 +264,7 @@ fn moves_to_a_silent_broker_block_no_others_and_later_get_another_target() {
 
 #[test]
 fn moves_that_wait_for_a_repair_block_no_others() {
-    let mut cluster = Cluster::new("    ");
+    let mut cluster = Cluster::new("  ");
     cluster.apply_topic("t", 40, 1);
     apply(&mut cluster.state, phase(1, Phase::Draining)).unwrap();
     assert_eq!([cluster.begin_changes(), cluster.begin_changes()], [MOVES_MAX, 0]);
@@ -286,7 +286,7 @@ fn the_drain_of_an_absent_target_returns_the_move_to_its_source() {
 
     cluster.set_outage(target, Outage::Absent);
     cluster.run();
-    assert_eq!(cluster.replicas_on(target), 1, "the source keeps its copy meanwhile");
+    assert_eq!(cluster.replicas_on(target), 3, "the sources keep their copies meanwhile");
 
     apply(&mut cluster.state, phase(target, Phase::Draining)).unwrap();
     cluster.run();
@@ -302,7 +302,7 @@ fn no_move_begins_for_a_partition_without_a_majority() {
     assert_eq!(cluster.run(), 0);
 
     cluster.outages = Outages::default();
-    assert_eq!(cluster.begin_changes(), MOVES_MAX);
+    assert_eq!(cluster.begin_changes(), 10);
 }
 
 #[test]

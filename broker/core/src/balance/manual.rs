@@ -1,0 +1,95 @@
+//! The checks of a move that an administrator asks for.
+
+use super::planner::Planner;
+use super::situation::{FILL_MAX, Room, Situation};
+use super::status::{ManualMove, MoveReason, MoveRefusal};
+use crate::ids::{BrokerId, RaftGroupId};
+use crate::machine::metadata::command::Command;
+use crate::machine::metadata::moves::replaced;
+use crate::machine::metadata::outages::Outage;
+use crate::machine::metadata::placement::{REPLICAS_MAX, in_rack_of, keeps_spread, rack_of};
+
+/// Returns the command that begins the move.
+pub(crate) fn check(
+    planner: &Planner,
+    situation: &Situation<'_>,
+    id: RaftGroupId,
+    wanted: ManualMove,
+) -> Result<Command, MoveRefusal> {
+    let meta = situation.meta;
+    let group = meta.assignment(id).filter(|g| g.is_stored()).ok_or(MoveRefusal::NotMovable)?;
+    if !situation.uses_reports() {
+        return Err(MoveRefusal::NotEnabled);
+    }
+    if !group.is_settled() {
+        return Err(MoveRefusal::AlreadyMoving);
+    }
+    if !situation.has_majority(group) {
+        return Err(MoveRefusal::NoMajority);
+    }
+
+    let mut members = Vec::from_iter(group.brokers());
+    let (ManualMove::Replica { from: holder, .. } | ManualMove::Leader { to: holder }) = wanted;
+    if !members.contains(&holder) {
+        return Err(MoveRefusal::NoReplica { broker: name(situation, holder) });
+    }
+
+    let (ManualMove::Replica { to, .. } | ManualMove::Leader { to }) = wanted;
+    if let Some(problem) = problem(situation, to) {
+        return Err(MoveRefusal::UnfitTarget { broker: name(situation, to), problem });
+    }
+
+    if let ManualMove::Replica { from, .. } = wanted {
+        if members.contains(&to) {
+            return Err(MoveRefusal::HasReplica { broker: name(situation, to) });
+        }
+        if !keeps_spread(&members, from, to, |broker| rack_of(meta, broker)) {
+            let replicas = in_rack_of(meta, to, &members) + 1;
+            return Err(MoveRefusal::BreaksSpread { zone: rack_of(meta, to).into(), replicas });
+        }
+        check_room(planner, situation, id, to)?;
+        members = replaced(&members, from, to);
+    } else {
+        members.sort_by_key(|member| *member != to);
+    }
+    Ok(situation.reassign(id.0, &members, MoveReason::Manual, situation.limits.manual_rest_ms))
+}
+
+fn check_room(
+    planner: &Planner,
+    situation: &Situation<'_>,
+    id: RaftGroupId,
+    to: BrokerId,
+) -> Result<(), MoveRefusal> {
+    let broker = name(situation, to);
+    if situation.meta.candidates().iter().any(|b| b.id == to && b.replicas >= REPLICAS_MAX) {
+        return Err(MoveRefusal::UnfitTarget { broker, problem: "has too many replicas" });
+    }
+    if situation.lacks_reports(&planner.usage) {
+        return Err(MoveRefusal::AwaitingReports);
+    }
+
+    let room = Room::new(situation, &planner.usage, &planner.open_groups(situation.meta));
+    let bytes = planner.usage.bytes(id.0);
+    let is_small = situation.weight(&planner.usage, id.0).is_small(situation.limits);
+    let fill = room.disk(to).fill_with(bytes as f64);
+    if !is_small && fill > FILL_MAX {
+        return Err(MoveRefusal::FillsDisk { broker, percent: (100.0 * fill).ceil() as u32 });
+    }
+    Ok(())
+}
+
+fn problem(situation: &Situation<'_>, broker: BrokerId) -> Option<&'static str> {
+    if !situation.is_active(broker) {
+        return Some("is not active");
+    }
+    Some(match situation.outages.0.get(&broker)? {
+        Outage::StoreDamaged => "has a damaged store",
+        Outage::DiskFull => "has a full disk",
+        Outage::Silent | Outage::Absent => "does not answer",
+    })
+}
+
+fn name(situation: &Situation<'_>, id: BrokerId) -> String {
+    situation.meta.broker(id).map_or_else(|| id.to_string(), |broker| broker.name.clone())
+}

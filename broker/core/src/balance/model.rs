@@ -1,0 +1,312 @@
+//! The cluster as numbers, on which the search tries its steps. Moves that have begun count as
+//! done, and every partition counts as led by its preferred leader.
+
+use super::situation::{Disk, Room, Situation};
+use super::usage::{Usage, Weight};
+use crate::ids::BrokerId;
+use crate::machine::metadata::outages::Outage;
+use crate::machine::metadata::placement::keeps_spread;
+use crate::machine::metadata::state::MoveReason;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A broker. Brokers, partitions, topics and zones refer to each other by their positions.
+#[derive(Default)]
+pub(super) struct Host {
+    pub(super) id: BrokerId,
+    pub(super) zone: usize,
+    /// Whether it is active and runs.
+    pub(super) takes_part: bool,
+    pub(super) has_outage: bool,
+    pub(super) disk: Disk,
+    /// Whether `disk` was reported after the last move had ended.
+    pub(super) is_disk_current: bool,
+    /// Its capacity in relation to the mean.
+    pub(super) size: f64,
+    pub(super) load: f64,
+    pub(super) bytes: f64,
+    pub(super) replicas: f64,
+    pub(super) leaders: f64,
+    /// The partitions that it has, or had before a step.
+    pub(super) partitions: Vec<usize>,
+    /// Those of them that may be able to leave its zone.
+    pub(super) roaming: Vec<usize>,
+}
+
+pub(super) struct Partition {
+    pub(super) group: u64,
+    /// `None` for the only partition of a topic.
+    pub(super) topic: Option<usize>,
+    /// The preferred leader first.
+    pub(super) members: Vec<usize>,
+    pub(super) weight: Weight,
+    pub(super) is_light: bool,
+    pub(super) is_resting: bool,
+    pub(super) is_movable: bool,
+    /// Whether it has one replica in every zone, so that none can leave its zone.
+    pub(super) is_confined: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Topic {
+    pub(super) partitions: Vec<usize>,
+    /// Numbers of its replicas, by host.
+    pub(super) replicas: BTreeMap<usize, f64>,
+}
+
+/// Moves a replica, or the leadership if `to` has a replica already.
+#[derive(Clone, Copy)]
+pub(super) struct Step {
+    pub(super) partition: usize,
+    pub(super) from: usize,
+    pub(super) to: usize,
+}
+
+/// The outcome of all steps of one partition.
+pub(super) struct PlannedMove {
+    pub(super) group: u64,
+    /// Epoch of the assignment that it changes.
+    pub(super) epoch: u64,
+    pub(super) members: Vec<BrokerId>,
+    pub(super) reason: MoveReason,
+}
+
+#[derive(Default)]
+pub(super) struct Model {
+    pub(super) hosts: Vec<Host>,
+    pub(super) partitions: Vec<Partition>,
+    pub(super) topics: Vec<Topic>,
+    /// Of the partitions that have taken steps, the members before and the foremost goal.
+    changed: BTreeMap<usize, (Vec<usize>, MoveReason)>,
+}
+
+impl Model {
+    /// `moved_version` is the version of the metadata in which the last move had ended.
+    pub(super) fn new(
+        situation: &Situation<'_>,
+        usage: &Usage,
+        room: &Room,
+        moved_version: u64,
+    ) -> Self {
+        let mut model = Self::default();
+        let mut zones = BTreeMap::new();
+        for broker in situation.meta.brokers.values() {
+            let id = BrokerId(broker.id);
+            let report = usage.brokers.get(&id).filter(|_| situation.uses_reports());
+            let next_zone = zones.len();
+            model.hosts.push(Host {
+                id,
+                zone: *zones.entry(&broker.rack).or_insert(next_zone),
+                takes_part: situation.is_active(id) && situation.runs(id.0),
+                has_outage: situation.outages.affects(id.0),
+                disk: room.disk(id),
+                is_disk_current: report.is_some_and(|report| report.version >= moved_version),
+                size: 1.0,
+                load: report.map_or(0.0, |report| report.fixed_load as f64),
+                ..Default::default()
+            });
+        }
+
+        if model.participants().all(|host| model.hosts[host].disk.capacity > 0.0) {
+            let mean = model.mean(|host| model.hosts[host].disk.capacity);
+            for host in model.hosts.iter_mut().filter(|host| host.takes_part) {
+                host.size = host.disk.capacity / mean;
+            }
+        }
+
+        model.add_partitions(situation, usage);
+        model
+    }
+
+    fn add_partitions(&mut self, situation: &Situation<'_>, usage: &Usage) {
+        let stored = || situation.meta.groups.iter().filter(|(_, group)| group.is_stored());
+        let partitioned = stored().filter(|(_, group)| group.partition == 1);
+        let topics = BTreeMap::from_iter(partitioned.map(|(_, group)| group.topic).zip(0..));
+        self.topics.resize_with(topics.len(), Topic::default);
+        let zones = BTreeSet::from_iter(self.participants().map(|host| self.hosts[host].zone));
+        let ids = Vec::from_iter(self.hosts.iter().map(|host| host.id.0));
+
+        for (id, group) in stored() {
+            let hosts = group.replicas.iter().filter_map(|r| ids.binary_search(&r.broker).ok());
+            let members = Vec::from_iter(hosts);
+            let is_in = |zone: &usize| members.iter().any(|host| self.hosts[*host].zone == *zone);
+            let is_whole = group.is_settled()
+                && !situation.blocked.contains(id)
+                && members.len() == group.replicas.len()
+                && members.iter().all(|host| self.hosts[*host].takes_part);
+
+            let weight = situation.weight(usage, *id);
+            let is_light = weight.is_light(situation.limits);
+            let is_resting = situation.is_resting(group);
+            self.add_partition(Partition {
+                group: *id,
+                topic: topics.get(&group.topic).copied(),
+                weight,
+                is_light,
+                is_resting,
+                is_movable: is_whole,
+                is_confined: members.len() == zones.len() && zones.iter().all(is_in),
+                members,
+            });
+        }
+    }
+
+    fn add_partition(&mut self, partition: Partition) {
+        let at = self.partitions.len();
+        for host in &partition.members {
+            self.hosts[*host].list(at, &partition);
+        }
+        if let Some(topic) = partition.topic {
+            self.topics[topic].partitions.push(at);
+        }
+
+        self.partitions.push(partition);
+        self.count(at, 1.0);
+    }
+
+    /// Adds a partition to the figures of its hosts with the `sign` 1, and removes it with -1.
+    fn count(&mut self, partition: usize, sign: f64) {
+        let Partition { members, weight, topic, .. } = &self.partitions[partition];
+        for (rank, member) in members.iter().enumerate() {
+            let host = &mut self.hosts[*member];
+            host.replicas += sign;
+            host.bytes += sign * weight.bytes as f64;
+            host.load += sign * weight.replica_load as f64;
+            if rank == 0 {
+                host.leaders += sign;
+                host.load += sign * weight.leader_load as f64;
+            }
+            if let Some(topic) = topic {
+                *self.topics[*topic].replicas.entry(*member).or_default() += sign;
+            }
+        }
+    }
+
+    /// Lets only light partitions move while a broker may be restarting, or while a quarter of
+    /// the load or of the bytes is not measured yet. The others would move for a passing state, and
+    /// then rest. Returns true if none are held.
+    pub(super) fn hold_unless_reliable(&mut self, situation: &Situation<'_>) -> bool {
+        let is_measured = |figure: fn(&Weight) -> u64| {
+            let movable = self.partitions.iter().filter(|partition| partition.is_movable);
+            let weights = movable.map(|partition| &partition.weight);
+            let provisional = weights.clone().filter(|weight| weight.is_provisional);
+            let value = |weight| figure(weight) as f64;
+            4.0 * provisional.map(value).sum::<f64>() <= weights.map(value).sum::<f64>()
+        };
+        let is_reliable = is_measured(|weight| weight.replica_load + weight.leader_load)
+            && is_measured(|weight| weight.bytes)
+            && !situation.outages.brokers_with(Outage::Silent).any(|id| situation.is_active(id));
+
+        for partition in &mut self.partitions {
+            partition.is_movable &=
+                partition.is_light || is_reliable && !partition.weight.is_provisional;
+        }
+        is_reliable
+    }
+
+    pub(super) fn participants(&self) -> impl Iterator<Item = usize> {
+        (0..self.hosts.len()).filter(|host| self.hosts[*host].takes_part)
+    }
+
+    pub(super) fn mean(&self, figure: impl Fn(usize) -> f64) -> f64 {
+        self.participants().map(figure).sum::<f64>() / self.participants().count().max(1) as f64
+    }
+
+    pub(super) fn topic_replicas(&self, topic: usize, host: usize) -> f64 {
+        self.topics[topic].replicas.get(&host).copied().unwrap_or(0.0)
+    }
+
+    /// Returns true if a step moves a replica, and not only the leadership.
+    pub(super) fn copies(&self, step: Step) -> bool {
+        !self.partitions[step.partition].members.contains(&step.to)
+    }
+
+    /// Returns true if only an earlier step has put a partition on a host.
+    pub(super) fn is_new_on(&self, partition: usize, host: usize) -> bool {
+        self.changed.get(&partition).is_some_and(|(before, _)| !before.contains(&host))
+    }
+
+    pub(super) fn moved_bytes(&self, step: Step) -> f64 {
+        if self.copies(step) { self.partitions[step.partition].weight.bytes as f64 } else { 0.0 }
+    }
+
+    pub(super) fn moved_load(&self, step: Step) -> f64 {
+        let Partition { members, weight, .. } = &self.partitions[step.partition];
+        let replica_load = if self.copies(step) { weight.replica_load } else { 0 };
+        let leader_load = if members[0] == step.from { weight.leader_load } else { 0 };
+        (replica_load + leader_load) as f64
+    }
+
+    pub(super) fn keeps_zones(&self, step: Step) -> bool {
+        let members = &self.partitions[step.partition].members;
+        keeps_spread(members, step.from, step.to, |host| self.hosts[host].zone)
+    }
+
+    /// Returns true unless a step spreads the replicas of its topic less evenly.
+    pub(super) fn keeps_topic(&self, step: Step) -> bool {
+        let topic = self.partitions[step.partition].topic.filter(|_| self.copies(step));
+        topic.is_none_or(|t| self.topic_replicas(t, step.from) > self.topic_replicas(t, step.to))
+    }
+
+    pub(super) fn take(&mut self, step: Step, reason: MoveReason) {
+        let Step { partition: at, from, to } = step;
+        let members = &self.partitions[at].members;
+        let (_, foremost) = self.changed.entry(at).or_insert_with(|| (members.clone(), reason));
+        *foremost = reason.min(*foremost);
+
+        let bytes = self.moved_bytes(step);
+        if self.is_new_on(at, from) {
+            self.hosts[from].disk.used -= bytes;
+        } else {
+            self.hosts[from].disk.departing += bytes;
+        }
+        if self.is_new_on(at, to) {
+            self.hosts[to].disk.used += bytes;
+        } else {
+            self.hosts[to].disk.departing -= bytes;
+        }
+        if self.copies(step) {
+            self.hosts[to].list(at, &self.partitions[at]);
+        }
+
+        self.count(at, -1.0);
+        for member in &mut self.partitions[at].members {
+            if *member == from {
+                *member = to;
+            } else if *member == to {
+                *member = from;
+            }
+        }
+        self.count(at, 1.0);
+
+        if self.changed[&at].0 == self.partitions[at].members {
+            self.changed.remove(&at);
+        }
+    }
+
+    /// One move for each partition whose steps have not cancelled out, by the order of the goals.
+    pub(super) fn moves(&self, situation: &Situation<'_>) -> Vec<PlannedMove> {
+        let mut moves = Vec::new();
+        for (at, (before, reason)) in &self.changed {
+            let Partition { group, members, .. } = &self.partitions[*at];
+            if members[0] != before[0] || members.iter().any(|host| !before.contains(host)) {
+                moves.push(PlannedMove {
+                    group: *group,
+                    epoch: situation.meta.groups[group].epoch,
+                    members: members.iter().map(|host| self.hosts[*host].id).collect(),
+                    reason: *reason,
+                });
+            }
+        }
+        moves.sort_by_key(|planned| planned.reason);
+        moves
+    }
+}
+
+impl Host {
+    fn list(&mut self, at: usize, partition: &Partition) {
+        self.partitions.push(at);
+        if !partition.is_confined {
+            self.roaming.push(at);
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Manual moves, and the creation of topics.
+
+use super::*;
+use crate::balance::creation::Creations;
+use crate::balance::manual;
+use crate::features::LEVEL_QUEUES;
+
+fn check(cluster: &Cluster, group: u64, wanted: ManualMove) -> Result<Command, MoveRefusal> {
+    manual::check(&cluster.planner, &cluster.situation(), RaftGroupId(group), wanted)
+}
+
+fn replica(from: u64, to: u64) -> ManualMove {
+    ManualMove::Replica { from: BrokerId(from), to: BrokerId(to) }
+}
+
+#[test]
+fn a_manual_move_is_refused_with_its_reason() {
+    let mut cluster = Cluster::new("abc");
+    cluster.settings.paused = true;
+    let groups = cluster.add_topic(2, 3, |_| (GIB, 0));
+    let new = cluster.add_brokers("a")[0];
+    cluster.set_capacity(new, 2 * GIB);
+    assert_eq!(check(&cluster, groups[0], replica(1, new.0)), Err(MoveRefusal::AwaitingReports));
+
+    cluster.run(5);
+    cluster.begin(&check(&cluster, groups[0], replica(1, new.0)).unwrap());
+    cluster.outages.0.insert(BrokerId(3), Outage::Silent);
+    for (group, wanted, text) in [
+        (groups[1], replica(1, new.0), "to 100%"),
+        (groups[1], replica(2, new.0), "zone \"a\" would have 2"),
+        (groups[1], replica(1, 2), "b-2 already has a replica"),
+        (groups[1], replica(1, 999), "999 is not active"),
+        (groups[1], ManualMove::Leader { to: new }, "has no replica"),
+        (groups[1], ManualMove::Leader { to: BrokerId(3) }, "b-3 does not answer"),
+        (groups[0], replica(new.0, 1), "already moving"),
+        (0, replica(1, new.0), "stored topics"),
+    ] {
+        let refusal = check(&cluster, group, wanted).unwrap_err().to_string();
+        assert!(refusal.contains(text), "{refusal}");
+    }
+}
+
+#[test]
+fn a_manual_move_outlasts_controllers_and_new_brokers_until_its_rest_ends() {
+    let mut cluster = Cluster::new("  ");
+    let groups = cluster.add_topic(2, 1, |_| (0, 0));
+    cluster.run(5);
+    for (group, wanted) in
+        groups.iter().zip([ManualMove::Leader { to: BrokerId(1) }, replica(2, 1)])
+    {
+        let command = check(&cluster, *group, wanted).unwrap();
+        assert!(!command.is_enabled(LEVEL_QUEUES));
+        cluster.begin(&command);
+    }
+
+    cluster.meta = MetadataState::decode(&cluster.meta.encode_to_vec()[..]).unwrap().into();
+    cluster.change_controller();
+    cluster.add_brokers(" ");
+    cluster.run(3_600);
+    assert_eq!(cluster.sums(|_, _| 1), [2, 0, 0]);
+
+    cluster.now_ms += cluster.limits.manual_rest_ms;
+    cluster.run(5);
+    assert_eq!(cluster.sums(|_, _| 1)[0], 1);
+}
+
+#[test]
+fn simultaneous_creations_are_spread_and_avoid_a_full_disk() {
+    let mut cluster = Cluster::new("    ");
+    cluster.add_topic(4, 1, |_| (GIB, 0));
+    cluster.set_capacity(BrokerId(1), GIB + MIB);
+    cluster.run(5);
+
+    let mut creations = Creations::default();
+    let mut counts = [0; 4];
+    for index in 1..=9 {
+        let mut command = CommandKind::ApplyTopic(cluster.creation(1, 1));
+        let placed = creations.place(&cluster.situation(), &cluster.planner.usage, 0, &mut command);
+        creations.proposed(index, placed.unwrap());
+
+        let CommandKind::ApplyTopic(topic) = command else { unreachable!() };
+        counts[topic.placements[0].brokers[0] as usize - 1] += 1;
+    }
+    assert_eq!(counts, [0, 3, 3, 3]);
+}
+
+#[test]
+fn a_new_topic_is_not_gathered_on_a_new_broker() {
+    let mut cluster = Cluster::new("   ");
+    cluster.add_topic(30, 1, |_| (0, 0));
+    cluster.add_brokers(" ");
+    cluster.add_topic(8, 1, |_| (1, 0));
+    assert_eq!(cluster.bytes(), [2; 4]);
+}

@@ -1,0 +1,39 @@
+//! The balance of the cluster, and the moves that administrators ask for.
+
+use super::broker::Broker;
+use crate::balancing::{Balance, MoveRequest};
+use crate::error::Error;
+use crate::queues::visibility;
+use weir_security::{Action, Resource, Session};
+
+impl Broker {
+    /// Returns the brokers' bytes and load, the moves, and the goals that no move can meet.
+    pub async fn balance(&self, session: &Session) -> Result<Balance, Error> {
+        // In the mode Audit, every console looks like an administrator and asks. That must not
+        // suggest a grant of Administer.
+        if !self.engine.access.shows(session, Action::Administer, Resource::Cluster) {
+            self.engine.authorize(session, Action::Administer, Resource::Cluster)?;
+        }
+        self.survey.balance().await
+    }
+
+    /// Begins to move a replica or the leadership of a partition. Returns the version of the
+    /// metadata that contains the move.
+    pub async fn move_partition(
+        &self,
+        session: &Session,
+        request: MoveRequest,
+    ) -> Result<u64, Error> {
+        self.engine.authorize(session, Action::Administer, Resource::Cluster)?;
+
+        let MoveRequest { topic, partition, from, to } = &request;
+        let moved = from.map_or("leader".to_owned(), |id| format!("replica from broker {id}"));
+        let subject = format!("{topic} partition {partition} {moved} to broker {to}");
+        let act = self.engine.metrics.audit.act(session, "MovePartition", &subject);
+        let version = act.end(self.survey.begin_move(request).await)?;
+
+        self.engine.await_version(version).await;
+        Box::pin(visibility::spread(&self.engine)).await;
+        Ok(version)
+    }
+}

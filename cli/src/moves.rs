@@ -1,0 +1,67 @@
+//! `weir cluster moves`, `move-replica` and `move-leader`.
+
+use crate::{Output, args};
+use serde_json::json;
+use weir_admin::balancing::{self, broker_name};
+use weir_admin::reports::moves::MoveList;
+use weir_client::Client;
+use weir_proto::{levels, v1};
+
+/// A partition, and the broker to which it moves.
+#[derive(clap::Args)]
+pub(crate) struct Destination {
+    /// Name of the topic.
+    #[arg(value_parser = args::name)]
+    topic: String,
+    /// Number of the partition.
+    #[arg(long, value_parser = args::partition)]
+    partition: u32,
+    /// Id of the broker that takes over, as `weir cluster status` prints it.
+    #[arg(long, value_name = "ID", value_parser = args::count)]
+    to: u64,
+}
+
+/// Older brokers would only say that they do not know the call.
+fn check_versions(client: &Client) -> anyhow::Result<()> {
+    let is_current = |broker: &v1::Broker| broker.feature_level_max >= levels::SAFEGUARDS;
+    let are_current = weir_proto::running(&client.cluster().metadata).all(is_current);
+    anyhow::ensure!(are_current, "a broker is too old for this command; upgrade all brokers");
+    Ok(())
+}
+
+pub(crate) async fn list(client: &Client, output: Output) -> anyhow::Result<()> {
+    check_versions(client)?;
+    let balance = balancing::balance(client).await?;
+    output.print(&MoveList::new(&balance, &client.cluster().metadata))?;
+    Ok(())
+}
+
+/// Moves the replica of the broker `from`, or else the leadership.
+pub(crate) async fn begin(
+    client: &Client,
+    from: Option<u64>,
+    destination: Destination,
+    output: Output,
+) -> anyhow::Result<()> {
+    check_versions(client)?;
+    let Destination { topic, partition, to } = destination;
+    let topic = client.full_name(&topic);
+    let request = v1::MovePartitionRequest {
+        topic: topic.clone(),
+        partition,
+        from_broker: from,
+        to_broker: to,
+    };
+    balancing::begin_move(client, &request).await?;
+
+    let name = |id| broker_name(&client.cluster().metadata, id);
+    let effect = match from {
+        Some(from) => {
+            format!("is moving from {} to {}; watch `weir cluster moves`", name(from), name(to))
+        }
+        None => format!("is led by {} as soon as that replica is in sync", name(to)),
+    };
+    let json = json!({"topic": topic, "partition": partition, "from": from, "to": to});
+    output.done(format_args!("partition {partition} of {topic} {effect}"), json)?;
+    Ok(())
+}

@@ -498,7 +498,7 @@ impl Broker {
         };
         let meta = self.engine.view.metadata();
         let id = meta.subscriptions.get(&subscription).ok_or_else(gone)?.id;
-        let positions = meta.subscriptions.values().filter(|s| s.redrive_of == id);
+        let positions = meta.subscriptions.dependents(id).filter(|s| s.redrive_of == id);
         Ok(positions.map(|s| s.name.clone()).collect())
     }
 

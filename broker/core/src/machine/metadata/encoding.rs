@@ -67,7 +67,7 @@ impl MetadataState {
             brokers: stored.brokers.into(),
             topics: stored.topics.into(),
             groups: stored.groups.into(),
-            subscriptions: stored.subscriptions.into(),
+            subscriptions: stored.subscriptions.into_iter().collect(),
             deleted_groups: stored.deleted_groups.into(),
             deleted_ranges: stored.deleted_ranges.into(),
             expired: stored.expired.into(),

@@ -48,9 +48,9 @@ impl MetadataState {
                 self.remove_group(group);
                 self.add_partition(&mut topic, &Placement { brokers }, MachineKind::Partition);
             }
-            let readers = self.subscriptions.values().filter(|reader| reader.topic_id == old.id);
-            for name in Vec::from_iter(readers.map(|reader| reader.name.clone())) {
-                self.subscriptions[&name].topic_id = topic.id;
+            for reader in Vec::from_iter(self.subscriptions.dependents(old.id).cloned()) {
+                let moved = Subscription { topic_id: topic.id, ..reader };
+                self.subscriptions.insert(moved.name.clone(), moved);
             }
             self.topics.insert(old.name, topic);
         }

@@ -138,10 +138,8 @@ impl MetadataState {
         if queue.owner().is_some() {
             return Ok(());
         }
-        let is_other = |s: &&Subscription| {
-            s.topic_id == queue.topic_id && s.id != queue.id && s.snapshot_of + s.redrive_of == 0
-        };
-        self.subscriptions.values().find(is_other).map_or(Ok(()), |other| {
+        let is_other = |s: &&Subscription| s.id != queue.id && s.snapshot_of + s.redrive_of == 0;
+        self.subscriptions.dependents(queue.topic_id).find(is_other).map_or(Ok(()), |other| {
             Err(invalid(format!("subscription {} reads queue {name}; delete it first", other.name)))
         })
     }

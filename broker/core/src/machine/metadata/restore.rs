@@ -156,8 +156,8 @@ impl MetadataState {
             return Err(MetadataError::Stale);
         }
         // The position of a redrive has the id of the topic in its name, and is created on demand.
-        let reads = |s: &&Subscription| s.topic_id == empty.id && s.redrive_of == 0;
-        for reader in self.subscriptions.values().filter(reads).cloned().collect::<Vec<_>>() {
+        let readers = self.subscriptions.dependents(empty.id).filter(|s| s.redrive_of == 0);
+        for reader in readers.cloned().collect::<Vec<_>>() {
             let moved = Subscription { topic_id: by.id, ..reader };
             self.subscriptions.insert(moved.name.clone(), moved);
         }

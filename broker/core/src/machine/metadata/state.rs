@@ -13,6 +13,7 @@ mod queue_policy;
 mod routes;
 pub(super) mod specs;
 mod staged;
+mod subscriptions;
 
 pub use adoption::AdoptedGroup;
 pub use assignment::{Assignment, MoveNote, MoveReason, ReplicaRecord};
@@ -32,6 +33,7 @@ pub use routes::{
 };
 pub use specs::{Mode, Push, Start, SubscriptionSpec, TopicSpec};
 pub use staged::{Restores, Staged};
+pub use subscriptions::Subscriptions;
 
 use crate::features::FeatureLevel;
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
@@ -294,7 +296,7 @@ pub struct MetadataState {
     /// Assignments by group id, including that of the metadata group (0).
     pub groups: OrdMap<u64, Assignment>,
     /// Subscriptions by full name.
-    pub subscriptions: OrdMap<String, Subscription>,
+    pub subscriptions: Subscriptions,
     /// Groups whose topic was deleted. Brokers remove stored data only after such a record.
     pub deleted_groups: OrdMap<u64, bool>,
     /// The same from feature level 10 on: first and last ids of ranges whose groups are all deleted.

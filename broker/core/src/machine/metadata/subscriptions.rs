@@ -124,7 +124,8 @@ impl MetadataState {
                 of.name, change.name
             )));
         }
-        if self.subscriptions.values().filter(|s| s.snapshot_of == of.id).count() >= SNAPSHOTS_MAX {
+        let snapshots = self.subscriptions.dependents(of.id).filter(|s| s.snapshot_of == of.id);
+        if snapshots.count() >= SNAPSHOTS_MAX {
             let text = format!("{} has {SNAPSHOTS_MAX} snapshots; delete one first", of.name);
             return Err(MetadataError::Invalid(text));
         }
@@ -161,7 +162,7 @@ impl MetadataState {
         let of = self.subscriptions.get(&change.subscription).cloned();
         let of = of.ok_or_else(|| not_found("subscription", &change.subscription))?;
         self.add_redrive_position(&of);
-        if self.subscriptions.values().any(|s| s.redrive_of == of.id) {
+        if self.subscriptions.dependents(of.id).any(|s| s.redrive_of == of.id) {
             return Ok(Answer::Done);
         }
         Err(match of.spec.dead_letter_topic.as_str() {
@@ -230,8 +231,7 @@ impl MetadataState {
     /// Removes a subscription with its snapshots and the positions of its redrives.
     pub(super) fn remove_subscription(&mut self, name: &str) {
         if let Some(Subscription { id, .. }) = self.subscriptions.remove(name) {
-            let belongs = |s: &&Subscription| s.snapshot_of == id || s.redrive_of == id;
-            let belonging = self.subscriptions.values().filter(belongs);
+            let belonging = self.subscriptions.dependents(id);
             for name in belonging.map(|s| s.name.clone()).collect::<Vec<_>>() {
                 self.subscriptions.remove(&name);
             }

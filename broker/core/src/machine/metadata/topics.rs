@@ -170,7 +170,7 @@ impl MetadataState {
             self.subscriptions.remove(name);
             return;
         }
-        let readers = self.subscriptions.values().filter(|s| s.topic_id == topic.id);
+        let readers = self.subscriptions.dependents(topic.id);
         for reader in readers.cloned().collect::<Vec<_>>() {
             self.remove_subscription(&reader.name);
             if reader.spec.outlives_topic && reader.snapshot_of == 0 {

@@ -234,7 +234,7 @@ impl AckWriter {
         // snapshot.
         let meta = scope.engine.view.metadata();
         for snapshot in
-            meta.subscriptions.values().filter(|s| s.snapshot_of == scope.subscription.0)
+            meta.subscriptions.dependents(scope.subscription.0).filter(|s| s.snapshot_of != 0)
         {
             positions::cursor(&scope.engine, scope.group, SubscriptionId(snapshot.id)).await?;
         }

@@ -7,6 +7,7 @@ mod closing;
 mod conditions;
 mod coordinators;
 mod deletions;
+mod derived;
 mod expiry;
 mod group_configs;
 mod legacy;

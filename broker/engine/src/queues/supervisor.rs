@@ -16,7 +16,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use weir_core::ids::{BrokerId, RaftGroupId, SubscriptionId, TopicId};
 use weir_core::machine::metadata::index::Metadata;
-use weir_core::machine::metadata::state::{Conditions, Owner, Subscription};
+use weir_core::machine::metadata::state::{Conditions, Subscription};
 use weir_core::node::Node;
 
 const INTERVAL: Duration = Duration::from_millis(200);
@@ -181,9 +181,7 @@ impl Queues {
 
     /// The temporary queues that connections to this broker have declared.
     fn owned_here<'a>(&self, meta: &'a Metadata) -> impl Iterator<Item = &'a Subscription> {
-        let here = self.engine.view.broker.0;
-        let is_here = move |owner: Owner| owner.broker == here;
-        meta.subscriptions.values().filter(move |queue| queue.owner().is_some_and(is_here))
+        meta.queues_owned_by(self.engine.view.broker)
     }
 
     fn is_orphan(&self, queue: &Subscription) -> bool {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use weir_core::compaction::{Pass, PassPlan};
 use weir_core::entry::disk_bytes;
-use weir_core::machine::metadata::state::MetadataState;
+use weir_core::machine::metadata::index::Metadata;
 use weir_core::node::Node;
 
 /// Interval at which the core is asked for a pass while a compacted topic exists, or a coordinator
@@ -28,9 +28,8 @@ impl Engine {
     pub fn compact_topics(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let mut metadata = self.view.metadata.subscribe();
-            let is_needed = |meta: &MetadataState| {
-                meta.coordinators().next().is_some()
-                    || meta.topics.values().any(|t| t.spec.compaction().is_some())
+            let is_needed = |meta: &Metadata| {
+                meta.coordinators().next().is_some() || meta.has_compacted_topics()
             };
             loop {
                 sleep(PLAN_INTERVAL).await;

@@ -47,8 +47,7 @@ impl Schedules {
             let engine = &self.engine;
             loop {
                 let meta = engine.view.metadata();
-                let schedules = meta.topics.values().filter(|t| !t.spec.schedule_for.is_empty());
-                for (topic, partition, group) in schedules.flat_map(|t| {
+                for (topic, partition, group) in meta.schedules().flat_map(|t| {
                     t.groups.iter().enumerate().map(move |(at, g)| (t, at as u32, RaftGroupId(*g)))
                 }) {
                     let position =

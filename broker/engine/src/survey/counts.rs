@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use weir_core::ids::{BrokerId, RaftGroupId, SubscriptionId};
+use weir_core::ids::{BrokerId, RaftGroupId, SubscriptionId, TopicId};
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::state::Subscription;
 use weir_core::node::Node;
@@ -168,6 +168,20 @@ impl Survey {
         Some(QueueCounts { messages, leased, consumers, totals, rates })
     }
 
+    fn sample_partition(&self, meta: &Metadata, group: RaftGroupId) {
+        if !self.engine.view.serves(group) {
+            return;
+        }
+        let Some(topic) = meta.topic_of(group) else { return };
+
+        let readers = meta.subscriptions_of(TopicId(topic.id));
+        for queue in readers.filter_map(|id| meta.subscription_by_id(id)) {
+            if self.engine.access.may_read(meta, queue, topic) {
+                self.measure(Place { group: group.0, subscription: queue.id }, 0);
+            }
+        }
+    }
+
     /// Keeps the meters current while a listener offers the management API.
     pub(crate) async fn sample(self) {
         loop {
@@ -182,10 +196,8 @@ impl Survey {
             if settings.listeners.iter().all(|listener| listener.protocol != Protocol::Management) {
                 continue;
             }
-            for queue in meta.subscriptions.values() {
-                for place in self.places(&meta, queue) {
-                    self.measure(place, 0);
-                }
+            for group in meta.groups_at(self.engine.view.broker) {
+                self.sample_partition(&meta, group);
                 tokio::task::consume_budget().await;
             }
         }

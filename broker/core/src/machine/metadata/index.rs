@@ -3,12 +3,15 @@
 //! matched with a topic only once, when one of them is new. The index is not part of the replicated
 //! state.
 
+mod sets;
+
 use super::placement::{Candidate, Loads};
 use super::state::{BacklogQuota, MetadataState, Subscription, SubscriptionSpec, Topic};
 use crate::ids::{RaftGroupId, SubscriptionId, TopicId};
 use crate::pattern;
 use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
+use sets::Sets;
 use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -71,6 +74,7 @@ struct Index {
     loads: Loads,
     /// Of the replicas in memory.
     memory_loads: Loads,
+    sets: Sets,
 }
 
 impl Index {
@@ -78,10 +82,22 @@ impl Index {
     fn update(
         &mut self,
         (old, new): (&MetadataState, &MetadataState),
-        subscriptions: &Changes<'_, Subscription>,
+        subscriptions: &Changes<'_, String, Subscription>,
         matches: Matches<'_>,
     ) {
-        let (deleted, created) = Changes::of(&old.topics, &new.topics).replaced(|t| t.id);
+        let topics = Changes::of(&old.topics, &new.topics);
+        let groups = Changes::of(&old.groups, &new.groups);
+        for (_, topic, is_present) in topics.steps() {
+            self.sets.set_topic(topic, is_present);
+        }
+        for (_, subscription, is_present) in subscriptions.steps() {
+            self.sets.set_subscription(subscription, is_present);
+        }
+        for (id, group, is_present) in groups.steps() {
+            self.sets.set_group(*id, group, is_present);
+        }
+
+        let (deleted, created) = topics.replaced(|t| t.id);
         let (left, joined) =
             subscriptions.replaced(|s| (s.id, s.topic_id, &s.spec.topic, s.spec.backlog_quota));
         let (former, present) = subscriptions.all();
@@ -92,8 +108,7 @@ impl Index {
         former.into_iter().for_each(|s| drop(self.supervised.remove(&s.id)));
         let present = present.into_iter().filter(|s| is_supervised(s));
         self.supervised.extend(present.map(|s| (s.id, Arc::new(s.clone()))));
-        let (removed, added) =
-            Changes::of(&old.groups, &new.groups).replaced(|a| (a.topic, &a.replicas));
+        let (removed, added) = groups.replaced(|a| (a.topic, &a.replicas));
         for (groups, step) in [(removed, -1), (added, 1)] {
             for group in groups {
                 let loads =
@@ -183,17 +198,24 @@ fn is_supervised(subscription: &Subscription) -> bool {
         || !spec.filter.is_empty()
 }
 
-/// The old and the new value of each key at which two maps differ.
-struct Changes<'a, V>(Vec<(Option<&'a V>, Option<&'a V>)>);
+/// Each key at which two maps differ, with its old and its new value.
+struct Changes<'a, K, V>(Vec<(&'a K, Option<&'a V>, Option<&'a V>)>);
 
-impl<'a, V: PartialEq> Changes<'a, V> {
-    fn of<K: Ord>(old: &'a OrdMap<K, V>, new: &'a OrdMap<K, V>) -> Self {
-        let pair = |change| match change {
-            DiffItem::Add(_, value) => (None, Some(value)),
-            DiffItem::Remove(_, value) => (Some(value), None),
-            DiffItem::Update { old: (_, old), new: (_, new) } => (Some(old), Some(new)),
+impl<'a, K: Ord, V: PartialEq> Changes<'a, K, V> {
+    fn of(old: &'a OrdMap<K, V>, new: &'a OrdMap<K, V>) -> Self {
+        let entry = |change| match change {
+            DiffItem::Add(key, value) => (key, None, Some(value)),
+            DiffItem::Remove(key, value) => (key, Some(value), None),
+            DiffItem::Update { old: (key, old), new: (_, new) } => (key, Some(old), Some(new)),
         };
-        Self(old.diff(new).map(pair).collect())
+        Self(old.diff(new).map(entry).collect())
+    }
+
+    /// All old entries with `false`, and then all new ones with `true`. A restore moves a topic to
+    /// another key.
+    fn steps(&self) -> impl Iterator<Item = (&'a K, &'a V, bool)> {
+        let old = self.0.iter().filter_map(|&(key, old, _)| Some((key, old?, false)));
+        old.chain(self.0.iter().filter_map(|&(key, _, new)| Some((key, new?, true))))
     }
 
     /// The old values, and the new ones.
@@ -208,7 +230,7 @@ impl<'a, V: PartialEq> Changes<'a, V> {
 
     fn selected(&self, differ: impl Fn(&'a V, &'a V) -> bool) -> (Vec<&'a V>, Vec<&'a V>) {
         let (mut removed, mut added) = (Vec::new(), Vec::new());
-        for &(old, new) in &self.0 {
+        for &(_, old, new) in &self.0 {
             if old.zip(new).is_none_or(|(old, new)| differ(old, new)) {
                 removed.extend(old);
                 added.extend(new);

@@ -15,11 +15,17 @@ impl MetadataState {
 
     /// The memory topics that have a partition or their owner at a broker.
     pub(crate) fn memory_topics_of(&self, broker: BrokerId) -> impl Iterator<Item = &Topic> {
-        self.topics.values().filter(|topic| topic.spec.memory).filter(move |topic| {
-            let owner = self.subscriptions.get(&topic.name).and_then(Subscription::owner);
-            owner.is_some_and(|owner| owner.broker == broker.0)
-                || topic.groups.iter().any(|group| self.holder(*group) == Some(broker.0))
-        })
+        self.topics.values().filter(move |topic| self.is_memory_of(topic, broker))
+    }
+
+    pub(super) fn is_memory_of(&self, topic: &Topic, broker: BrokerId) -> bool {
+        if !topic.spec.memory {
+            return false;
+        }
+
+        let owner = self.subscriptions.get(&topic.name).and_then(Subscription::owner);
+        owner.is_some_and(|owner| owner.broker == broker.0)
+            || topic.groups.iter().any(|group| self.holder(*group) == Some(broker.0))
     }
 
     pub(super) fn lose_memory(&mut self, change: &LoseMemory) -> Result<Answer, MetadataError> {

@@ -3,6 +3,7 @@
 //! | file | owns |
 //! |---|---|
 //! | `state.rs`, `index.rs` | the state, and which subscriptions read which topics |
+//! | `index/` | the sets that timers visit, and the size of the state |
 //! | `security/` | the part of the state with policies, users, issuers and revocations |
 //! | `machine.rs`, `encoding.rs` | the entries of the log, and the state in checkpoints |
 //! | `command.rs`, `check.rs` | commands, and what is wrong with a command in any state |

@@ -56,7 +56,7 @@ pub fn plan(meta: &MetadataState, outages: &Outages, blocked: &BTreeSet<u64>) ->
 /// Gives up the memory of brokers that are silent or lost, and of draining ones that store no
 /// partition any more. `runs` is true for the brokers that may take it over.
 pub fn lose_memory(
-    meta: &MetadataState,
+    meta: &Metadata,
     is_silent: impl Fn(BrokerId) -> bool,
     runs: impl Fn(BrokerId) -> bool,
 ) -> Vec<Command> {
@@ -73,7 +73,7 @@ pub fn lose_memory(
     let active = all().filter(|(id, phase)| *phase == Phase::Active && runs(*id));
     let successors = Vec::from_iter(active.map(|(id, _)| id.0));
     let gone = all().filter(|(id, phase)| !successors.is_empty() && is_gone(*id, *phase));
-    gone.filter(|(id, _)| meta.memory_topics_of(*id).next().is_some())
+    gone.filter(|(id, _)| meta.has_memory_at(*id))
         .map(|(id, _)| LoseMemory { broker: id.0, successors: successors.clone() })
         .map(|change| CommandKind::LoseMemory(change).into())
         .collect()

@@ -151,6 +151,11 @@ impl Topic {
         names::is_internal(&self.name) || !self.spec.schedule_for.is_empty()
     }
 
+    /// Returns true unless it is internal or temporary.
+    pub fn is_listed(&self) -> bool {
+        !self.is_internal() && !self.is_temporary
+    }
+
     /// Returns true if this topic holds scheduled messages of `topic`, and not those of an earlier
     /// topic with the same name.
     pub fn schedules_for(&self, topic: &Topic) -> bool {
@@ -160,7 +165,7 @@ impl Topic {
     /// Returns true if a pattern of topics selects this one. Internal and temporary topics match no
     /// pattern.
     pub(crate) fn matches(&self, pattern: &str) -> bool {
-        !self.is_internal() && !self.is_temporary && pattern::matches_topic(pattern, &self.name)
+        self.is_listed() && pattern::matches_topic(pattern, &self.name)
     }
 }
 

@@ -52,6 +52,35 @@ fn check_dependents(state: &MetadataState) {
     assert_eq!(MetadataState::decode(&*state.encode_to_vec()).unwrap(), *state);
 }
 
+fn assert_same<T: PartialEq + std::fmt::Debug>(
+    found: impl Iterator<Item = T>,
+    wanted: impl Iterator<Item = T>,
+) {
+    let found = Vec::from_iter(found);
+    let wanted = Vec::from_iter(wanted);
+    assert_eq!(found.len(), wanted.len());
+    assert!(wanted.iter().all(|item| found.contains(item)), "{found:?} {wanted:?}");
+}
+
+fn check_sets(meta: &Metadata) {
+    let topics = || meta.topics.values();
+    assert_same(meta.schedules(), topics().filter(|t| !t.spec.schedule_for.is_empty()));
+    assert_eq!(meta.has_compacted_topics(), topics().any(|t| t.spec.compaction().is_some()));
+    assert_eq!(meta.listed_topic_count(), topics().filter(|t| t.is_listed()).count());
+
+    let naming = meta.subscriptions.values().filter(|s| !s.spec.dead_letter_topic.is_empty());
+    assert_same(meta.with_dead_letter_topics(), naming);
+
+    for broker in [1, 2].map(BrokerId) {
+        let is_owned = |s: &&Subscription| s.owner().is_some_and(|owner| owner.broker == broker.0);
+        assert_same(meta.queues_owned_by(broker), meta.subscriptions.values().filter(is_owned));
+
+        let held = meta.groups.iter().filter(|(_, group)| group.replica_on(broker).is_some());
+        assert_same(meta.groups_at(broker).map(|id| id.0), held.map(|(id, _)| *id));
+        assert_eq!(meta.has_memory_at(broker), meta.memory_topics_of(broker).next().is_some());
+    }
+}
+
 proptest! {
     #[test]
     fn every_index_equals_a_full_computation(
@@ -65,6 +94,7 @@ proptest! {
             meta = meta.after(state.into()).0;
 
             check_dependents(&meta);
+            check_sets(&meta);
         }
     }
 }

@@ -4,6 +4,7 @@ use super::queues::{declare, temporary, without_effect};
 use super::*;
 use crate::features::LEVEL_QUEUES;
 use crate::ids::Incarnation;
+use crate::machine::metadata::index::Metadata;
 use crate::machine::metadata::plan;
 
 const TOPIC: &str = "default/t";
@@ -106,7 +107,8 @@ fn only_active_brokers_take_over() {
 fn the_memory_of_a_silent_broker_is_given_up_and_that_of_a_draining_one_last() {
     let planned = |state: &MetadataState, silent: &[u64]| {
         let is_silent = |broker: BrokerId| silent.contains(&broker.0);
-        let commands = plan::lose_memory(state, is_silent, |broker| !is_silent(broker));
+        let meta = Metadata::from(state.clone());
+        let commands = plan::lose_memory(&meta, is_silent, |broker| !is_silent(broker));
         Vec::from_iter(commands.into_iter().filter_map(|command| command.kind))
     };
     let mut state = cluster();

@@ -3,6 +3,9 @@
 use prometheus::proto::{Counter, LabelPair, Metric, MetricFamily, MetricType};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+use weir_core::machine::metadata::index::Metadata;
+use weir_core::machine::metadata::state::Topic;
 
 /// The label of folded topics. No topic has it, because a full name has a slash.
 pub(super) const OTHER: &str = "other";
@@ -22,7 +25,8 @@ pub(super) struct Candidate<'a> {
 #[derive(Default)]
 pub(super) struct Choice {
     named: HashSet<String>,
-    folded: HashSet<String>,
+    /// all of its listed topics that are not named are folded
+    metadata: Arc<Metadata>,
     /// `records` of each topic at the last choice
     baseline: HashMap<String, u64>,
     chosen_ms: u64,
@@ -30,15 +34,23 @@ pub(super) struct Choice {
 }
 
 impl Choice {
+    /// The topics that can be chosen although this broker has no replica of them. They have no
+    /// activity here, so only the present choice and their names rank them.
+    pub(super) fn fillers<'a>(&self, meta: &'a Metadata, topics_max: usize) -> Vec<&'a Topic> {
+        let first = meta.topics.values().filter(|topic| topic.is_listed()).take(topics_max);
+        first.chain(self.named.iter().filter_map(|name| meta.topics.get(name))).collect()
+    }
+
     /// Chooses the most active topics once there are too many, and again each hour or with another
     /// limit. In between, a topic gets series of its own only in place of a deleted one.
     pub(super) fn update(
         &mut self,
+        metadata: Arc<Metadata>,
         mut topics: Vec<Candidate<'_>>,
         topics_max: usize,
         now_ms: u64,
     ) {
-        let begins = self.folded.is_empty() && topics.len() > topics_max;
+        let begins = self.folded() == 0 && metadata.listed_topic_count() > topics_max;
         let has_expired = now_ms.saturating_sub(self.chosen_ms) >= STABLE_MS;
         let is_due = begins || has_expired || topics_max != self.topics_max;
         topics.sort_by_cached_key(|topic| {
@@ -49,22 +61,21 @@ impl Choice {
             let rank = (is_named && !is_due, activity, topic.has_replica, is_named, topic.records);
             (Reverse(rank), topic.name)
         });
-        let (named, folded) = topics.split_at(topics_max.min(topics.len()));
-        self.named = named.iter().map(|topic| topic.name.to_owned()).collect();
-        self.folded = folded.iter().map(|topic| topic.name.to_owned()).collect();
+        self.named = topics.iter().take(topics_max).map(|topic| topic.name.to_owned()).collect();
+        self.metadata = metadata;
         self.topics_max = topics_max;
-        if has_expired || (is_due && !folded.is_empty()) {
+        if has_expired || (is_due && self.folded() > 0) {
             self.baseline = topics.iter().map(|t| (t.name.to_owned(), t.records)).collect();
             self.chosen_ms = now_ms;
         }
     }
 
     pub(super) fn folded(&self) -> usize {
-        self.folded.len()
+        self.metadata.listed_topic_count() - self.named.len()
     }
 
     pub(super) fn is_folded(&self, topic: &str) -> bool {
-        self.folded.contains(topic)
+        !self.named.contains(topic) && self.metadata.topics.get(topic).is_some_and(Topic::is_listed)
     }
 
     /// Returns the values of the labels `topic` and `partition` for a partition.
@@ -180,13 +191,23 @@ mod tests {
     use prometheus::core::Collector as _;
     use prometheus::{IntCounterVec, Opts};
     use proptest::prelude::*;
+    use weir_core::machine::metadata::state::MetadataState;
 
     const NAMES: [&str; 4] = ["a", "b", "c", "d"];
+
+    fn with_topics(count: usize) -> Arc<Metadata> {
+        let mut state = MetadataState::default();
+        for (id, name) in (1..).zip(NAMES).take(count) {
+            state.topics.insert(name.into(), Topic { id, name: name.into(), ..Default::default() });
+        }
+        Arc::new(state.into())
+    }
 
     /// Updates a choice with the records of the first topics, and returns the folded ones.
     fn folded(choice: &mut Choice, records: &[u64], topics_max: usize, now_ms: u64) -> String {
         let candidate = |(name, &records)| Candidate { name, records, has_replica: true };
-        choice.update(NAMES.into_iter().zip(records).map(candidate).collect(), topics_max, now_ms);
+        let candidates = NAMES.into_iter().zip(records).map(candidate).collect();
+        choice.update(with_topics(records.len()), candidates, topics_max, now_ms);
         NAMES.into_iter().filter(|name| choice.is_folded(name)).collect()
     }
 
@@ -207,6 +228,18 @@ mod tests {
         assert_eq!(folded(choice, &[1, 9, 3], 2, 1), "a");
         assert_eq!(folded(choice, &[1, 9, 3], 1, 2), "ac");
         assert_eq!(folded(choice, &[1, 9, 3], 3, 3), "");
+    }
+
+    #[test]
+    fn topics_of_other_brokers_are_folded_without_being_ranked() {
+        let metadata = with_topics(4);
+        let mut choice = Choice::default();
+        let here = Candidate { name: "c", records: 0, has_replica: true };
+        choice.update(metadata.clone(), vec![here], 1, 0);
+
+        assert_eq!(choice.folded(), 3);
+        assert!(choice.is_folded("d") && !choice.is_folded("c") && !choice.is_folded("unknown"));
+        assert!(choice.fillers(&metadata, 1).iter().map(|topic| &*topic.name).eq(["a", "c"]));
     }
 
     proptest! {

@@ -3,6 +3,7 @@
 use super::status::{Backlog, BrokerStatus, PartitionStatus};
 use crate::engine::Engine;
 use prometheus::IntCounter;
+use std::collections::BTreeSet;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::coordinator::leader::GroupSummary;
 use weir_core::machine::metadata::state::Assignment;
@@ -109,8 +110,13 @@ impl Engine {
         let is_led = |g| view.leader(g).is_some_and(|b| b != view.broker || view.serves(g));
 
         let metadata = view.metadata();
-        let reported = metadata.groups.iter().filter(|(_, group)| is_reported(group));
-        reported.filter(|(id, _)| !is_led(RaftGroupId(**id))).count()
+        let unwell = outages.0.keys().copied().filter(|_| is_controller);
+        let groups = unwell.chain([view.broker]).flat_map(|broker| metadata.groups_at(broker));
+        let leaderless = BTreeSet::from_iter(groups.filter(|id| !is_led(*id)));
+        leaderless
+            .into_iter()
+            .filter(|id| metadata.assignment(*id).is_some_and(is_reported))
+            .count()
     }
 
     /// Measures everything that metrics show. What the core knows is missing once it has stopped.

@@ -37,13 +37,13 @@ use parking_lot::Mutex;
 use prometheus::{GaugeVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, TextEncoder};
 use series::{Register as _, Series, create_series, table};
 use status::BrokerStatus;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use weir_core::effects::{Alarm, Damage};
 use weir_core::ids::RaftGroupId;
 use weir_core::machine::coordinator::transactions::requests::TransactionEvent;
 use weir_core::machine::metadata::index::Metadata;
-use weir_core::machine::metadata::state::MetadataState;
 use weir_core::replica::tail::LogBatch;
 
 table! {
@@ -322,19 +322,18 @@ impl Metrics {
         }
     }
 
-    /// Lists all topics with their activity, and creates the series of those that this broker may
+    /// Lists the topics that may be chosen, and creates the series of those that this broker may
     /// lead. Prometheus sees an increase only in an existing series, so it would miss the first
     /// records, also those after a failover.
-    fn list_topics<'a>(&self, status: &'a BrokerStatus) -> Vec<Candidate<'a>> {
+    fn list_topics<'a>(&self, status: &'a BrokerStatus, choice: &Choice) -> Vec<Candidate<'a>> {
         let meta = &status.metadata;
-        let is_here = |group: &u64| {
-            meta.groups.get(group).and_then(|a| a.replica_on(status.broker)).is_some()
-        };
+        let fillers = choice.fillers(meta, status.topics_max).into_iter();
+        let here = meta.groups_at(status.broker).filter_map(|group| meta.topic_of(group));
+        let mut topics = BTreeMap::from_iter(fillers.map(|topic| (topic.id, (topic, false))));
+        topics.extend(here.map(|topic| (topic.id, (topic, true))));
+
         let mut all = Vec::new();
-        for topic in
-            meta.topics.values().filter(|topic| !topic.is_internal() && !topic.is_temporary)
-        {
-            let has_replica = topic.groups.iter().any(is_here);
+        for (topic, has_replica) in topics.into_values().filter(|(topic, _)| topic.is_listed()) {
             let ends = topic.groups.iter().filter_map(|group| status.high_watermarks.get(group));
             let mut records = ends.fold(0, |sum: u64, end| sum.saturating_add(*end));
             if has_replica {
@@ -364,11 +363,11 @@ impl Metrics {
     }
 
     /// Names the subscriptions whose dead-letter topic does not exist.
-    fn set_missing_topics(&self, meta: &MetadataState) {
+    fn set_missing_topics(&self, meta: &Metadata) {
         self.dead_letter_topic_missing.reset();
-        for subscription in meta.subscriptions.values() {
+        for subscription in meta.with_dead_letter_topics() {
             let topic = &subscription.spec.dead_letter_topic;
-            if !topic.is_empty() && !meta.topics.contains_key(topic) {
+            if !meta.topics.contains_key(topic) {
                 self.dead_letter_topic_missing.with_label_values(&[&subscription.name]).set(1);
             }
         }
@@ -400,7 +399,8 @@ impl Metrics {
         current: &dyn Fn() -> Arc<Metadata>,
     ) -> String {
         let (choice, counters) = &mut *self.folding.lock();
-        choice.update(self.list_topics(status), status.topics_max, now_ms);
+        let candidates = self.list_topics(status, choice);
+        choice.update(status.metadata.clone(), candidates, status.topics_max, now_ms);
         self.folded.set(choice.folded() as i64);
         self.set_clocks(status);
         self.partitions.set(status, choice);
@@ -426,7 +426,9 @@ mod tests {
     use super::*;
     use weir_core::ids::BrokerId;
     use weir_core::machine::metadata::names;
-    use weir_core::machine::metadata::state::{Assignment, ReplicaRecord, Subscription, Topic};
+    use weir_core::machine::metadata::state::{
+        Assignment, MetadataState, ReplicaRecord, Subscription, Topic,
+    };
     use weir_security::{Action, Resource};
 
     fn names_with(metrics: &Metrics, part: &str) -> Vec<String> {
@@ -506,13 +508,13 @@ mod tests {
     fn a_subscription_whose_dead_letter_topic_does_not_exist_is_named_until_it_does() {
         let metrics = Metrics::default();
         let mut meta = MetadataState::default();
-        for (name, topic) in [("default/mail", "default/dead"), ("default/drops", "")] {
-            let mut subscription = Subscription { name: name.to_owned(), ..Default::default() };
+        for (id, name, topic) in [(1, "default/mail", "default/dead"), (2, "default/drops", "")] {
+            let mut subscription = Subscription { id, name: name.to_owned(), ..Default::default() };
             subscription.spec.dead_letter_topic = topic.to_owned();
             meta.subscriptions.insert(name.to_owned(), subscription);
         }
         let named = |meta: &MetadataState| {
-            metrics.set_missing_topics(meta);
+            metrics.set_missing_topics(&meta.clone().into());
             names_with(&metrics, "weir_subscription_dead_letter_topic_missing")
         };
         let mail = "weir_subscription_dead_letter_topic_missing{subscription=\"default/mail\"} 1";

@@ -30,6 +30,8 @@ const MEMBERSHIP_TICKS: u64 = 4;
 const PACE_TICKS: u64 = 20;
 /// Ticks between two checks of retention.
 const RETENTION_TICKS: u64 = 100;
+/// Replicas whose retention one tick checks, unless that is too slow for [`RETENTION_TICKS`].
+const RETENTION_STEP: usize = 256;
 /// Time between the checkpoints of a queue with few messages, ms. Each lets it free their space.
 const QUEUE_CUT_MS: u64 = 60_000;
 /// A cut that removes no record is made only if it frees this many bytes of other entries.
@@ -73,9 +75,10 @@ impl Node {
             self.free_acknowledged();
         }
         if is_due(RETENTION_TICKS, tick) {
-            self.enforce_retention();
+            self.retention_next.get_or_insert_default();
             self.forget_idle_producers();
         }
+        self.continue_retention();
         if is_due(self.limits.compaction_ticks, tick) {
             self.maintain_compaction();
             self.maintain_aborted();
@@ -399,28 +402,37 @@ impl Node {
         }
     }
 
-    /// Cuts the logs of partitions led here, and removes entries before the cuts of all others.
-    fn enforce_retention(&mut self) {
+    /// Checks the next replicas, if a check is under way. Thousands in one tick would delay clients.
+    fn continue_retention(&mut self) {
+        let Some(first) = self.retention_next else { return };
+        let step = self.groups.len().div_ceil(RETENTION_TICKS as usize).max(RETENTION_STEP);
+        let mut remaining = self.groups.range(first..).map(|(id, _)| *id);
+        let due = Vec::from_iter(remaining.by_ref().take(step));
+        self.retention_next = remaining.next();
+
         let meta = self.meta.clone();
-        for topic in meta.topics.values() {
-            for id in topic.groups.iter().map(|g| RaftGroupId(*g)) {
-                let Some(group) = self.groups.get_mut(&id) else { continue };
-                let newest = group.log().checkpoints().back().copied();
-                let interval = match topic.spec.retention_ms {
-                    _ if topic.spec.until_acknowledged && group.has_new_records() => QUEUE_CUT_MS,
-                    0 => u64::MAX,
-                    ms => (ms / 16).max(1_000),
-                };
-                let due = |c: CheckpointInfo| {
-                    c.append_time_ms.saturating_add(interval) <= self.now.log_ms
-                };
-                if newest.is_some_and(due) {
-                    group.checkpoint(&mut self.ops);
-                }
-                self.decide_cut(id, topic, None);
-                self.remove_cut(id);
+        for id in due {
+            if let Some(topic) = meta.topic_of(id) {
+                self.enforce_retention(id, topic);
             }
         }
+    }
+
+    /// Cuts the log of a partition if it is led here, and removes the entries before its cut.
+    fn enforce_retention(&mut self, id: RaftGroupId, topic: &Topic) {
+        let Some(group) = self.groups.get_mut(&id) else { return };
+        let newest = group.log().checkpoints().back().copied();
+        let interval = match topic.spec.retention_ms {
+            _ if topic.spec.until_acknowledged && group.has_new_records() => QUEUE_CUT_MS,
+            0 => u64::MAX,
+            ms => (ms / 16).max(1_000),
+        };
+        let due = |c: CheckpointInfo| c.append_time_ms.saturating_add(interval) <= self.now.log_ms;
+        if newest.is_some_and(due) {
+            group.checkpoint(&mut self.ops);
+        }
+        self.decide_cut(id, topic, None);
+        self.remove_cut(id);
     }
 
     /// Does the same for partitions that exceed their size limit. At full load they grow by

@@ -129,6 +129,8 @@ pub struct Node {
     recheck_all: bool,
     /// Groups that it includes in any case.
     rechecks: BTreeSet<RaftGroupId>,
+    /// The group with which the check of retention continues, while one is under way.
+    retention_next: Option<RaftGroupId>,
     /// Whether a planned stop has begun.
     resigning: bool,
 
@@ -227,6 +229,7 @@ impl Node {
             has_ticked: false,
             recheck_all: false,
             rechecks: BTreeSet::new(),
+            retention_next: None,
             resigning: false,
             balancing: Balancing::new(seed),
             catch_up: CatchUp::new(&limits, now.mono_ms),

@@ -306,3 +306,18 @@ fn a_queue_has_its_position_at_once_and_frees_its_few_messages_once_they_are_ack
     node.pass_time(now_ms, 130_000);
     assert_eq!(newest(&node), before, "an idle queue writes no checkpoints");
 }
+
+#[test]
+fn retention_reaches_the_last_of_more_replicas_than_one_tick_checks() {
+    let spec = TopicSpec { retention_ms: 1_000, ..Default::default() };
+    let mut meta = formed(1, spec.clone());
+    for number in 1..=600 {
+        meta.apply(&topic(&format!("default/t{number}"), 1, spec.clone())).unwrap();
+    }
+    let mut node = start(1, &meta, Limits::default());
+    node.partition = meta.group_of("default/t600", 0).unwrap();
+
+    node.produce(1, 3, b"old");
+    node.pass_time(50, 12_000);
+    assert_eq!(node.start_offset(), 3);
+}

@@ -209,7 +209,7 @@ kinds! {
     MoveRefused = "MOVE_REFUSED",
     /// The change needs a higher feature level than the cluster has.
     FeatureNotEnabled = "FEATURE_NOT_ENABLED",
-    /// Clients may not create topics and subscriptions, or the namespace has reached its limit.
+    /// Clients may not create topics and subscriptions, or the namespace or cluster is at its limit.
     NotDeclarable = "DECLARE",
     /// The phase of the broker does not allow the change.
     BrokerPhase = "PHASE",
@@ -523,6 +523,7 @@ impl From<MetadataError> for Error {
             MetadataError::Invalid(_) => ErrorKind::Invalid,
             MetadataError::Placement(error) => return error.into(),
             MetadataError::Expired(_) => ErrorKind::SubscriptionExpired,
+            MetadataError::Full { .. } => ErrorKind::NotDeclarable,
             MetadataError::Stale => ErrorKind::Stale,
         };
         Self::new(kind, error.to_string())

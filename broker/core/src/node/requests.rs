@@ -171,6 +171,16 @@ impl Node {
 
     /// Proposes a metadata command, if this broker leads the metadata group.
     pub fn command(&mut self, ticket: Ticket, command: &Command) {
+        if let Err(full) = self.meta.check_room(command, self.limits.metadata_bytes_max) {
+            let serves = self.groups.get(&METADATA_GROUP).is_some_and(Replica::serves);
+            let reply = if serves {
+                Reply::Metadata(Err(full))
+            } else {
+                Reply::Refused(Refusal::NotLeader)
+            };
+            return self.out.replies.push((ticket, reply));
+        }
+
         let log_ms = self.clocks.stamp_ms(self.now.log_ms);
         let level = self.meta.feature_level();
         self.with_group(ticket, METADATA_GROUP, |g| {

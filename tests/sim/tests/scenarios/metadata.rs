@@ -430,3 +430,25 @@ fn a_replica_is_removed_if_only_a_range_in_a_checkpoint_records_its_deletion() {
     assert!(node.group(group).is_none() && node.group(node.partition).is_some());
     assert!(node.store.load().unwrap().iter().any(|s| s.group == group && s.destroyed));
 }
+
+#[test]
+fn full_metadata_refuses_only_creations_until_something_is_deleted() {
+    let limits = Limits { metadata_bytes_max: 1_000, ..Default::default() };
+    let mut node = start(1, &formed(1, TopicSpec::default()), limits);
+    let mut answer = |command: Command| {
+        node.command(Ticket(1), &command);
+        node.settle().pop().unwrap().1
+    };
+    let create = |number| topic(&format!("default/t{number}"), 1, TopicSpec::default());
+    let done = Reply::Metadata(Ok(Answer::Done));
+    assert_eq!(answer(subscription(SubscriptionSpec::default())), done);
+
+    let refused = (0..100).find(|number| answer(create(*number)) != done).unwrap();
+    assert!(matches!(answer(create(refused)), Reply::Metadata(Err(MetadataError::Full { .. }))));
+    let changed = SubscriptionSpec { deliveries_max: 7, ..Default::default() };
+    assert_eq!(answer(subscription(changed)), done);
+
+    let deletion = Delete { name: "default/t".into(), ..Default::default() };
+    assert_eq!(answer(CommandKind::DeleteTopic(deletion).into()), done);
+    assert_eq!(answer(create(refused)), done);
+}

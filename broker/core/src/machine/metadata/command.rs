@@ -520,6 +520,12 @@ pub enum MetadataError {
          change or re-create its resource to start again"
     )]
     Expired(String),
+    /// The metadata has no room for another object. The leader says so instead of proposing.
+    #[error(
+        "the cluster's metadata has reached its limit of {mib_max} MiB; delete unused topics, \
+         queues, subscriptions or bindings"
+    )]
+    Full { mib_max: u64 },
     /// The change is not allowed.
     #[error("{0}")]
     Invalid(String),

@@ -4,6 +4,7 @@
 //! state.
 
 mod sets;
+mod size;
 
 use super::placement::{Candidate, Loads};
 use super::state::{BacklogQuota, MetadataState, Subscription, SubscriptionSpec, Topic};
@@ -12,6 +13,7 @@ use crate::pattern;
 use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
 use sets::Sets;
+use size::Size;
 use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -75,6 +77,7 @@ struct Index {
     /// Of the replicas in memory.
     memory_loads: Loads,
     sets: Sets,
+    size: Size,
 }
 
 impl Index {
@@ -96,6 +99,11 @@ impl Index {
         for (id, group, is_present) in groups.steps() {
             self.sets.set_group(*id, group, is_present);
         }
+
+        self.size.count_named(&topics);
+        self.size.count_named(subscriptions);
+        self.size.count_numbered(&groups);
+        self.size.count_others(old, new);
 
         let (deleted, created) = topics.replaced(|t| t.id);
         let (left, joined) =

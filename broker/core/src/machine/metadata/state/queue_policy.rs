@@ -120,6 +120,10 @@ impl QueuePolicies {
         self.0.values().map(|compiled| &compiled.policy)
     }
 
+    pub(crate) fn compiled(&self) -> &OrdMap<String, Arc<CompiledPolicy>> {
+        &self.0
+    }
+
     /// The policies of a namespace, the one that wins first.
     pub(crate) fn ranked(&self, namespace: &str) -> Vec<&CompiledPolicy> {
         let mut all =

@@ -95,6 +95,20 @@ proptest! {
 
             check_dependents(&meta);
             check_sets(&meta);
+            let anew = Metadata::from(MetadataState::clone(&meta));
+            assert_eq!(meta.checkpoint_bytes(), anew.checkpoint_bytes());
         }
     }
+}
+
+#[test]
+fn the_estimated_size_is_slightly_above_that_of_the_checkpoint() {
+    let mut state = MetadataState { last_id: 1_000_000, ..formed(1) };
+    for number in 0..300 {
+        apply(&mut state, declare(declaration(&format!("default/queue-{number}")))).unwrap();
+    }
+
+    let encoded = state.encode_to_vec().len() as u64;
+    let estimated = Metadata::from(state).checkpoint_bytes();
+    assert!((encoded..encoded * 11 / 10).contains(&estimated), "{estimated} for {encoded}");
 }

@@ -57,7 +57,7 @@ impl Node {
             self.observe_outages();
             self.ask_for_reports();
             self.run_controller();
-            self.progress.observe(self.quiescence.awake(&self.groups), self.now.mono_ms);
+            self.progress.observe(self.quiescence.due(&self.groups, tick), self.now.mono_ms);
             self.enforce_size_limits();
             self.relieve_memory();
         }
@@ -218,17 +218,18 @@ impl Node {
         is_unfit || self.disk.is_low_at(broker) || self.has_damaged_store(broker)
     }
 
-    /// Checks the groups that this broker leads: those that are awake, those whose metadata has
-    /// changed, and all after a change of disks or clocks.
+    /// Checks the groups that this broker leads: those that are awake and due, those whose metadata
+    /// has changed, and all after a change of disks or clocks and during a stop.
     pub(super) fn maintain_leaders(&mut self) {
         let led = |g: &&Replica| g.is_leader();
         let changed = std::mem::take(&mut self.rechecks);
-        let led: Vec<RaftGroupId> = if std::mem::take(&mut self.recheck_all) {
+        let led: BTreeSet<RaftGroupId> = if std::mem::take(&mut self.recheck_all) || self.resigning
+        {
             self.groups.values().filter(led).map(Replica::id).collect()
         } else {
-            let asleep =
-                changed.iter().filter_map(|id| self.groups.get(id)).filter(|g| g.is_asleep());
-            self.quiescence.awake(&self.groups).chain(asleep).filter(led).map(Replica::id).collect()
+            let changed = changed.iter().filter_map(|id| self.groups.get(id));
+            let due = self.quiescence.due(&self.groups, self.ticks / MEMBERSHIP_TICKS);
+            due.chain(changed).filter(led).map(Replica::id).collect()
         };
         led.into_iter().for_each(|id| self.maintain_leader(id));
         for (group, replica) in &self.repairs.to_replace {
@@ -276,6 +277,9 @@ impl Node {
         }
         if group.has_work() {
             self.dirty.insert(id);
+        }
+        if group.unapplied() > 0 {
+            self.rechecks.insert(id); // new subscriptions must not wait for an unused group's turn
         }
         self.lift_seal(id);
         self.reconcile_cursors(id, TopicId(assignment.topic));
@@ -438,7 +442,7 @@ impl Node {
     /// Does the same for partitions that exceed their size limit. At full load they grow by
     /// gigabytes between two calls of [`Self::enforce_retention`].
     fn enforce_size_limits(&mut self) {
-        let awake = self.quiescence.awake(&self.groups);
+        let awake = self.quiescence.due(&self.groups, self.ticks / MEMBERSHIP_TICKS);
         let large = awake.filter(|g| g.retention_bytes > 0 && g.kept_bytes() > g.retention_bytes);
         let large: Vec<RaftGroupId> = large.map(Replica::id).collect();
         if large.is_empty() {

@@ -53,7 +53,10 @@ impl Node {
     pub fn lost_contact(&mut self, with: BrokerId) {
         self.disk.peer_reported(with, false); // it reports again once it is connected
         self.quiescence.wake_with(&mut self.groups, with, 0);
-        self.groups.values_mut().for_each(|g| g.lost_contact(with));
+
+        let salt = self.salt();
+        let now_ms = self.clocks.stamp_ms(self.now.log_ms);
+        self.groups.values_mut().for_each(|g| g.lost_contact(with, salt, now_ms));
     }
 
     fn take_pulse(&mut self, from: BrokerId, pulse: &Pulse) {

@@ -305,18 +305,13 @@ impl Node {
         if !self.takes_part() {
             return;
         }
-        let turns = self.quiescence.awake_count().div_ceil(self.limits.ticked_max) as u64;
         let now_ms = self.clocks.stamp_ms(self.now.log_ms);
-        for id in self.quiescence.awake_ids() {
-            let Some(group) = self.groups.get_mut(&id) else { continue };
-            if turns > 1 && mix(id.0) % turns != self.ticks % turns && group.is_unused(now_ms) {
-                continue;
-            }
+        self.quiescence.tick(&mut self.groups, self.ticks, now_ms, |group| {
             group.tick(salt, holds_back);
             if group.has_work() {
-                self.dirty.insert(id);
+                self.dirty.insert(group.id());
             }
-        }
+        });
     }
 
     /// Makes followers quiescent whose leaders' brokers run; wakes groups, and forgets leaders,
@@ -325,7 +320,7 @@ impl Node {
         let tick = self.ticks;
         let silence = self.limits.silence_ticks;
         let runs = |broker| self.liveness.has_recent_contact(broker, tick);
-        self.quiescence.follow_leaders(&mut self.groups, runs, &mut self.ops);
+        self.quiescence.follow_leaders(&mut self.groups, tick, runs, &mut self.ops);
         for broker in self.liveness.silent_for(silence, tick) {
             self.quiescence.wake_with(&mut self.groups, broker, silence as usize);
         }
@@ -465,6 +460,7 @@ impl Node {
                     }
                     if self.out.leaders.len() > leaders {
                         self.start_queue(id);
+                        self.rechecks.insert(id);
                     }
                 }
                 Err(StoreError::Unsupported(record)) => {

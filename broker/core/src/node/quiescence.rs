@@ -2,6 +2,7 @@
 //! [`crate::replica::quiescence`] for the conditions. Only the others take part in ticks.
 
 use crate::effects::Asleep;
+use crate::hash::mix;
 use crate::ids::{BrokerId, RaftGroupId};
 use crate::limits::Limits;
 use crate::replica::Replica;
@@ -19,9 +20,31 @@ const BUSY_BYTES: u64 = 64 << 10;
 
 type Replicas = BTreeMap<RaftGroupId, Replica>;
 
+/// When the frequent checks visit a replica that is awake.
+#[derive(Clone, Copy)]
+enum Visits {
+    Always,
+    /// Only in its turn, because it is unused and has applied its whole log. Any work ends this.
+    InTurns {
+        tail_bytes: u64,
+    },
+}
+
+impl Visits {
+    fn is_due(self, id: RaftGroupId, turns: u64, round: u64) -> bool {
+        matches!(self, Self::Always) || has_turn(id, turns, round)
+    }
+}
+
+fn has_turn(id: RaftGroupId, turns: u64, round: u64) -> bool {
+    turns <= 1 || mix(id.0) % turns == round % turns
+}
+
 /// See the module.
 pub(super) struct Quiescence {
-    awake: BTreeSet<RaftGroupId>,
+    awake: BTreeMap<RaftGroupId, Visits>,
+    /// See [`Limits::ticked_max`].
+    ticked_max: usize,
     /// Replicas that wait for their start, preferred leaders first.
     starts: BTreeSet<(bool, RaftGroupId)>,
     /// Number of them that may still start in this tick.
@@ -36,9 +59,10 @@ pub(super) struct Quiescence {
 
 impl Quiescence {
     pub(super) fn new(limits: &Limits) -> Self {
-        let Limits { tail_bytes_max, idle_ticks, .. } = *limits;
+        let Limits { tail_bytes_max, idle_ticks, ticked_max, .. } = *limits;
         Self {
-            awake: BTreeSet::new(),
+            awake: BTreeMap::new(),
+            ticked_max,
             starts: BTreeSet::new(),
             starts_left: STARTS_MAX,
             asleep_bytes: 0,
@@ -72,19 +96,54 @@ impl Quiescence {
         None
     }
 
-    /// Groups whose replicas here are awake.
-    pub(super) fn awake_ids(&self) -> impl Iterator<Item = RaftGroupId> {
-        self.awake.iter().copied()
+    /// Number of rounds in which each unused replica has one turn.
+    fn turns(&self) -> u64 {
+        self.awake.len().div_ceil(self.ticked_max) as u64
     }
 
-    /// Number of the replicas that are awake.
-    pub(super) fn awake_count(&self) -> usize {
-        self.awake.len()
+    /// Calls `run` for the replicas that take part in a tick. `now_ms` is the time since the epoch.
+    pub(super) fn tick(
+        &mut self,
+        replicas: &mut Replicas,
+        tick: u64,
+        now_ms: u64,
+        mut run: impl FnMut(&mut Replica),
+    ) {
+        let turns = self.turns();
+        for (id, visits) in &mut self.awake {
+            if !visits.is_due(*id, turns, tick) {
+                continue;
+            }
+            let Some(replica) = replicas.get_mut(id) else { continue };
+
+            let takes_turns = turns > 1 && replica.is_unused(now_ms);
+            if !takes_turns || has_turn(*id, turns, tick) {
+                run(replica);
+            }
+
+            *visits = if takes_turns && replica.applied() == replica.last_index() {
+                Visits::InTurns { tail_bytes: replica.log().tail().bytes() }
+            } else {
+                Visits::Always
+            };
+        }
+    }
+
+    /// The awake replicas that a check visits in its `round`. Merely reading thousands of them in
+    /// each tick would leave no time for their elections.
+    pub(super) fn due<'a>(
+        &'a self,
+        replicas: &'a Replicas,
+        round: u64,
+    ) -> impl Iterator<Item = &'a Replica> {
+        let turns = self.turns();
+        let due = self.awake.iter().filter(move |(id, visits)| visits.is_due(**id, turns, round));
+        due.filter_map(|(id, _)| replicas.get(id))
     }
 
     /// Replicas that are awake.
     pub(super) fn awake<'a>(&'a self, replicas: &'a Replicas) -> impl Iterator<Item = &'a Replica> {
-        self.awake.iter().filter_map(|id| replicas.get(id))
+        self.awake.keys().filter_map(|id| replicas.get(id))
     }
 
     /// Forgets a replica that is removed.
@@ -95,7 +154,7 @@ impl Quiescence {
     /// Lets a replica take part in ticks, unless it is quiescent.
     pub(super) fn keep_awake(&mut self, replica: &Replica) {
         if !replica.is_asleep() {
-            self.awake.insert(replica.id());
+            self.awake.insert(replica.id(), Visits::Always);
         }
     }
 
@@ -103,7 +162,7 @@ impl Quiescence {
     /// silent, if that is the reason.
     pub(super) fn wake(&mut self, replica: &mut Replica, elapsed: usize) {
         replica.wake(elapsed);
-        self.awake.insert(replica.id());
+        self.awake.insert(replica.id(), Visits::Always);
     }
 
     /// Wakes groups whose leader is on `broker`, and groups led here that have a replica there.
@@ -176,10 +235,12 @@ impl Quiescence {
     pub(super) fn follow_leaders(
         &mut self,
         replicas: &mut Replicas,
+        tick: u64,
         runs: impl Fn(BrokerId) -> bool,
         ops: &mut Vec<WriteOp>,
     ) {
-        let may = self.awake(replicas).filter(|r| r.may_sleep_by().is_some_and(&runs));
+        // Just before its turn, in which a follower might start an election.
+        let may = self.due(replicas, tick + 1).filter(|r| r.may_sleep_by().is_some_and(&runs));
         let may: Vec<RaftGroupId> = may.map(Replica::id).collect();
         may.into_iter().for_each(|id| self.fall_asleep(replicas, id, ops));
     }
@@ -200,7 +261,11 @@ impl Quiescence {
     pub(super) fn trim_memory(&self, replicas: &mut Replicas, ops: &mut Vec<WriteOp>) {
         let mut total = 0;
         let mut busy = 0;
-        for bytes in self.awake(replicas).map(|r| r.log().tail().bytes()) {
+        for (id, visits) in &self.awake {
+            let bytes = match *visits {
+                Visits::Always => replicas.get(id).map_or(0, |r| r.log().tail().bytes()),
+                Visits::InTurns { tail_bytes } => tail_bytes,
+            };
             total += bytes;
             busy += u64::from(bytes > BUSY_BYTES);
         }
@@ -209,7 +274,7 @@ impl Quiescence {
             return;
         }
         let share = budget / busy.max(1);
-        for id in &self.awake {
+        for id in self.awake.keys() {
             replicas.get_mut(id).into_iter().for_each(|r| r.evict(share, ops));
         }
     }

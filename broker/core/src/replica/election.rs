@@ -99,14 +99,20 @@ impl Replica {
     /// Handles a broken connection from a broker, which usually means that its process has ended.
     /// If the group's leader was there, its lease no longer binds this replica, and the first
     /// follower in order starts an election at the next tick. If the leader is alive after all, the
-    /// other replicas still follow it and reject the pre-vote.
-    pub fn lost_contact(&mut self, broker: BrokerId) {
+    /// other replicas still follow it and reject the pre-vote. `now_ms` is the time since the epoch.
+    pub fn lost_contact(&mut self, broker: BrokerId, salt: u64, now_ms: u64) {
         let leader = self.leader().filter(|l| *l != self.replica);
         if leader.is_some_and(|l| self.brokers.get(&l.0) == Some(&broker)) {
             self.raft.raft.election_elapsed =
                 self.raft.raft.election_elapsed.max(self.limits.election_ticks);
             self.election.is_fast = true;
             self.history.election = Some(ElectionCause::ConnectionLost);
+
+            // With their random timeouts, two followers may both stand at the next tick. A split vote
+            // costs seconds if they take turns.
+            if self.is_unused(now_ms) {
+                self.choose_election_timeout(salt);
+            }
         }
     }
 

@@ -236,3 +236,22 @@ fn many_unused_partitions_take_turns_while_a_broker_is_away() {
         assert!(3 * in_turns < at_once, "seed {seed}: {in_turns} and {at_once} messages");
     }
 }
+
+/// Ten turns, as 10,000 partitions have with the default limit.
+#[test]
+fn partitions_that_take_turns_have_new_leaders_within_three_simulated_seconds() {
+    let limits = Limits { ticked_max: 30, ..Default::default() };
+    let mut world = World::with(1, 3, TopicSpec::default(), limits);
+    world.run(3_000, Faults::None);
+    world.make_topic("default/unused", 297);
+    world.lull(1 << 40);
+    world.run(20_000, Faults::None);
+    assert_eq!(world.led_and_asleep().0, 300);
+
+    world.stop(BrokerId(3), 1 << 40);
+    for survivor in [1, 2] {
+        world.lose_contact(BrokerId(survivor), BrokerId(3));
+    }
+    world.run(3_000, Faults::None);
+    assert_eq!(world.led_and_asleep().0, 300);
+}

@@ -16,6 +16,8 @@ cluster:
     className: ""
     # Rebuild a broker whose volume is on a node that no longer exists, such as {after: 30m}. Empty: never.
     replaceLostVolumes: {}
+    # Labels and annotations of the volume claims, also of existing ones, such as {labels: {team: shop}}.
+    metadata: {}
   # Stop all brokers, and keep their volumes and Services.
   hibernated: false
   # Continue after a majority is lost for good, such as {id: outage-1}. Acknowledged records may be lost. Remove it afterwards.
@@ -79,6 +81,12 @@ cluster:
   # Clients that may connect to the brokers: {enabled: false} for no NetworkPolicy, {from: [...]} for these clients only. Empty: those in the release's namespace and in allowedNamespaces.
   # `helm test` is one of the clients: its pod has the label app.kubernetes.io/name: weir-test.
   networkPolicy: {}
+  # Labels and annotations of the Services `client`, `brokers` and `admin`, such as {client: {labels: {team: shop}}}.
+  services: {}
+  # Timing of the brokers' `startup` and `liveness` probes, such as {startup: {failureThreshold: 900}}. A change replaces the brokers one at a time.
+  probes: {}
+  # With {maxUnavailable: 0}, a drain evicts no broker. Empty: one at a time, while all replicas are in sync.
+  disruptionBudget: {}
   # CPU and memory of each broker. Empty: requests of 250m and 512Mi, and a memory limit of 2Gi.
   resources: {}
   # Labels that the node of a broker must have.

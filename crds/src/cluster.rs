@@ -3,6 +3,8 @@
 pub mod access;
 pub mod balancing;
 pub mod listeners;
+pub mod metadata;
+pub mod probes;
 mod rules;
 pub mod security;
 pub mod template;
@@ -16,6 +18,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use weir_proto::{limits, log_filter};
+use weir_security::settings::is_default;
 
 /// Annotation of a broker's pod that asks to replace the broker. Its value is the broker's id.
 pub const REPLACE_ANNOTATION: &str = "weir.dev/replace";
@@ -95,6 +98,16 @@ pub struct StreamClusterSpec {
     /// labels. The condition `TemplateIgnored` names such fields.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub template: Option<template::PodTemplate>,
+    /// Timing of the startup and liveness probes; a change replaces the pods one at a time. The
+    /// readiness probe is fixed, because evictions rely on it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub probes: probes::Probes,
+    /// Evictions of brokers, such as those of `kubectl drain`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub disruption_budget: DisruptionBudget,
+    /// Labels and annotations of the Services. Those of an exposed listener are in its `exposure`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub services: metadata::Services,
     /// Other namespaces whose Topics and Subscriptions may use this cluster; `*` for all.
     /// `authorization.sameNamespace` applies only in these and in the cluster's namespace.
     #[serde(default)]
@@ -111,7 +124,7 @@ pub struct StreamClusterSpec {
     pub listeners: Vec<listeners::Listener>,
     /// `all` (the default): clients with the grant Manage may create topics and subscriptions,
     /// within `quotas.declared`. `none`: only resources declare them.
-    #[serde(default, skip_serializing_if = "weir_security::settings::is_default")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub declare: weir_security::settings::Declare,
     /// Limits of one client address. Raise them if a load balancer gives many clients the same one.
     #[serde(default)]
@@ -230,6 +243,17 @@ pub struct AcceptDataLoss {
     pub absent_brokers: Vec<String>,
 }
 
+/// Evictions of brokers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct DisruptionBudget {
+    /// 1 (the default) allows one eviction while all replicas are in sync. 0 allows none; rolls
+    /// continue. Two brokers could be the majority of a partition, so more is refused.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 1))]
+    pub max_unavailable: Option<i32>,
+}
+
 /// Format of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -270,6 +294,9 @@ pub struct Storage {
     /// only if the other brokers have all its partitions. Default: never.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replace_lost_volumes: Option<ReplaceLostVolumes>,
+    /// Labels and annotations of the volume claims, also of existing ones; changes need no restart.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub metadata: metadata::Metadata,
 }
 
 /// When a lost volume is given up.
@@ -283,7 +310,12 @@ pub struct ReplaceLostVolumes {
 
 impl Default for Storage {
     fn default() -> Self {
-        Self { size: ten_gi(), class_name: None, replace_lost_volumes: None }
+        Self {
+            size: ten_gi(),
+            class_name: None,
+            replace_lost_volumes: None,
+            metadata: Default::default(),
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::cluster::access::{self, Quota, Rate};
 use crate::cluster::balancing::Balancing;
-use crate::cluster::listeners::{self, Listener, ORDINAL, Rotation};
+use crate::cluster::listeners::{self, ExposureKind, Listener, ORDINAL, Rotation};
 use crate::cluster::{Kafka, Storage, StreamClusterSpec, TopicDefaults};
 use crate::wire::{Invalid, bytes, check_replicas, invalid, millis};
 use crate::{duration, quantity};
@@ -58,6 +58,11 @@ impl StreamClusterSpec {
         self.finalize_after_ms()?;
         self.storage.replace_lost_after_ms()?;
         self.settings(names::NAMESPACE_DEFAULT)?;
+        self.validate_metadata()?;
+        self.probes.validate()?;
+        let is_safe = matches!(self.disruption_budget.max_unavailable, None | Some(0 | 1));
+        require(is_safe, "must be 0 or 1; two brokers could be a majority")
+            .map_err(at("spec.disruptionBudget.maxUnavailable"))?;
         self.outage_grace_ms()?;
         self.validate_issuers()?;
         log_filter::check(&self.log_level).map_err(|e| invalid("spec.logLevel", e))
@@ -197,7 +202,8 @@ impl Kafka {
 }
 
 impl Balancing {
-    fn into_settings(self) -> Result<settings::Balancing, Invalid> {
+    /// Returns the brokers' settings for these fields.
+    pub fn into_settings(self) -> Result<settings::Balancing, Invalid> {
         let rate = self.bytes_per_second.as_ref().map(amount).transpose();
         let balancing = settings::Balancing {
             paused: self.paused,
@@ -233,8 +239,12 @@ fn listener(listener: &Listener) -> Result<settings::Listener, String> {
     let is_anonymous = authentication.iter().all(|m| *m == Mechanism::Anonymous);
     require(is_encrypted || is_anonymous, listeners::PLAINTEXT)?;
     require(tls.secret_ref.is_none() || tls.issuer_ref.is_none(), listeners::TWO_SOURCES)?;
-    if let Some(listeners::Exposure { hosts, bootstrap_host, kind, port, .. }) = &listener.exposure
-    {
+    if let Some(exposure) = &listener.exposure {
+        let listeners::Exposure { hosts, bootstrap_host, kind, port, .. } = exposure;
+        let is_external = matches!(kind, ExposureKind::LoadBalancer | ExposureKind::NodePort);
+        let has_policy = exposure.external_traffic_policy.is_some();
+        require(is_external || !has_policy, listeners::NO_EXTERNAL_TRAFFIC)?;
+
         let by_port = kind.has_port_for_each_broker();
         require(!by_port || port.is_some_and(|port| port <= 65_436), listeners::NO_FIRST_PORT)?;
         let has_one_address = listener.protocol.row().has_queues && bootstrap_host.is_some();
@@ -443,6 +453,14 @@ mod tests {
             (
                 "{kafka: {maxTransactionTimeout: 25d}}",
                 "spec.kafka.maxTransactionTimeout: must be 1s to 24d, not 25d",
+            ),
+            (
+                "{probes: {liveness: {failureThreshold: 1}}}",
+                "spec.probes.liveness: failureThreshold must be 3 to 100000, not 1",
+            ),
+            (
+                "{disruptionBudget: {maxUnavailable: 2}}",
+                "spec.disruptionBudget.maxUnavailable: must be 0 or 1; two brokers could be a majority",
             ),
             ("{finalizeAfter: 40d}", "spec.finalizeAfter: must be 0ms to 30d, not 40d"),
             ("{logLevel: inof}", "spec.logLevel: 'inof' is not a log level; use off, error, "),

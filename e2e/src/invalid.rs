@@ -127,6 +127,16 @@ pub fn cases() -> Vec<(String, &'static str)> {
         (cluster("other", "tokenIssuers: [{name: a, issuer: a, jwks: {}}]"), "either uri or keys"),
         (cluster("other", "balancing: {replaceAfter: soon}"), "or never"),
         (cluster("other", "authorization: {sameNamespace: [Administer]}"), "use administrators"),
+        (cluster("other", "disruptionBudget: {maxUnavailable: 2}"), "less than or equal to 1"),
+        (cluster("other", "probes: {liveness: {failureThreshold: 1}}"), "or equal to 3"),
+        (
+            cluster(
+                "other",
+                "listeners: [{name: a, exposure: \
+                 {type: ClusterIP, hosts: ['b{ordinal}'], externalTrafficPolicy: Local}}]",
+            ),
+            "LoadBalancer or NodePort",
+        ),
         (cluster("other", "logLevel: inof"), "spec.logLevel"),
         (cluster("other", "logLevel: 'info,weir_core'"), "spec.logLevel"),
         (cluster("other", "listeners: [{name: a, protocol: http}]"), "the first listener"),

@@ -429,6 +429,8 @@ fn a_wrong_value_is_refused_with_its_path() {
         ("cluster.spec.brokers=100", "cluster.spec.brokers: 100 is too large"),
         ("cluster.spec.paused=yes", "cluster.spec.paused: \"yes\" is of type string"),
         ("cluster.spec.deletionPolicy=Keep", "cluster.spec.deletionPolicy: \"Keep\" is unknown"),
+        ("cluster.disruptionBudget.maxUnavailable=2", "maxUnavailable: 2 is too large"),
+        ("cluster.probes.readiness.periodSeconds=9", "probes.readiness: the field is unknown"),
         ("cluster.resources.limit.memory=1Gi", "cluster.resources.limit:"),
         ("cluster.nodeSelector.ssd=true", "cluster.nodeSelector.ssd:"),
         ("security.listeners[0].name=a,security.listeners[0].prot=a", "listeners[0].prot:"),

@@ -15,6 +15,9 @@ storage:
   {{- with .Values.cluster.storage.className }}
   className: {{ . | quote }}
   {{- end }}
+  {{- with .Values.cluster.storage.metadata }}
+  metadata: {{- toYaml . | nindent 4 }}
+  {{- end }}
   {{- with .Values.cluster.storage.replaceLostVolumes }}
   replaceLostVolumes: {{- toYaml . | nindent 4 }}
   {{- end }}
@@ -65,6 +68,11 @@ subscriptionDefaults: {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- with .Values.cluster.networkPolicy }}
 networkPolicy: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- range $field, $value := pick .Values.cluster "services" "probes" "disruptionBudget" }}
+{{- with $value }}
+{{ $field }}: {{- toYaml . | nindent 2 }}
+{{- end }}
 {{- end }}
 {{- with .Values.cluster.resources }}
 resources: {{- toYaml . | nindent 2 }}

@@ -35,6 +35,8 @@ pub(crate) const NO_FIRST_PORT: &str =
     "NodePort and PortForward need port, the port of the first broker, up to 65436";
 pub(crate) const NO_BOOTSTRAP: &str =
     "NodePort and PortForward have no bootstrapHost; clients start with the port of any broker";
+pub(crate) const NO_EXTERNAL_TRAFFIC: &str =
+    "externalTrafficPolicy needs the type LoadBalancer or NodePort";
 
 /// A port for clients.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
@@ -168,6 +170,8 @@ pub struct IssuerRef {
     has(self.port) && self.port <= 65436").message(NO_FIRST_PORT))]
 #[x_kube(validation = Rule::new("!(self.type in ['NodePort', 'PortForward']) || \
     !has(self.bootstrapHost)").message(NO_BOOTSTRAP))]
+#[x_kube(validation = Rule::new("!has(self.externalTrafficPolicy) || \
+    self.type in ['LoadBalancer', 'NodePort']").message(NO_EXTERNAL_TRAFFIC))]
 pub struct Exposure {
     /// Type of the Services: `LoadBalancer`, `NodePort`, or `ClusterIP` behind a gateway that
     /// passes TLS on. `PortForward` has no Services; it is for `kubectl weir port-forward`.
@@ -198,6 +202,22 @@ pub struct Exposure {
     /// its own host in place of the first of `hosts`, and omits other values with `{ordinal}`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
+    /// Further labels of the Services.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
+    /// Nodes that accept the connections of clients.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub external_traffic_policy: Option<ExternalTrafficPolicy>,
+}
+
+/// With `Cluster` (the default), every node forwards connections. With `Local`, only the broker's
+/// node accepts them, and keeps the client's address. For `LoadBalancer` and `NodePort`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum ExternalTrafficPolicy {
+    /// Every node.
+    Cluster,
+    /// The node of the broker.
+    Local,
 }
 
 impl Exposure {

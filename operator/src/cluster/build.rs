@@ -1,6 +1,7 @@
 //! Builds the objects that a StreamCluster owns from its spec and the plan. All functions are pure
 //! and cannot fail.
 
+use super::claim_metadata;
 use super::data_loss;
 pub(super) use super::names::metadata;
 use super::names::{
@@ -30,6 +31,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use std::collections::BTreeMap;
+use weir_crds::cluster::probes::{READINESS, Timing};
 use weir_crds::cluster::{LogFormat, WhenUnsatisfiable};
 use weir_crds::{DeletionPolicy, StreamCluster};
 use weir_proto::log_filter;
@@ -177,8 +179,9 @@ fn stateful_set(
 }
 
 fn claim(wanted: &Wanted) -> PersistentVolumeClaim {
+    let named = ObjectMeta { name: Some("data".to_owned()), ..Default::default() };
     PersistentVolumeClaim {
-        metadata: ObjectMeta { name: Some("data".to_owned()), ..Default::default() },
+        metadata: claim_metadata::with_record(&wanted.template_storage.metadata).added_to(named),
         spec: Some(PersistentVolumeClaimSpec {
             access_modes: Some(vec!["ReadWriteOnce".to_owned()]),
             storage_class_name: wanted.template_storage.class_name.clone(),
@@ -355,15 +358,15 @@ fn container(cluster: &StreamCluster, names: &Names, settings: &Settings) -> Con
         container_port: port,
         ..Default::default()
     };
-    let probe = |path: &str, period_seconds: i32, failure_threshold: i32| Probe {
+    let probe = |path: &str, timing: Timing| Probe {
         http_get: Some(HTTPGetAction {
             path: Some(path.to_owned()),
             port: IntOrString::String("metrics".to_owned()),
             ..Default::default()
         }),
-        period_seconds: Some(period_seconds),
-        timeout_seconds: Some(5),
-        failure_threshold: Some(failure_threshold),
+        period_seconds: Some(timing.period_seconds),
+        timeout_seconds: Some(timing.timeout_seconds),
+        failure_threshold: Some(timing.failure_threshold),
         ..Default::default()
     };
     let args = [
@@ -386,9 +389,9 @@ fn container(cluster: &StreamCluster, names: &Names, settings: &Settings) -> Con
         env: Some(environment(cluster)),
         ports: Some(PORTS.into_iter().map(port).collect()),
         // a broker with a large log needs time to open it, and does not respond before that
-        startup_probe: Some(probe("/livez", 2, 150)),
-        liveness_probe: Some(probe("/livez", 10, 6)),
-        readiness_probe: Some(probe("/readyz", 2, 2)),
+        startup_probe: Some(probe("/livez", spec.probes.startup_timing())),
+        liveness_probe: Some(probe("/livez", spec.probes.liveness_timing())),
+        readiness_probe: Some(probe("/readyz", READINESS)),
         // a broker that is too old explains this in the last line of its log
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
         resources: Some(spec.resources.clone().unwrap_or_else(default_resources)),

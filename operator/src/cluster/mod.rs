@@ -5,6 +5,7 @@ mod balance;
 pub mod build;
 mod calls;
 mod cause;
+mod claim_metadata;
 pub mod claims;
 mod config;
 mod data_loss;
@@ -195,6 +196,10 @@ async fn execute_plan(
     let grown = volumes::grow(context, cluster, names, &seen.claims).await;
     if let Ok(Some(refusal)) = &grown {
         plan.report_blocked(Reason::VolumeCannotGrow, refusal);
+    }
+    let claim_metadata = &security.cluster.spec.storage.metadata;
+    if let Some(failure) = volumes::label(context, names, claim_metadata, &seen.claims).await {
+        plan.report_blocked(Reason::ApplyFailed, &failure);
     }
     let results = call_brokers(context, cluster, names, plan).await?;
     match results.refusal {

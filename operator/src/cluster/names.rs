@@ -38,6 +38,8 @@ pub(super) const REPLACEMENT_ANNOTATION: &str = "weir.dev/replacement";
 pub(super) const LOST_ANNOTATION: &str = "weir.dev/lost";
 /// Annotation of a volume claim that is older than a change of the class or a smaller size.
 pub(super) const OUTDATED_ANNOTATION: &str = "weir.dev/outdated";
+/// Annotation of a volume claim with the keys that it has from `spec.storage.metadata`.
+pub(super) const KEYS_ANNOTATION: &str = "weir.dev/metadata-keys";
 /// Label with the name of an exposed listener on the Services of single brokers.
 pub(super) const LISTENER_LABEL: &str = "weir.dev/listener";
 /// Annotation of the StatefulSet with the `spec.storage` for which it was created. Its template may

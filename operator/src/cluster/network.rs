@@ -17,6 +17,7 @@ use std::collections::BTreeSet;
 use tonic::transport::Uri;
 use weir_crds::StreamCluster;
 use weir_crds::cluster::listeners::{Exposure, ExposureKind, ExternalAddress, Listener, ORDINAL};
+use weir_crds::cluster::metadata::Metadata;
 use weir_security::settings::TlsMode;
 
 /// All addresses, except the link-local ones and those of the metadata services of clouds. AWS has
@@ -50,22 +51,30 @@ pub(super) fn services(
     let [_, peer, admin, metrics] = PORTS.map(|(name, port)| {
         service_port(name, port, if port == METRICS_PORT { "http" } else { "tcp" })
     });
-    let service = |name: String, ports: Vec<ServicePort>, headless: bool| Service {
-        metadata: metadata(cluster, names, name),
-        spec: Some(ServiceSpec {
-            selector: Some(names.selector()),
-            ports: Some(ports),
-            cluster_ip: headless.then(|| "None".to_owned()),
-            // brokers must find each other before they are ready: the cluster forms first
-            publish_not_ready_addresses: headless.then_some(true),
+    let service =
+        |name: String, custom: &Metadata, ports: Vec<ServicePort>, headless: bool| Service {
+            metadata: custom.added_to(metadata(cluster, names, name)),
+            spec: Some(ServiceSpec {
+                selector: Some(names.selector()),
+                ports: Some(ports),
+                cluster_ip: headless.then(|| "None".to_owned()),
+                // brokers must find each other before they are ready: the cluster forms first
+                publish_not_ready_addresses: headless.then_some(true),
+                ..Default::default()
+            }),
             ..Default::default()
-        }),
-        ..Default::default()
-    };
+        };
+    let custom = &cluster.spec.services;
+    let all_ports = [&clients[..], &[peer, admin.clone(), metrics]].concat();
+    let mut client = service(names.client(), &custom.client, clients, false);
+    if custom.prefer_same_zone {
+        client.spec.get_or_insert_default().traffic_distribution = Some("PreferClose".to_owned());
+    }
+
     let mut services = vec![
-        service(names.headless(), [&clients[..], &[peer, admin.clone(), metrics]].concat(), true),
-        service(names.client(), clients, false),
-        service(names.admin(), vec![admin], false),
+        service(names.headless(), &custom.brokers, all_ports, true),
+        client,
+        service(names.admin(), &custom.admin, vec![admin], false),
     ];
     for listener in &all {
         // a load balancer that exists is kept, because a new one would have another address
@@ -162,7 +171,9 @@ fn exposed(
 ) -> Service {
     let broker = names.broker(ordinal);
     let mut metadata = metadata(cluster, names, exposed_name(names, listener, Some(ordinal)));
-    metadata.labels.get_or_insert_default().insert(LISTENER_LABEL.into(), listener.name.clone());
+    let labels = metadata.labels.get_or_insert_default();
+    labels.extend(exposure.labels.clone());
+    labels.insert(LISTENER_LABEL.into(), listener.name.clone());
     for (key, value) in &exposure.annotations {
         let value = value.replace(ORDINAL, &ordinal.to_string());
         metadata.annotations.get_or_insert_default().insert(key.clone(), value);
@@ -178,6 +189,9 @@ fn exposed(
         ports: Some(vec![ServicePort { port, node_port, ..listener_port(listener) }]),
         load_balancer_source_ranges: ranges
             .filter(|all| !all.is_empty() && exposure.kind == ExposureKind::LoadBalancer),
+        external_traffic_policy: exposure
+            .external_traffic_policy
+            .map(|policy| format!("{policy:?}")),
         // a broker may lead partitions before it is ready
         publish_not_ready_addresses: Some(true),
         ..Default::default()

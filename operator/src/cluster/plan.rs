@@ -9,11 +9,12 @@ mod roll;
 mod steps;
 #[cfg(test)]
 mod tests;
+mod timeouts;
 
 pub use self::disruption::Disruption;
 pub use self::health::BROKEN_AFTER_SECONDS;
 pub use self::membership::drain_refused;
-pub use self::roll::{CATCHES_UP_SECONDS_MAX, STUCK_AFTER_SECONDS};
+pub use self::roll::STUCK_AFTER_SECONDS;
 pub use self::steps::{AdminCall, Plan, Wanted};
 
 use self::conditions::{conditions, explain};
@@ -21,6 +22,7 @@ use self::disruption::disruption;
 use self::health::Health;
 use self::membership::{drain_replaced, known_brokers, racks, scale};
 use self::roll::roll;
+use self::timeouts::Timeouts;
 use super::balance;
 use super::claims::{self, Claims};
 use super::kstatus::Outlook;
@@ -77,10 +79,13 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     let mut health = Health::of(names, seen, pods);
     let deletion = |ordinal: &i32| format!("the deletion of the claim {}", names.claim(*ordinal));
     health.joining.extend(claims.occupied.iter().map(deletion));
-    let (replace, roll) = roll(seen, &health, pods, &cluster_id, now);
+    let (replace, roll) = roll(seen, &health, pods, &cluster_id, &Timeouts::of(spec, seen), now);
     let replace = replace.or(repair.restart.take());
     drain_replaced(&repair, replace.is_some(), &mut calls);
-    let disruption = disruption(names, seen, pods, &wanted.cluster_id, replace.is_some(), now);
+    let disruption = match spec.disruption_budget.max_unavailable {
+        Some(0) => Disruption::default(),
+        _ => disruption(names, seen, pods, &wanted.cluster_id, replace.is_some(), now),
+    };
     let wanted = Wanted { disruption, ..wanted };
     let rebuilt = snapshot.map(|s| rebuilt(&before.members, s)).unwrap_or_default();
     let moving = snapshot.map(|s| moves(s, names)).unwrap_or_default();

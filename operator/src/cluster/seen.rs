@@ -16,6 +16,7 @@ use kube::api::ObjectMeta;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use weir_crds::cluster::metadata::Metadata;
 use weir_crds::cluster::{REPLACE_ANNOTATION, RESTART_ANNOTATION, Storage};
 use weir_crds::{pod_cause, quantity};
 use weir_proto::v1::SecurityReport;
@@ -45,6 +46,8 @@ pub struct PodSeen {
     pub ends_at: Option<Timestamp>,
     /// Its containers have not started yet.
     pub is_pending: bool,
+    /// The broker runs for the first time, and its startup probe has not succeeded yet.
+    pub is_starting: bool,
     /// Why it is not ready, if its status says so.
     pub fault: Option<Blocked>,
     /// Name of its node, once it is scheduled.
@@ -76,6 +79,8 @@ pub struct ClaimSeen {
     pub uid: String,
     /// Resource version of the claim.
     pub resource_version: String,
+    /// All its labels and annotations.
+    pub metadata: Metadata,
     /// The claim is being deleted.
     pub terminating: bool,
     /// Storage class, which Kubernetes fills in if it has a default.
@@ -215,6 +220,7 @@ impl PodSeen {
             terminating: pod.metadata.deletion_timestamp.is_some(),
             ends_at: pod.metadata.deletion_timestamp.as_ref().map(|time| time.0),
             is_pending: pod.status.as_ref().is_some_and(|s| s.phase.as_deref() == Some("Pending")),
+            is_starting: is_starting(pod),
             fault: pod_cause::of_pod(pod, unready_since).filter(|_| !ready),
             node: pod.spec.as_ref().and_then(|s| s.node_name.clone()),
             zone,
@@ -227,6 +233,14 @@ impl PodSeen {
             asks_replacement_of: pod.annotations().get(REPLACE_ANNOTATION).cloned(),
         }
     }
+}
+
+fn is_starting(pod: &Pod) -> bool {
+    let containers = pod.status.iter().flat_map(|status| &status.container_statuses).flatten();
+    containers.filter(|container| container.name == CONTAINER).any(|broker| {
+        let runs = broker.state.as_ref().is_some_and(|state| state.running.is_some());
+        runs && broker.started == Some(false) && broker.restart_count == 0
+    })
 }
 
 fn lacks_memory_limit(pod: &Pod) -> bool {
@@ -261,6 +275,10 @@ impl ClaimSeen {
             ordinal: names.ordinal_of_claim(&claim.name_any())?,
             uid: claim.uid().unwrap_or_default(),
             resource_version: claim.resource_version().unwrap_or_default(),
+            metadata: Metadata {
+                labels: claim.labels().clone(),
+                annotations: claim.annotations().clone(),
+            },
             terminating: claim.metadata.deletion_timestamp.is_some(),
             class: spec.storage_class_name,
             is_bound: status.phase.as_deref() == Some("Bound"),
@@ -339,7 +357,7 @@ pub fn storage(set: &StatefulSet) -> Storage {
         Storage {
             size: size.unwrap_or_default().0,
             class_name: claim.storage_class_name,
-            replace_lost_volumes: None,
+            ..Default::default()
         }
     })
 }

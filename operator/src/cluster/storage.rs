@@ -43,8 +43,9 @@ pub(super) fn plan(wanted: &Storage, seen: &Seen) -> SetStep {
     if seen.set.as_ref().is_some_and(|set| set.deletion_timestamp.is_some()) {
         return SetStep::Wait(Vec::new());
     }
-    let is_current =
-        template.class_name == wanted.class_name && quantity::bytes(&template.size).ok() == bytes;
+    let is_current = template.class_name == wanted.class_name
+        && quantity::bytes(&template.size).ok() == bytes
+        && template.metadata == wanted.metadata;
     // such a claim was kept from an earlier cluster of this name
     let lacks_class = wanted.class_name.is_some() && blank.any(|claim| claim.class.is_none());
     if is_current && !lacks_class {

@@ -1,11 +1,12 @@
-//! Changes the volume claims of brokers: enlarges, marks and deletes them, and replaces the
-//! StatefulSet that has their template.
+//! Changes the volume claims of brokers: enlarges, labels, marks and deletes them, and replaces
+//! the StatefulSet that has their template.
 
 use super::claims::Step;
 use super::names::{Names, STORAGE_ANNOTATION};
 use super::seen::{ClaimSeen, PodSeen, Seen};
 use super::storage::SetStep;
-use super::{ClusterError, kube};
+use super::{ClusterError, claim_metadata, kube};
+use crate::apply;
 use crate::context::{Context, MANAGER};
 use crate::reason::Reason;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -13,6 +14,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
 use kube::{Api, Resource as _, ResourceExt as _};
 use serde_json::json;
+use weir_crds::cluster::metadata::Metadata;
 use weir_crds::{StreamCluster, quantity};
 
 fn api(context: &Context, names: &Names) -> Api<PersistentVolumeClaim> {
@@ -60,6 +62,33 @@ pub(super) async fn grow(
 /// were too many requests (429).
 fn is_refusal(code: u16) -> bool {
     (400..500).contains(&code) && code != 409 && code != 429
+}
+
+/// Gives all claims the `wanted` labels and annotations. Returns the first failure.
+pub(super) async fn label(
+    context: &Context,
+    names: &Names,
+    wanted: &Metadata,
+    seen: &[ClaimSeen],
+) -> Option<String> {
+    let claims = api(context, names);
+    let mut failure = None;
+    for claim in seen.iter().filter(|claim| !claim.terminating) {
+        let Some(mut patch) = claim_metadata::patch(wanted, &claim.metadata) else { continue };
+        patch["metadata"]["resourceVersion"] = json!(claim.resource_version);
+
+        let name = names.claim(claim.ordinal);
+        match claims.patch(&name, &PatchParams::default(), &Patch::Merge(patch)).await {
+            Ok(_) => {}
+            // it has changed or was deleted: the next reconciliation decides again
+            Err(kube::Error::Api(e)) if e.code == 404 || e.code == 409 => {}
+            Err(error) => {
+                let cause = apply::explain(&error);
+                failure.get_or_insert(format!("applying spec.storage.metadata to {name}: {cause}"));
+            }
+        }
+    }
+    failure
 }
 
 /// Carries out the steps that annotate claims. Fails if a claim has changed.

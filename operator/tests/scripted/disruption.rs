@@ -1,7 +1,8 @@
 //! Tests of the PodDisruptionBudget: nodes are drained while the operator reconciles the cluster.
 
 use crate::sample::sample;
-use crate::world::{IN_SYNC_AFTER, World};
+use crate::world::{CLUSTER, IN_SYNC_AFTER, World};
+use serde_json::json;
 
 /// Turns in which a drain tries to evict a pod.
 const TURNS: usize = 60;
@@ -98,4 +99,18 @@ async fn without_an_operator_a_second_node_is_drained_only_after_the_first_broke
         world.turn();
     }
     assert!(evicted.is_some_and(|turn| turn >= IN_SYNC_AFTER), "{evicted:?}");
+}
+
+#[tokio::test]
+async fn the_spec_can_forbid_evictions_but_cannot_allow_a_second_one() {
+    let world = World::new().await;
+    world.until_settled(3, &mut |_| 0).await;
+
+    for (max_unavailable, evictions) in [(0, 0), (2, 2)] {
+        let budget = json!({"maxUnavailable": max_unavailable});
+        world.server.change_spec(CLUSTER, "disruptionBudget", budget);
+        world.until_settled(3, &mut |_| 0).await;
+        assert_eq!(world.budget(), i64::from(max_unavailable > 0));
+        assert_eq!(drain_two(&world).await.len(), evictions);
+    }
 }

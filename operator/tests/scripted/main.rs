@@ -6,6 +6,7 @@ mod api;
 mod brokers;
 mod certificates;
 mod claims;
+mod customization;
 mod disruption;
 mod exchanges;
 mod hibernation;

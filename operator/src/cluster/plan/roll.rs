@@ -1,15 +1,12 @@
 //! Decides which outdated pod a rolling update replaces next.
 
 use super::health::{BROKEN_AFTER_SECONDS, Health, unready_seconds};
+use super::timeouts::Timeouts;
 use crate::cluster::seen::{PodSeen, Seen};
 use k8s_openapi::jiff::Timestamp;
 
 /// A new pod that is not ready after this time stops a roll, which the status reports.
 pub const STUCK_AFTER_SECONDS: i64 = 300;
-
-/// A broker whose replicas catch up may be unready for this time. Then its pod is treated like any
-/// other one that does not become ready.
-pub const CATCHES_UP_SECONDS_MAX: i64 = 1_800;
 
 pub(super) enum Roll {
     None,
@@ -25,18 +22,21 @@ pub(super) fn roll(
     health: &Health,
     pods: i32,
     cluster_id: &str,
+    timeouts: &Timeouts,
     now: Timestamp,
 ) -> (Option<PodSeen>, Roll) {
     // a broker whose replicas catch up becomes ready without help
     let unready = |p: &PodSeen| match &seen.snapshot {
         Some(snapshot)
-            if snapshot.catches_up(&p.name) && unready_seconds(p, now) < CATCHES_UP_SECONDS_MAX =>
+            if snapshot.catches_up(&p.name)
+                && unready_seconds(p, now) < timeouts.catch_up_seconds =>
         {
             0
         }
         _ => unready_seconds(p, now),
     };
-    let stuck = |p: &&PodSeen| p.current && unready(p) > STUCK_AFTER_SECONDS;
+    let may_start = |p: &PodSeen| p.is_starting && unready(p) <= timeouts.startup_seconds;
+    let stuck = |p: &&PodSeen| p.current && unready(p) > STUCK_AFTER_SECONDS && !may_start(p);
     if !seen.template_observed {
         return (None, Roll::None);
     }

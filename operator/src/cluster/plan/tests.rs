@@ -389,6 +389,51 @@ fn a_pod_whose_replicas_catch_up_is_neither_stuck_nor_broken() {
     assert_eq!(decide(3, &s).replace, None, "its replicas would have to start again");
 }
 
+fn decide_with(spec: &str, seen: &Seen) -> Plan {
+    let cluster = StreamCluster::new("default", serde_yaml_ng::from_str(spec).unwrap());
+    plan(&cluster, &NAMES(), seen, Timestamp::from_second(10_000).unwrap())
+}
+
+#[test]
+fn the_time_to_catch_up_grows_with_the_volume_and_with_a_lower_rate() {
+    let mut behind = snapshot(3);
+    behind.statuses.get_mut(&7).unwrap().replicas[2].in_sync = false;
+    behind.answered = [10, 12].into();
+    let mut seen = seen(3, behind);
+    seen.pods[2].ready = false;
+    seen.pods[2].current = false;
+
+    for (spec, seconds) in [
+        ("{}", 1_800),
+        ("{storage: {size: 3Ti}}", 65_536),
+        ("{storage: {size: 3Ti}, balancing: {bytesPerSecond: 1Ti}}", 65_536),
+        ("{balancing: {bytesPerSecond: 1Mi}}", 20_480),
+    ] {
+        seen.pods[2].unready_since = ago(seconds - 1);
+        assert_eq!(decide_with(spec, &seen).replace, None, "{spec}");
+
+        seen.pods[2].unready_since = ago(seconds);
+        assert!(decide_with(spec, &seen).replace.is_some(), "{spec}");
+    }
+}
+
+#[test]
+fn a_roll_is_not_stuck_while_the_startup_probe_waits() {
+    let mut seen = seen(3, snapshot(3));
+    seen.pods[0].current = false;
+    seen.pods[2].ready = false;
+
+    for (is_starting, seconds, wanted) in
+        [(true, 1_800, "Rolling"), (true, 1_801, "RollStuck"), (false, 301, "RollStuck")]
+    {
+        seen.pods[2].is_starting = is_starting;
+        seen.pods[2].unready_since = ago(seconds);
+        let plan = decide_with("probes: {startup: {failureThreshold: 900}}", &seen);
+        assert_eq!(reason(&plan, "Progressing"), wanted);
+        assert_eq!(plan.replace, None);
+    }
+}
+
 #[test]
 fn a_single_broker_may_always_be_evicted() {
     let mut state = snapshot(1);

@@ -9,8 +9,11 @@ use weir_crds::cluster::Kafka;
 use weir_crds::cluster::access::{Audit, Authorization, Monitoring, PushRules, Quotas};
 use weir_crds::cluster::balancing::Balancing;
 use weir_crds::cluster::listeners::{Listener, Tls};
+use weir_crds::cluster::metadata::{Metadata, Services};
 use weir_crds::{Invalid, StreamCluster, StreamClusterSpec};
-use weir_security::settings::{AddressLimits, AuthorizationMode, InternalMode, Mechanism, TlsMode};
+use weir_security::settings::{
+    AddressLimits, AuthorizationMode, InternalMode, Mechanism, TlsMode, is_default,
+};
 use weir_tls::Identity;
 
 /// Contents of a Secret, by key. They include private keys and must not be logged.
@@ -74,7 +77,7 @@ pub(super) struct Copied {
     pub(super) announced: Option<(String, u64)>,
 }
 
-/// The last valid values of the fields from which settings are made.
+/// The last valid values of the fields from which settings, labels and annotations are made.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Accepted {
@@ -90,6 +93,10 @@ pub(super) struct Accepted {
     kafka: Option<Kafka>,
     #[serde(skip_serializing_if = "Option::is_none")]
     balancing: Option<Balancing>,
+    #[serde(skip_serializing_if = "is_default")]
+    services: Services,
+    #[serde(skip_serializing_if = "is_default")]
+    claims: Metadata,
 }
 
 impl State {
@@ -116,13 +123,13 @@ impl State {
         spec: &StreamClusterSpec,
         namespace: &str,
     ) -> Result<StreamClusterSpec, Invalid> {
-        let accepted = match spec.settings(namespace) {
+        let accepted = match spec.settings(namespace).and(spec.validate_metadata()) {
             _ if spec.paused
                 && let Some(before) = &self.accepted =>
             {
                 before.clone()
             }
-            Ok(_) => Accepted {
+            Ok(()) => Accepted {
                 listeners: spec.listeners.clone(),
                 tls: spec.tls.clone(),
                 authorization: spec.authorization.clone(),
@@ -133,6 +140,8 @@ impl State {
                 monitoring: spec.monitoring.clone(),
                 kafka: spec.kafka.clone(),
                 balancing: spec.balancing.clone(),
+                services: spec.services.clone(),
+                claims: spec.storage.metadata.clone(),
             },
             Err(invalid) => self.accepted.clone().ok_or(invalid)?,
         };
@@ -147,6 +156,8 @@ impl State {
             monitoring,
             kafka,
             balancing,
+            services,
+            claims,
         } = self.accepted.insert(accepted).clone();
         self.is_open &= listeners.is_empty();
         let mut spec = StreamClusterSpec {
@@ -160,8 +171,10 @@ impl State {
             monitoring,
             kafka,
             balancing,
+            services,
             ..spec.clone()
         };
+        spec.storage.metadata = claims;
         spec.listeners = spec.listeners_or_default();
         if self.is_open {
             if spec.per_address == AddressLimits::default() {

@@ -87,6 +87,7 @@ type settings struct {
 	user        string
 	serverName  string
 	name        string
+	zone        string
 	log         *slog.Logger
 }
 
@@ -155,6 +156,10 @@ func (config Config) resolve(volume string, options ...ClientOption) (settings, 
 	found := settings{user: c.user, serverName: c.ServerName, name: c.name, log: c.Logger}
 	if len(c.name) > nameBytesMax || !isPrintable(c.name) {
 		return found, fmt.Errorf("the client's name must have at most %d printable ASCII characters; check WEIR_CLIENT_NAME", nameBytesMax)
+	}
+	found.zone = os.Getenv("WEIR_ZONE")
+	if !isPrintable(found.zone) {
+		return found, fmt.Errorf("the zone %q is not printable ASCII; check WEIR_ZONE", found.zone)
 	}
 	if err := found.loadFiles(c); err != nil {
 		return found, err

@@ -59,6 +59,9 @@ func (s *session) NewStream(ctx context.Context, kind *grpc.StreamDesc, method s
 
 func (s *session) withCredential(options []grpc.CallOption) []grpc.CallOption {
 	metadata := callMetadata{"weir-client": s.client.settings.name}
+	if zone := s.client.settings.zone; zone != "" {
+		metadata["weir-zone"] = zone
+	}
 	if s.authorization != "" {
 		metadata["authorization"] = s.authorization
 	}

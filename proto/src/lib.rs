@@ -55,6 +55,8 @@ pub const REPORT_THROTTLING: &str = "weir-report-throttling";
 pub const RELAY_TO: &str = "weir-relay-to";
 /// Metadata with the name that a client gives itself.
 pub const CLIENT_NAME: &str = "weir-client";
+/// Metadata of a read by offset, with the zone of the client. It allows a follower to answer.
+pub const ZONE: &str = "weir-zone";
 
 /// Brokers deny a call that they do not know, and only this text tells it from a missing grant.
 pub const UNKNOWN_METHOD: &str = "this port does not have the method";

@@ -56,3 +56,4 @@ mod subscriptions;
 mod transactions;
 mod transports;
 mod undecided;
+mod zones;

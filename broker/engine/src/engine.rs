@@ -204,7 +204,9 @@ pub(crate) async fn check_range(
         let seen =
             partition.progress.wait_for(|p| p.high_watermark >= offset || p.serving.is_none());
         let _ = timeout(CUT_OFF_MAX, seen).await;
-        if partition.serving().is_none() {
+        // A follower can apply committed records before a leader whose disk is slow.
+        let unapplied = partition.tail.high_watermark() + 1..=partition.tail.end_offset();
+        if partition.serving().is_none() || unapplied.contains(&offset) {
             return Err(engine.view.not_leader(partition.group));
         }
     }

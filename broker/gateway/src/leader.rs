@@ -257,6 +257,7 @@ impl Leader {
             bytes_max: Some(FETCH_BYTES.min(answers.answer_bytes_max()) as u32),
             wait_ms: wait.as_millis() as u32,
         };
+        let request = weir_client::follow::request_in_zone(request, by.session.zone.as_deref());
         let response = body(log(peer).fetch(request).await)?;
         by.count_bytes(response.batches.iter().map(|batch| batch.batch.len()).sum());
         let batch = |v1::Batch { base_offset, count, leader_epoch, append_time_ms, batch }| {

@@ -14,6 +14,7 @@ mod latest;
 mod leader;
 mod links;
 pub mod message;
+mod nearby;
 mod pipeline;
 mod producers;
 mod publish;

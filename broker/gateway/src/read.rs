@@ -3,6 +3,7 @@
 use crate::gateway::{CALLS_MAX, Gateway};
 use crate::leader::{Leader, record_bytes};
 use crate::links::Caller;
+use crate::nearby::LastTimeout;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _};
 use std::fmt::{self, Display, Formatter};
@@ -103,7 +104,7 @@ pub struct Records {
     pub records: Vec<LogRecord>,
     /// Offset at which reading continues.
     pub next_offset: u64,
-    /// Offset after the last committed record.
+    /// Offset after the last committed record. For a session with a zone, it may be a follower's.
     pub high_watermark: u64,
     /// Memory of the records in the budget.
     pub held: Held,
@@ -121,6 +122,7 @@ pub struct Reader {
     end: Option<ReadPosition>,
     fetches: JoinSet<Result<Records, Error>>,
     partitions: Reservation,
+    last_timeout: LastTimeout,
 }
 
 impl Reader {
@@ -178,9 +180,10 @@ impl Reader {
         let from = Position { topic: self.topic.clone(), topic_id, partition, offset };
         let caller = self.caller.clone();
         let answers = self.answers.clone();
+        let last_timeout = self.last_timeout.clone();
         self.fetches.spawn(async move {
             loop {
-                match fetch(&caller, &from, wait, &answers).await {
+                match fetch(&caller, &from, wait, &answers, &last_timeout).await {
                     Err(error) if error.is_transient() => {}
                     Err(Error { kind: ErrorKind::Throttled | ErrorKind::Overloaded, .. }) => {}
                     fetched => return fetched,
@@ -234,6 +237,7 @@ impl Gateway {
                 unstarted: if may_grow { 0..u32::MAX } else { read },
                 end,
                 fetches: JoinSet::new(),
+                last_timeout: LastTimeout::default(),
                 partitions,
             })
         })
@@ -308,7 +312,8 @@ impl Gateway {
     ) -> BoxFuture<'a, Result<Records, Error>> {
         Box::pin(async move {
             self.broker().topic_route(session, Action::Read, &from.topic)?;
-            fetch(&self.admit(session).await?, from, wait.min(WAIT_MAX), answers).await
+            let caller = self.admit(session).await?;
+            fetch(&caller, from, wait.min(WAIT_MAX), answers, &LastTimeout::default()).await
         })
     }
 
@@ -335,15 +340,14 @@ async fn fetch(
     from: &Position,
     wait: Duration,
     answers: &Answers,
+    last_timeout: &LastTimeout,
 ) -> Result<Records, Error> {
     let mut reserved: Option<Held> = None;
     loop {
         // a local leader reserves for the same connection, and must not wait for `reserved`
         let own = reserved.is_some().then(|| caller.broker().budget().answers(Default::default()));
-        let fetch =
-            |leader: Leader| leader.fetch(caller, from, wait, own.as_ref().unwrap_or(answers));
         let (batches, high_watermark) =
-            caller.at_leader((&from.topic, from.partition), wait, fetch).await?;
+            caller.fetch_batches(from, wait, own.as_ref().unwrap_or(answers), last_timeout).await?;
         let fetched = batches.iter().map(|batch| batch.data.len()).sum();
         let undecoded = caller.reserve_undecoded(fetched)?;
         let bytes_max = reserved.as_ref().map_or(DECODED_BYTES, Held::bytes);

@@ -77,6 +77,7 @@ pub fn decode(
         method: methods.into_iter().find(|name| *name == forwarded.method).unwrap_or("local"),
         via,
         is_counted: forwarded.counted,
+        zone: None,
         proof: None,
     };
     Ok(if forwarded.authorized { trust_forwarder(session) } else { session })

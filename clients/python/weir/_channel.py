@@ -12,7 +12,7 @@ from . import _process, v1
 from ._errors import of_call
 from ._fork import ForkAware, ProcessLock, watch_forks
 from ._scram import Login
-from ._settings import Endpoint, PasswordFile
+from ._settings import Endpoint, PasswordFile, find_zone
 
 T = TypeVar("T")
 
@@ -43,6 +43,7 @@ class ReloadingChannel(grpc.Channel, ForkAware):
     def __init__(self, endpoint: Endpoint, client_name: str, options: Sequence[tuple[str, Any]] = ()) -> None:
         self.has_scram_token = False
         self._client_name = client_name
+        self._zone = find_zone()
         self._endpoint = endpoint
         self._options = [*_OPTIONS, *options]
         if endpoint.server_name:
@@ -89,6 +90,8 @@ class ReloadingChannel(grpc.Channel, ForkAware):
     def metadata(self, inner: grpc.Channel, timeout: float | None) -> list[tuple[str, str]]:
         """The credential is metadata, because gRPC's call credentials are dropped without TLS."""
         metadata = [("weir-client", self._client_name)]
+        if self._zone:
+            metadata.append(("weir-zone", self._zone))
         file = self._endpoint.credential
         if isinstance(file, PasswordFile):
             authorization = self._login(inner, file).authorization(metadata, timeout or _LOGIN_WITHIN)

@@ -131,6 +131,13 @@ def find_name(given: str | None) -> str:
     return re.sub(r"[^ -~]", "_", name)[:_NAME_LENGTH_MAX].strip()  # metadata is printable ASCII
 
 
+def find_zone() -> str:
+    zone = os.environ.get("WEIR_ZONE", "")
+    if re.search(r"[^ -~]", zone):
+        raise ValueError("the zone must be printable ASCII; check WEIR_ZONE")
+    return zone
+
+
 def find_servers(given: str | None) -> str:
     return given or os.environ.get("WEIR_SERVER") or "127.0.0.1:7420"
 

@@ -41,6 +41,13 @@ impl Builder {
         self
     }
 
+    /// Names the zone of this client, so that [`read_partition`](crate::consumer::read_partition)
+    /// uses a replica there. An empty name means no zone.
+    pub fn zone(mut self, zone: impl Into<String>) -> Self {
+        self.sources.zone = Some(zone.into());
+        self
+    }
+
     /// Trusts the CAs of a PEM file instead of those of the system.
     pub fn ca_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.sources.ca = Some(path.into());
@@ -98,7 +105,7 @@ impl Builder {
 
     /// Takes the settings that are not made in code from `WEIR_CA_FILE`, `WEIR_TLS_SERVER_NAME`,
     /// `WEIR_TOKEN_FILE`, `WEIR_CERT_FILE` with `WEIR_KEY_FILE`, `WEIR_USER` with
-    /// `WEIR_PASSWORD_FILE`, and `WEIR_ALLOW_PLAINTEXT_CREDENTIALS=true`. The files in
+    /// `WEIR_PASSWORD_FILE`, `WEIR_ZONE`, and `WEIR_ALLOW_PLAINTEXT_CREDENTIALS=true`. The files in
     /// [`POD_VOLUME`] are the defaults for the CA and the identity.
     pub fn environment(self) -> Self {
         Self { uses_environment: true, ..self }
@@ -116,6 +123,9 @@ impl Builder {
             let variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
             self = self.complete(variable, Path::new(POD_VOLUME)).map_err(Error::Setup)?;
         }
+        if self.sources.zone.iter().flat_map(|zone| zone.chars()).any(|c| !matches!(c, ' '..='~')) {
+            return Err(Error::Setup("the zone must be printable ASCII; check WEIR_ZONE".into()));
+        }
         Client::open(servers, Keyring::load(self.sources).map_err(Error::Setup)?)
     }
 
@@ -130,7 +140,8 @@ impl Builder {
             (Some(_), None) | (None, Some(_)) => Err(format!("set both {first} and {second}")),
             (first, second) => Ok(first.zip(second)),
         };
-        let Sources { ca, server_name, allows_plaintext, .. } = &mut self.sources;
+        let Sources { ca, server_name, allows_plaintext, zone, .. } = &mut self.sources;
+        *zone = zone.take().or(variable("WEIR_ZONE").map(text));
         *ca = ca.take().or(variable("WEIR_CA_FILE").map(Into::into)).or_else(|| mounted("ca.crt"));
         *server_name = server_name.take().or(variable("WEIR_TLS_SERVER_NAME").map(text));
         *allows_plaintext |= variable("WEIR_ALLOW_PLAINTEXT_CREDENTIALS") == Some("true".into());

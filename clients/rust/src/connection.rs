@@ -166,6 +166,10 @@ impl Client {
         transport::name::of_consumer(self.0.keyring.sources.client_name.as_deref())
     }
 
+    pub(crate) fn zone(&self) -> Option<&str> {
+        self.0.keyring.sources.zone.as_deref().filter(|zone| !zone.is_empty())
+    }
+
     /// Returns the latest metadata without a request.
     pub fn cluster(&self) -> Arc<Cluster> {
         self.0.cluster.lock().clone()

@@ -2,9 +2,11 @@
 //! partitions of a subscription ([`Pull`]).
 
 mod pull;
+mod source;
 
 pub use self::pull::Pull;
 
+use self::source::Source;
 use crate::transport::response_of;
 use crate::{BACKOFF_MAX, Client, Error, backoff, is_transient};
 use std::sync::Arc;
@@ -277,25 +279,6 @@ pub async fn fetch(
     fetched.map_err(|error| error.of_reader(&request.topic))
 }
 
-/// Opens a stream of batches at the leader of a partition.
-async fn fetch_stream(
-    client: &Client,
-    request: &v1::FetchRequest,
-    partition: u32,
-) -> Result<tonic::Streaming<v1::FetchResponse>, Error> {
-    client
-        .at_leader(&request.topic, partition, Duration::from_secs(30), |address| {
-            let request = request.clone();
-            async move {
-                let channel = client.call_channel(&address)?;
-                let log = v1::log_client::LogClient::new(channel);
-                let mut log = log.max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX);
-                Ok(log.fetch_stream(request).await?.into_inner())
-            }
-        })
-        .await
-}
-
 async fn read<T>(
     client: &Client,
     topic: &str,
@@ -329,15 +312,14 @@ async fn read<T>(
         wait_ms: 1_000,
         topic_id,
     };
-    loop {
-        let mut responses = fetch_stream(client, &request, partition)
-            .await
-            .map_err(|error| error.of_reader(topic))?;
+    let mut source = Source::new(client);
+    'streams: loop {
+        let mut responses = source.open(&request).await.map_err(|error| error.of_reader(topic))?;
         loop {
             let response = match responses.message().await {
                 Ok(Some(response)) => response,
                 Ok(None) => break,
-                Err(status) if is_transient(&status) => break,
+                Err(status) if source.is_follower() || is_transient(&status) => break,
                 Err(status) => return Err(Error::from(status).of_reader(topic)),
             };
             for batch in &response.batches {
@@ -348,9 +330,14 @@ async fn read<T>(
                     return Ok(());
                 }
             }
-            let is_at_end = until_end && request.offset >= response.high_watermark;
+            // A follower may lack records that were acknowledged before the read began.
+            let end_min = if client.zone().is_some() { ends.high_watermark } else { 0 };
+            let is_at_end = until_end && request.offset >= response.high_watermark.max(end_min);
             if is_at_end || out.is_closed() {
                 return Ok(());
+            }
+            if source.should_move(&request).await {
+                continue 'streams;
             }
         }
         tokio::time::sleep(backoff.next().unwrap_or(BACKOFF_MAX)).await;

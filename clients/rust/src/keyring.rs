@@ -21,6 +21,7 @@ pub(crate) struct Sources {
     pub(crate) ca: Option<PathBuf>,
     pub(crate) server_name: Option<String>,
     pub(crate) client_name: Option<String>,
+    pub(crate) zone: Option<String>,
     /// Files of the chain and of the key.
     pub(crate) certificate: Option<(PathBuf, PathBuf)>,
     pub(crate) credentials: Option<Arc<dyn Credentials>>,

@@ -116,6 +116,8 @@ pub struct Session {
     pub via: Option<Arc<str>>,
     /// True within a request that was counted for the quotas, so that its parts are not counted.
     pub is_counted: bool,
+    /// Zone that a read by offset has named. A follower in that zone may serve it.
+    pub zone: Option<Arc<str>>,
     /// Proof that the request was authorized as a whole, for example by its exchange. The engine
     /// accepts only a type that is private to it, so no other crate can create a proof.
     pub proof: Option<Arc<dyn Any + Send + Sync>>,
@@ -129,6 +131,11 @@ impl Default for Session {
 }
 
 impl Session {
+    /// Sets the zone of a reader from a header. An empty one means no zone.
+    pub fn in_zone(self, zone: &[u8]) -> Self {
+        Self { zone: (!zone.is_empty()).then(|| String::from_utf8_lossy(zone).into()), ..self }
+    }
+
     /// Creates the session of a caller that is known by its connection.
     pub fn new(principal: Principal, origin: Arc<Origin>) -> Self {
         let namespace = principal
@@ -150,6 +157,7 @@ impl Session {
             method,
             via: None,
             is_counted: false,
+            zone: None,
             proof: None,
         }
     }

@@ -191,3 +191,11 @@ def test_all_calls_and_the_consumer_have_the_name_of_the_client(
     assert {dict(call.invocation_metadata()).get("weir-client") for call in calls} == {name}
     consumer = spy.requests["Receive"][0].consumer
     assert consumer.startswith(name) and consumer != name
+
+
+@pytest.mark.without("rust", reason="it names its zone only in reads, which the system tests cover")
+def test_calls_have_the_zone_of_the_client(spy: Spy, drive: Drive) -> None:
+    assert drive({**spy.variables, "WEIR_ZONE": "west"}, "--publish=orders").ask("a") == "stored 0"
+
+    calls = [call for calls in list(spy.calls.values()) for call in calls]
+    assert {dict(call.invocation_metadata()).get("weir-zone") for call in calls} == {"west"}

@@ -25,6 +25,7 @@ mod creations;
 mod damage;
 mod data_loss;
 mod faults;
+mod follower_reads;
 mod groups;
 mod host;
 mod inspect;
@@ -393,6 +394,7 @@ impl World {
             self.allocate();
             self.run_members(faults);
             self.run_transactions(faults);
+            self.check_follower_reads();
         }
     }
 

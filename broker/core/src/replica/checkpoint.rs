@@ -28,7 +28,8 @@ impl Replica {
         self.applied =
             AppliedState::restore(self.id, Some(&checkpoint), self.limits.feature_level_max)?;
         ops.push(WriteOp::Install { group: self.id, checkpoint: checkpoint.clone() });
-        self.raft.skip_bcast_commit(!self.profile().broadcasts_commits);
+        self.choose_commit_broadcast();
+        self.reads.close();
         self.installed = Some(checkpoint.index);
         out.advanced.push((self.id, checkpoint.next_offset));
         let event = ReplicaEvent::CheckpointInstalled { offset: checkpoint.next_offset };

@@ -14,6 +14,7 @@
 //! | `retention.rs`, `compaction.rs` | removal of old entries, and of superseded records |
 //! | `membership.rs`, `conf_change.rs` | steps to a new membership, and how each is applied |
 //! | `succession.rs` | when a replica may be deleted for a new one on its broker |
+//! | `follower_reads.rs`, `read_gate.rs` | when a follower may be read |
 //! | `quiescence.rs` | idle groups without heartbeats |
 //! | `timers.rs` | what elections, quiescence, checkpoints and producers count |
 
@@ -27,6 +28,7 @@ pub mod decisions;
 pub mod deliveries;
 mod election;
 mod events;
+mod follower_reads;
 mod leader;
 mod leader_state;
 pub mod log;
@@ -34,6 +36,7 @@ pub mod membership;
 mod participant;
 mod partition;
 pub mod quiescence;
+pub mod read_gate;
 pub mod restore;
 pub mod retention;
 pub(crate) mod succession;
@@ -51,6 +54,7 @@ use crate::machine::coordinator::transactions::requests::TransactionEvent;
 use crate::machine::partition::transactions::is_of_transaction;
 use crate::machine::{Machine, MachineProfile};
 use crate::replica::applied::AppliedState;
+use crate::replica::follower_reads::FollowerReads;
 use crate::replica::leader_state::{LeaderState, Waiters};
 use crate::replica::log::GroupLog;
 use crate::replica::timers::{AgeMarks, Election, LeaderHistory, Sleep, UnansweredCheckpoints};
@@ -130,6 +134,7 @@ pub struct Replica {
     known_leader: Option<ReplicaId>,
     election: Election,
     history: LeaderHistory,
+    reads: FollowerReads,
 
     /// Index of the newest cut that was carried out.
     cut_seen: u64,
@@ -186,6 +191,7 @@ impl Replica {
         log.load_tail()?;
         let applied = AppliedState::restore(stored.group, newest, limits.feature_level_max)?;
         log.tail().raise_start_offset(applied.machine.start_offset());
+        let reads = FollowerReads::new(log.tail().clone());
         let config = raft_config(stored, limits, &applied);
         let raft = RawNode::new(&config, log, &slog::Logger::root(slog::Discard, slog::o!()))
             .expect("raft accepts its own configuration");
@@ -212,6 +218,7 @@ impl Replica {
             known_leader: None,
             election: Election::default(),
             history: LeaderHistory::default(),
+            reads,
             cut_seen: 0,
             deleted_bytes: 0,
             retention_bytes: 0,
@@ -276,6 +283,11 @@ impl Replica {
     /// Index of the last applied entry.
     pub fn applied(&self) -> u64 {
         self.applied.index
+    }
+
+    /// Index of the last entry that is known to be committed.
+    pub fn committed(&self) -> u64 {
+        self.raft.raft.raft_log.committed
     }
 
     /// Index of the last entry of the log.
@@ -354,6 +366,7 @@ impl Replica {
     /// `holds_back` it postpones elections in favour of the other replicas.
     pub fn tick(&mut self, salt: u64, holds_back: bool) {
         self.forget_outdated_causes();
+        self.tick_follower_reads();
         self.count_idle(); // before Raft's tick, which may produce heartbeats
         let counts = self.counts_tick();
         if counts && holds_back {
@@ -403,7 +416,7 @@ impl Replica {
 
     /// Handles a message of another replica. A message whose term is far above this replica's is
     /// ignored. An error means that this replica has lost entries that it once acknowledged.
-    pub fn step(&mut self, message: Message, salt: u64) -> Result<(), StoreError> {
+    pub fn step(&mut self, mut message: Message, salt: u64) -> Result<(), StoreError> {
         let is_transfer = message.msg_type == MessageType::MsgTimeoutNow;
         let is_early = is_transfer && !self.may_campaign();
         if is_early || message.term > self.term() + self.limits.term_jump_max {
@@ -423,6 +436,7 @@ impl Replica {
         if !self.is_acknowledgement(&message) {
             self.wake(0);
         }
+        self.take_read_state(&mut message);
         // A message that Raft rejects is dropped, as the network might have dropped it.
         let _ = self.raft.step(message);
         self.choose_election_timeout(salt);
@@ -442,7 +456,8 @@ impl Replica {
     }
 
     fn send(&self, messages: Vec<Message>, out: &mut Effects) {
-        for message in messages {
+        for mut message in messages {
+            self.add_read_state(&mut message);
             if let Some(broker) = self.brokers.get(&message.to) {
                 let envelope = Envelope { group: self.id, message };
                 out.messages.push((*broker, envelope));
@@ -559,6 +574,7 @@ impl Replica {
         self.publish_transactions();
         self.log().tail().set_high_watermark(next);
         self.log().tail().raise_start_offset(self.machine().start_offset());
+        self.reads.applied(last);
         if self.progress() != before {
             out.advanced.push((self.id, next));
         }

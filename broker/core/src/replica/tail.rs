@@ -9,6 +9,7 @@ use crate::machine::partition::transactions::AbortedRanges;
 use crate::machine::partition::visibility::VisibleTimes;
 use crate::repair::reads::readable_entries;
 use crate::replica::deliveries::QueueDeliveries;
+use crate::replica::read_gate::ReadGate;
 use crate::storage::{BatchTime, Store, StoreError};
 use bytes::Bytes;
 use raft::eraftpb::Entry;
@@ -106,6 +107,7 @@ pub struct Tail {
     first_unrepaired: AtomicU64,
     deliveries: Mutex<QueueDeliveries>,
     read_bytes: AtomicU64,
+    gate: ReadGate,
 }
 
 impl Tail {
@@ -191,6 +193,11 @@ impl Tail {
     /// What was delivered here, if the partition is a queue.
     pub fn deliveries(&self) -> MutexGuard<'_, QueueDeliveries> {
         self.deliveries.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Says whether and where followers may be read.
+    pub fn gate(&self) -> &ReadGate {
+        &self.gate
     }
 
     /// Moves the high watermark.

@@ -1,8 +1,9 @@
 //! Reading by offset and by key.
 
 use super::broker::Broker;
+use super::zones::{Role, count_cross_zone};
 pub use crate::engine::TopicPartition;
-use crate::engine::{Found, check_range};
+use crate::engine::{Engine, Found};
 use crate::error::{Error, ErrorKind};
 use crate::memory::budget::{Answers, Held};
 use crate::memory::unpack::LogRecord;
@@ -90,9 +91,9 @@ impl Broker {
 
     /// Checks that a position can be read here. Returns the id of the topic.
     pub async fn check_position(&self, session: &Session, at: &Position) -> Result<u64, Error> {
-        let (found, mut partition) =
-            self.open(session, &at.topic, at.topic_id, at.partition).await?;
-        check_range(&self.engine, &mut partition, at.offset).await?;
+        let (found, mut partition, role) =
+            self.open_replica(session, &at.topic, at.topic_id, at.partition).await?;
+        role.check_offset(&self.engine, &mut partition, at.offset).await?;
         Ok(found.topic_id)
     }
 
@@ -152,12 +153,11 @@ impl Broker {
         answers: &Answers,
         is_call: bool,
     ) -> Result<(Fetched, Held), Error> {
-        let (found, mut partition) =
-            self.open(session, &from.topic, from.topic_id, from.partition).await?;
-        check_range(&self.engine, &mut partition, from.offset).await?;
-        let has_records = || partition.tail.stable_offset() > from.offset;
-        let is_over = partition.progress.wait_for(|p| has_records() || p.serving.is_none());
-        let _ = tokio::time::timeout(wait, is_over).await;
+        let (found, mut partition, role) =
+            self.open_replica(session, &from.topic, from.topic_id, from.partition).await?;
+        role.check_offset(&self.engine, &mut partition, from.offset).await?;
+        role.wait_for_records(&mut partition, from.offset, wait).await;
+
         let quotas = &self.engine.quotas;
         let principal = &session.principal;
         let bytes_max = bytes_max.min(quotas.response_bytes_max(principal));
@@ -167,8 +167,9 @@ impl Broker {
         let mut prepaid = None;
         let mut held = answers.take(bytes_max.min(answers.answer_bytes_max())).await;
         loop {
+            let reserved = held.bytes().min(bytes_max);
             let fetched =
-                read(&partition, &found, from.offset, held.bytes().min(bytes_max)).await?;
+                read(&self.engine, role, &partition, &found, from.offset, reserved).await?;
             let bytes = fetched.bytes_max();
             let read_bytes = fetched.batches.iter().map(|batch| batch.data.len()).sum();
             let charge = charge(Usage::Read(read_bytes));
@@ -178,6 +179,7 @@ impl Broker {
                 }
                 let now_ms = self.engine.view.stamp_ms();
                 self.engine.metrics.fetched(&found.topic, &fetched.batches, now_ms);
+                count_cross_zone(&self.engine, session, read_bytes);
                 return Ok((fetched, held));
             }
             drop((fetched, held)); // no memory is held while waiting
@@ -252,6 +254,8 @@ impl Broker {
 
 /// Reads batches that fit into `bytes_max`, at least one.
 async fn read(
+    engine: &Engine,
+    role: Role,
     partition: &PartitionReader,
     found: &Found,
     offset: u64,
@@ -260,7 +264,7 @@ async fn read(
     let most = bytes_max.saturating_sub(ENVELOPE_BYTES);
     let mut bytes = 0;
     let mut batches = Vec::new();
-    for batch in partition.read_records(offset, most).await? {
+    for batch in role.read(engine, partition, offset, most).await? {
         bytes += batch_bytes_max(&batch);
         if !batches.is_empty() && bytes > most {
             break;

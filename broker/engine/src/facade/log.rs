@@ -1,16 +1,19 @@
-//! The logs of partitions led here, for readers of many partitions at once. Such a reader decides
+//! The logs of partitions, for readers of many partitions at once. Such a reader decides
 //! itself how long it waits and how it divides an answer.
 
 use super::broker::Broker;
 use super::fetch::{Position, TopicPartition};
+use super::zones::{FOLLOWER_CHECK_INTERVAL, Role, count_cross_zone};
 use crate::engine::{Engine, check_range};
 use crate::error::{Error, ErrorKind};
+use crate::metrics::zone_of;
 use crate::names::check_not_internal;
 use crate::quota::{Charge, Usage};
 use crate::read::search;
 use crate::runtime::view::PartitionReader;
 use crate::subscribe;
-use weir_core::ids::SubscriptionId;
+use tokio::time::timeout;
+use weir_core::ids::{BrokerId, SubscriptionId};
 use weir_core::machine::partition::cursor::OffsetRange;
 use weir_core::replica::tail::{Isolation, LogBatch};
 use weir_records::{Framing, READ_BYTES_MAX, framing, repacked_bytes_max};
@@ -18,10 +21,10 @@ use weir_security::{Action, Resource, Session};
 
 pub use crate::read::search::Timed;
 
-/// The log of a partition that this broker leads. It is authorized for one request, and must be
-/// opened again for the next.
+/// The log of a partition that this broker leads, or follows in the reader's zone. It is authorized
+/// for one request, and must be opened again for the next.
 pub struct OpenLog<'a> {
-    /// Term of this leader, which is Kafka's leader epoch.
+    /// Term of the leader, which is Kafka's leader epoch.
     pub term: u64,
     /// Size of the largest batch that its topic accepts now, in bytes.
     pub batch_bytes_max: usize,
@@ -31,6 +34,7 @@ pub struct OpenLog<'a> {
     /// generation of the grants that allowed it
     generation: u64,
     partition: PartitionReader,
+    role: Role,
 }
 
 impl Broker {
@@ -43,10 +47,14 @@ impl Broker {
     ) -> Result<OpenLog<'a>, Error> {
         let engine = &self.engine;
         let generation = self.engine.access.generation();
-        let (found, mut partition) =
-            self.open(session, &at.topic, at.topic_id, at.partition).await?;
+        let (found, mut partition, role) =
+            self.open_replica(session, &at.topic, at.topic_id, at.partition).await?;
         let serving = partition.progress.borrow_and_update().serving;
-        let term = serving.ok_or_else(|| engine.view.not_leader(found.group))?;
+        let term = match role {
+            Role::Leader => serving,
+            Role::Follower => partition.tail.gate().last_leader().map(|(_, term)| term),
+        };
+        let term = term.ok_or_else(|| engine.view.not_leader(found.group))?;
         let batch_bytes_max = found.batch_bytes_max as usize;
         Ok(OpenLog {
             term,
@@ -56,6 +64,7 @@ impl Broker {
             topic: found.topic,
             generation,
             partition,
+            role,
         })
     }
 
@@ -135,6 +144,25 @@ impl OpenLog<'_> {
         self
     }
 
+    /// Returns true if the leader may have records that this log lacks.
+    pub fn is_follower(&self) -> bool {
+        self.role == Role::Follower
+    }
+
+    /// Returns a follower that is in sync and in the reader's zone, unless this broker is there.
+    pub fn preferred_follower(&self) -> Option<BrokerId> {
+        let zone = self.session.zone.as_deref()?;
+        let meta = self.engine.view.metadata();
+        let is_near = |broker: BrokerId| zone_of(&meta, broker) == Some(zone);
+        if is_near(self.engine.view.broker) {
+            return None;
+        }
+
+        let assignment = meta.assignment(self.partition.group)?;
+        let mut in_sync = self.partition.tail.gate().followers_in_sync().into_iter();
+        in_sync.find(|broker| is_near(*broker) && assignment.replica_on(*broker).is_some())
+    }
+
     /// Offset before which this reader sees records.
     pub fn visible_end(&self) -> u64 {
         self.partition.tail.visible_end(self.partition.isolation)
@@ -161,14 +189,22 @@ impl OpenLog<'_> {
         if (self.start_offset()..=self.high_watermark()).contains(&offset) {
             return Ok(());
         }
-        check_range(self.engine, &mut self.partition.clone(), offset).await
+        self.role.check_offset(self.engine, &mut self.partition.clone(), offset).await
     }
 
     /// Completes once the high watermark, the stable offset or the leader has changed since the log
-    /// was opened.
+    /// was opened. At a follower it also completes when that must be checked again.
     pub fn changed(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut progress = self.partition.progress.clone();
-        async move { drop(progress.changed().await) }
+        let role = self.role;
+        async move {
+            let changed = progress.changed();
+            match role {
+                Role::Leader => _ = changed.await,
+                // boxed, because a fetch session keeps this future for each partition
+                Role::Follower => _ = Box::pin(timeout(FOLLOWER_CHECK_INTERVAL, changed)).await,
+            }
+        }
     }
 
     /// Returns the bytes of committed batches from `offset` on, but not more than `bytes_max`. Once
@@ -184,7 +220,7 @@ impl OpenLog<'_> {
         if self.generation != self.engine.access.generation() {
             self.engine.authorize(self.session, Action::Read, Resource::Topic(&self.topic))?;
         }
-        let batches = self.partition.read_records(offset, bytes_max).await;
+        let batches = self.role.read(self.engine, &self.partition, offset, bytes_max).await;
         // A reader must learn that retention has removed its records meanwhile.
         self.check_offset(offset).await?;
         let batches = batches?;
@@ -219,6 +255,7 @@ impl OpenLog<'_> {
     pub fn count_delivered(&self, batches: &[LogBatch]) {
         let bytes = batches.iter().map(|batch| batch.data.len()).sum();
         self.engine.quotas.settle(&self.session.principal, bytes, 0);
+        count_cross_zone(self.engine, self.session, bytes);
         self.engine.metrics.fetched(&self.topic, batches, self.engine.view.stamp_ms());
     }
 
@@ -231,7 +268,8 @@ impl OpenLog<'_> {
     /// Returns the offset after the records of all terms up to and including `term`.
     pub async fn end_of_term(&self, term: u64) -> Result<u64, Error> {
         if term >= self.term {
-            return Ok(self.high_watermark());
+            // A reader of a follower can be ahead of the high watermark, and has not diverged.
+            return Ok(self.partition.tail.end_offset());
         }
         Ok(search::end_of_term(&self.partition.uncommitted(), term).await?)
     }

@@ -7,6 +7,7 @@
 //! | `messages` | `publish_messages`: records without a batch, now or at a later time |
 //! | `fetch` | `fetch` by offset, `latest` by key, `offsets` by time |
 //! | `log` | `open_log` for readers of many partitions; `pending`, `delete_records` |
+//! | `zones` | the replica that a reader in a zone should use |
 //! | `routes` | the partitions of a topic, and their leaders |
 //! | `wait` | `wait_for_metadata`, `wait_for_leaders`, `wait_for_handover`; `once_known` for new objects |
 //! | `lookup` | one topic or subscription, if the session may see it or manage it |
@@ -45,5 +46,6 @@ pub(crate) mod routes;
 mod share;
 pub(crate) mod tasks;
 mod wait;
+mod zones;
 
 pub use admin::backup::{SavedPart, SavedPosition};

@@ -21,6 +21,7 @@ mod series;
 pub(crate) mod status;
 mod store;
 mod transactions;
+mod zones;
 
 pub(crate) use deliveries::DeliveryCounters;
 pub use gateway::GatewayMetrics;
@@ -28,6 +29,8 @@ pub use histogram::Histogram;
 pub use limits::PushRefusal;
 pub use requests::{OpenRequest, Protocol};
 pub use series::Description;
+pub use zones::ZoneMetrics;
+pub(crate) use zones::zone_of;
 
 use crate::auth::audit::Audit;
 use crate::error::ErrorKind;
@@ -145,6 +148,8 @@ table! {
         pub memory: memory::MemoryMetrics,
         /// Requests that are forwarded to leaders.
         pub gateway: GatewayMetrics,
+        /// Traffic between zones.
+        pub zones: ZoneMetrics,
         /// Requests of clients.
         pub requests: requests::RequestMetrics,
         /// The store.

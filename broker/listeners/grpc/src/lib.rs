@@ -111,6 +111,12 @@ impl GrpcContext {
         request.extensions().get().cloned().unwrap_or_else(|| Session::anonymous(unknown()))
     }
 
+    /// The session of a read by offset, with the zone that the request names.
+    fn reader_session<T>(&self, request: &tonic::Request<T>) -> Session {
+        let zone = request.metadata().get(weir_proto::ZONE);
+        self.session(request).in_zone(zone.map_or(&[][..], |zone| zone.as_bytes()))
+    }
+
     /// Memory budget for the messages in answers to a request.
     pub fn answers<T>(&self, request: &tonic::Request<T>) -> Answers {
         self.budget().answers(self.connection(request))

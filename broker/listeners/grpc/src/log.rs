@@ -86,7 +86,7 @@ impl GrpcContext {
         request: Request<v1::FetchRequest>,
         wait: Option<Duration>,
     ) -> Result<Follow, Error> {
-        let session = self.session(&request);
+        let session = self.reader_session(&request);
         let answers = self.answers(&request);
         let request = request.into_inner();
         let requested = Duration::from_millis(request.wait_ms.min(WAIT_MS_MAX).into());

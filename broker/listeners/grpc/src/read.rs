@@ -22,7 +22,7 @@ impl GrpcContext {
         &self,
         request: Request<v1::ReadRequest>,
     ) -> Result<impl Stream<Item = Result<EncodedResponse, Status>> + use<>, Error> {
-        let session = self.session(&request);
+        let session = self.reader_session(&request);
         let answers = self.answers(&request);
         let v1::ReadRequest { topic, partition, start, follow } = request.into_inner();
         let topic = Names(&session.namespace).any(&topic)?;

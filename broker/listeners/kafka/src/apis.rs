@@ -3,7 +3,7 @@
 
 use crate::codec::*;
 use crate::context::{Reply, RequestContext};
-use crate::fetch_session::{FetchSession, Sessions};
+use crate::fetch_session::Sessions;
 use crate::memory::RequestMemory;
 use crate::sasl::{self, Access};
 use crate::transactions::{self, Enlisted};
@@ -44,7 +44,7 @@ impl Shared {
 pub(crate) struct State {
     appender: Option<RequestAppender>,
     enlisted: Enlisted,
-    fetch: Option<FetchSession>,
+    fetch: fetch::FetchState,
     delayed: metadata::Delayed,
     shares: share::OwnedSessions,
 }

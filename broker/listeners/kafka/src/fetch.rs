@@ -7,6 +7,7 @@ use crate::fetch_session::{Bounds, FetchSession, Key, Sessions};
 use crate::limits::{Close, PARTITIONS_MAX, check_partitions};
 use crate::memory::Charge;
 use crate::partition::{self, TOPIC_IDS_FROM, code, epoch, leader_hint, throttle_time};
+use crate::read_replicas::Redirects;
 use crate::transactions::mark_if_emptied;
 use bytes::{BufMut as _, BytesMut};
 use futures::future::join_all;
@@ -31,6 +32,13 @@ const PARALLEL_READS_MAX: usize = 8;
 /// Bytes of a batch before its magic: base offset, length and leader epoch.
 const HEAD_BYTES: usize = 16;
 
+/// What a connection keeps between its fetches.
+#[derive(Default)]
+pub(crate) struct FetchState {
+    kept: Option<FetchSession>,
+    redirects: Redirects,
+}
+
 /// The reason why a partition is not read.
 enum FetchError {
     Error(Code),
@@ -45,13 +53,18 @@ struct Examined<'a> {
     bytes_max: usize,
     isolation: Isolation,
     log: Result<OpenLog<'a>, FetchError>,
+    /// The node at which the client should read it instead.
+    redirect: Option<i32>,
     batches: Vec<LogBatch>,
 }
 
 impl Examined<'_> {
     /// The log, if it has records for the client.
     fn unread(&self) -> Option<&OpenLog<'_>> {
-        self.log.as_ref().ok().filter(|log| self.offset < log.visible_end())
+        self.log
+            .as_ref()
+            .ok()
+            .filter(|log| self.redirect.is_none() && self.offset < log.visible_end())
     }
 
     /// Reads its batches, for a response in which this many bytes are left.
@@ -80,7 +93,22 @@ pub(crate) fn size(bytes: i32) -> usize {
 pub(crate) async fn fetch(
     cx: &mut RequestContext,
     sessions: &Sessions,
-    kept: &mut Option<FetchSession>,
+    state: &mut FetchState,
+    request: FetchRequest,
+) -> Result<FetchResponse, Close> {
+    let has_zone = (1..=NAME_BYTES_MAX).contains(&request.rack_id.len());
+    cx.session.zone = has_zone.then(|| (&*request.rack_id).into());
+    state.redirects.expire(Instant::now());
+
+    let response = fetch_partitions(cx, sessions, state, request).await;
+    cx.session.zone = None; // other requests of the connection are only for leaders
+    response
+}
+
+async fn fetch_partitions(
+    cx: &mut RequestContext,
+    sessions: &Sessions,
+    FetchState { kept, redirects }: &mut FetchState,
     request: FetchRequest,
 ) -> Result<FetchResponse, Close> {
     let fetched = request.topics.iter().map(|t| (&t.topic, t.partitions.len()));
@@ -103,12 +131,13 @@ pub(crate) async fn fetch(
     let bytes_max = size(request.max_bytes).min(RESPONSE_BYTES_MAX).min(quota_bytes_max);
     let bytes_min = size(request.min_bytes).min(bytes_max.max(1));
     let isolation = partition::isolation(request.isolation_level);
-    let mut partitions = wait_for(cx, &mut session, isolation, bytes_min, deadline).await;
+    let mut partitions =
+        wait_for(cx, &mut session, redirects, isolation, bytes_min, deadline).await;
     if request.session_epoch == 0 && partitions.values().all(|partition| partition.log.is_err()) {
         session.id = 0; // a caller without grants takes no capacity from others
     }
     let held = read(cx, &mut partitions, bytes_max).await;
-    let response = respond(cx, &mut session, partitions);
+    let response = respond(cx, &mut session, redirects, partitions);
     cx.held.extend(held.map(Charge::Common));
     if session.id != 0 {
         *kept = Some(session);
@@ -120,6 +149,7 @@ pub(crate) async fn fetch(
 async fn wait_for<'a>(
     cx: &'a RequestContext,
     session: &mut FetchSession,
+    redirects: &mut Redirects,
     isolation: Isolation,
     bytes_min: usize,
     deadline: Instant,
@@ -133,9 +163,13 @@ async fn wait_for<'a>(
                 log.iter().for_each(|log| session.watch(&key, log.changed()));
                 let offset = wanted.fetch_offset as u64;
                 let bytes_max = size(wanted.partition_max_bytes);
+                let find = || partition::find(cx, &key.topic, id_of(cx, &key), key.partition).ok();
+                let redirect =
+                    log.as_ref().ok().and_then(|log| redirects.choose_follower(cx, log, find));
+                let batches = Vec::new();
                 partitions.insert(
                     rank,
-                    Examined { key, offset, bytes_max, isolation, log, batches: Vec::new() },
+                    Examined { key, offset, bytes_max, isolation, log, redirect, batches },
                 );
             }
         }
@@ -164,6 +198,15 @@ async fn open<'a>(
         .map_err(FetchError::Error)?;
     let log =
         partition::open(cx, &at, wanted.current_leader_epoch).await.map_err(FetchError::Error)?;
+    match check_position(&log, wanted).await {
+        Ok(()) => Ok(log),
+        // Only the leader makes a client reset or truncate its position.
+        Err(_) if log.is_follower() => Err(FetchError::Error(Code::NOT_LEADER_OR_FOLLOWER)),
+        Err(error) => Err(error),
+    }
+}
+
+async fn check_position(log: &OpenLog<'_>, wanted: &FetchPartition) -> Result<(), FetchError> {
     let out_of_range = || FetchError::Error(Code::OFFSET_OUT_OF_RANGE);
     let offset = u64::try_from(wanted.fetch_offset).map_err(|_| out_of_range())?;
     if let Ok(term) = u64::try_from(wanted.last_fetched_epoch)
@@ -178,15 +221,16 @@ async fn open<'a>(
             return Err(FetchError::Diverging(diverging));
         }
     }
-    log.check_offset(offset).await.map_err(|error| FetchError::Error(code(&error)))?;
-    Ok(log)
+    log.check_offset(offset).await.map_err(|error| FetchError::Error(code(&error)))
 }
 
 /// Returns true if there are `bytes_min`, or if a partition is refused or has all that it may send.
 fn has_enough(partitions: &Partitions<'_>, bytes_min: usize) -> bool {
     let mut bytes = 0;
     let mut ends_wait = |partition: &Examined<'_>| {
-        let Some(log) = partition.unread() else { return partition.log.is_err() };
+        let Some(log) = partition.unread() else {
+            return partition.log.is_err() || partition.redirect.is_some();
+        };
         let available = log.bytes_from(partition.offset, bytes_min);
         bytes += available;
         bytes >= bytes_min || available >= partition.bytes_max
@@ -276,17 +320,18 @@ pub fn fetched_records(batches: Vec<LogBatch>) -> Records {
 fn respond(
     cx: &RequestContext,
     session: &mut FetchSession,
+    redirects: &mut Redirects,
     partitions: Partitions<'_>,
 ) -> FetchResponse {
     let mut response = FetchResponse { session_id: session.id, ..Default::default() };
-    for Examined { key, log, batches, .. } in partitions.into_values() {
+    for Examined { key, log, redirect, batches, .. } in partitions.into_values() {
         // They are read in this order, so that none exceeds the next.
         let bounds = log.as_ref().ok().map(|log| Bounds {
             start: log.start_offset() as i64,
             stable: log.stable_offset() as i64,
             end: log.high_watermark() as i64,
         });
-        if !session.report(&key, bounds, !batches.is_empty()) {
+        if !session.report(&key, bounds.filter(|_| redirect.is_none()), !batches.is_empty()) {
             continue;
         }
         let bounds = bounds.unwrap_or(Bounds { start: -1, stable: -1, end: -1 });
@@ -295,6 +340,7 @@ fn respond(
             high_watermark: bounds.end,
             last_stable_offset: bounds.stable,
             log_start_offset: bounds.start,
+            preferred_read_replica: redirect.unwrap_or(-1),
             ..Default::default()
         };
         match log {
@@ -307,7 +353,15 @@ fn respond(
             Err(FetchError::Error(code)) => {
                 data.error_code = code;
                 if let Ok(at) = partition::find(cx, &key.topic, id_of(cx, &key), key.partition) {
-                    data.current_leader = leader_hint(cx, code, &at, &mut response.node_endpoints);
+                    if code == Code::NOT_LEADER_OR_FOLLOWER
+                        && let Some(leader) = redirects.choose_leader(cx, &at)
+                    {
+                        data.error_code = Code::NONE;
+                        data.preferred_read_replica = leader;
+                    } else {
+                        data.current_leader =
+                            leader_hint(cx, code, &at, &mut response.node_endpoints);
+                    }
                 }
             }
         }

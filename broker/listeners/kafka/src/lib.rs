@@ -20,6 +20,7 @@ mod metadata;
 mod offsets;
 mod partition;
 mod produce;
+mod read_replicas;
 mod replicas;
 mod responses;
 mod sasl;

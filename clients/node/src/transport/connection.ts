@@ -92,6 +92,7 @@ export class Connection {
   #metadata(authorization?: string): grpc.Metadata {
     const metadata = new grpc.Metadata();
     metadata.set("weir-client", this.settings.name);
+    if (this.settings.zone) metadata.set("weir-zone", this.settings.zone);
     if (authorization) metadata.set("authorization", authorization);
     return metadata;
   }

@@ -49,6 +49,7 @@ type Variables = Record<string, string | undefined>;
 export class Settings {
   readonly endpoints: Endpoint[];
   readonly name: string;
+  readonly zone: string;
   readonly logger: Logger;
   readonly user?: string;
   /** The password of `user`, or else the token. */
@@ -64,6 +65,8 @@ export class Settings {
       .replace(/[^ -~]/g, "?")
       .slice(0, 200)
       .trim();
+    this.zone = variables.WEIR_ZONE ?? "";
+    if (/[^ -~]/.test(this.zone)) throw new Error("the zone must be printable ASCII; check WEIR_ZONE");
 
     const mounted = (name: string) => [`${volume}/${name}`].find(existsSync);
     const open = (path: string | undefined, variable: string, parse: (content: string) => string) =>

@@ -64,3 +64,12 @@ where
         links.look_up(topic, partition).await?;
     }
 }
+
+/// Creates the request of a reader, which a follower in its zone may answer.
+pub fn request_in_zone<T>(message: T, zone: Option<&str>) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    if let Some(zone) = zone.and_then(|zone| zone.parse().ok()) {
+        request.metadata_mut().insert(weir_proto::ZONE, zone);
+    }
+    request
+}

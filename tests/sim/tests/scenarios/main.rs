@@ -10,6 +10,7 @@ mod data_loss;
 mod disks;
 mod elections;
 mod events;
+mod follower_reads;
 mod memory;
 mod metadata;
 mod origins;

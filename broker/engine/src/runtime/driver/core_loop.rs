@@ -211,6 +211,7 @@ impl CoreLoop {
         if effects.metadata.take().is_some() {
             self.publish_metadata();
         }
+        self.metrics.zones.replicated(self.node.metadata(), self.view.broker, &effects.messages);
         self.peers.send(&mut effects);
         for (ticket, reply) in effects.replies {
             if let Some(waiting) = self.waiting.remove(&ticket) {

@@ -110,7 +110,9 @@ impl HttpCall {
         let answers = self.answers();
         let comment = first_comment(&from);
         let counted = self.broker().quotas().count_stream(self.session())?;
-        let read = self.gateway.read(self.session(), &self.name, from, &answers);
+        let zone = request.headers().get("weir-zone").map_or(&[][..], |zone| zone.as_bytes());
+        let session = self.session().clone().in_zone(zone);
+        let read = self.gateway.read(&session, &self.name, from, &answers);
         let reader = self.guard(read).await?;
         let (sender, mut pieces) = mpsc::channel(1);
         // a task, so that the stream also ends while its client does not read

@@ -20,6 +20,7 @@ final class Connection {
   private static final int KEEP_ALIVE_SECONDS = 10;
   private static final Metadata.Key<String> AUTHORIZATION = metadataKey("authorization");
   private static final Metadata.Key<String> CLIENT_NAME = metadataKey("weir-client");
+  private static final Metadata.Key<String> ZONE = metadataKey("weir-zone");
 
   final Address address;
   final String certificate;
@@ -74,6 +75,9 @@ final class Connection {
   private Metadata metadata(String authorization) {
     var metadata = new Metadata();
     metadata.put(CLIENT_NAME, settings.name);
+    if (settings.zone != null) {
+      metadata.put(ZONE, settings.zone);
+    }
     if (authorization != null) {
       metadata.put(AUTHORIZATION, authorization);
     }

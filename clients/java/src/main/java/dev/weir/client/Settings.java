@@ -23,6 +23,7 @@ final class Settings {
   static final Path POD_VOLUME = Path.of("/var/run/secrets/weir.dev");
   static final String SERVER = "WEIR_SERVER";
   static final String CLIENT_NAME = "WEIR_CLIENT_NAME";
+  static final String ZONE = "WEIR_ZONE";
   static final String CA_FILE = "WEIR_CA_FILE";
   static final String SERVER_NAME = "WEIR_TLS_SERVER_NAME";
   static final String TOKEN_FILE = "WEIR_TOKEN_FILE";
@@ -39,6 +40,7 @@ final class Settings {
   final String name;
   // Each of the remaining settings is null if it is not set.
   final String serverName;
+  final String zone;
   final String user;
   private final ReloadedFile ca;
   private final ReloadedFile token;
@@ -52,6 +54,11 @@ final class Settings {
     requirePair(values, CERT_FILE, KEY_FILE);
     if (values.containsKey(TOKEN_FILE) && values.containsKey(USER)) {
       throw new IllegalArgumentException("set either " + TOKEN_FILE + " or " + USER);
+    }
+
+    zone = values.get(ZONE);
+    if (zone != null && !zone.matches("\\p{Print}*")) {
+      throw new IllegalArgumentException("the zone must be printable ASCII; check " + ZONE);
     }
 
     name = printable(Objects.requireNonNullElseGet(values.get(CLIENT_NAME), Settings::hostName));

@@ -169,6 +169,37 @@ spec:
                     - message: Administer applies to the cluster; use administrators
                       rule: '!(''Administer'' in self)'
                 type: object
+              balancing:
+                description: Moves of replicas between brokers; changes need no restart.
+                nullable: true
+                properties:
+                  bytesPerSecond:
+                    anyOf:
+                    - enum:
+                      - a size such as 512Mi or 10Gi; the units are Ki, Mi, Gi and Ti for powers of 1024, and k, M, G and T for powers of 1000
+                    - pattern: ^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$
+                    description: |-
+                      Rate at which each broker sends old records to replicas that catch up; `1Mi` to `1Ti`.
+                      Default: `96Mi`.
+                    nullable: true
+                    pattern: ^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$
+                    x-kubernetes-int-or-string: true
+                  paused:
+                    default: false
+                    description: Begins no further move for balance. Repairs, drains and manual moves continue.
+                    type: boolean
+                  replaceAfter:
+                    description: |-
+                      Silence of a broker after which its replicas are rebuilt within its zone; `1m` to `30d`, or
+                      `never`. Default: `30m`.
+                    maxLength: 64
+                    nullable: true
+                    pattern: ^(never|([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+)$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: use a duration such as 30m or 1d, or never
+                      rule: type(self) != string || self.matches(r'^(never|([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+)$')
+                type: object
               brokers:
                 default: 3
                 description: Number of brokers, each a pod with its own volume. Three brokers tolerate the loss of one.
@@ -193,6 +224,19 @@ spec:
                 - Retain
                 - Delete
                 type: string
+              disruptionBudget:
+                description: Evictions of brokers, such as those of `kubectl drain`.
+                properties:
+                  maxUnavailable:
+                    description: |-
+                      1 (the default) allows one eviction while all replicas are in sync. 0 allows none; rolls
+                      continue. Two brokers could be the majority of a partition, so more is refused.
+                    format: int32
+                    maximum: 1.0
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                type: object
               finalizeAfter:
                 default: 1h
                 description: |-
@@ -355,6 +399,15 @@ spec:
                           nullable: true
                           pattern: ^[-.a-z0-9]+$
                           type: string
+                        externalTrafficPolicy:
+                          description: |-
+                            With `Cluster` (the default), every node forwards connections. With `Local`, only the broker's
+                            node accepts them, and keeps the client's address. For `LoadBalancer` and `NodePort`.
+                          enum:
+                          - Cluster
+                          - Local
+                          nullable: true
+                          type: string
                         hosts:
                           description: |-
                             DNS names in the certificate, such as `b{ordinal}.weir.example.org`. Each broker advertises
@@ -367,6 +420,11 @@ spec:
                           maxItems: 4
                           minItems: 1
                           type: array
+                        labels:
+                          additionalProperties:
+                            type: string
+                          description: Further labels of the Services.
+                          type: object
                         loadBalancerSourceRanges:
                           description: 'Networks that may use the load balancers, such as `10.0.0.0/8`. Default: all.'
                           items:
@@ -401,6 +459,8 @@ spec:
                         rule: '!(self.type in [''NodePort'', ''PortForward'']) || has(self.port) && self.port <= 65436'
                       - message: NodePort and PortForward have no bootstrapHost; clients start with the port of any broker
                         rule: '!(self.type in [''NodePort'', ''PortForward'']) || !has(self.bootstrapHost)'
+                      - message: externalTrafficPolicy needs the type LoadBalancer or NodePort
+                        rule: '!has(self.externalTrafficPolicy) || self.type in [''LoadBalancer'', ''NodePort'']'
                     name:
                       description: Name of the listener and of its port in Services.
                       maxLength: 15
@@ -785,6 +845,62 @@ spec:
                     nullable: true
                     type: string
                 type: object
+              probes:
+                description: |-
+                  Timing of the startup and liveness probes; a change replaces the pods one at a time. The
+                  readiness probe is fixed, because evictions rely on it.
+                properties:
+                  liveness:
+                    description: 'Restarts a broker that stops responding. Default: 6 failures, 10 s apart.'
+                    properties:
+                      failureThreshold:
+                        description: Consecutive failures after which the broker is restarted.
+                        format: int32
+                        maximum: 100000.0
+                        minimum: 3.0
+                        nullable: true
+                        type: integer
+                      periodSeconds:
+                        description: Seconds between two attempts.
+                        format: int32
+                        maximum: 300.0
+                        minimum: 2.0
+                        nullable: true
+                        type: integer
+                      timeoutSeconds:
+                        description: 'Seconds after which an attempt fails. Default: 5.'
+                        format: int32
+                        maximum: 300.0
+                        minimum: 5.0
+                        nullable: true
+                        type: integer
+                    type: object
+                  startup:
+                    description: 'Restarts a broker that does not finish opening its data. Default: 150 failures, 2 s apart.'
+                    properties:
+                      failureThreshold:
+                        description: Consecutive failures after which the broker is restarted.
+                        format: int32
+                        maximum: 100000.0
+                        minimum: 3.0
+                        nullable: true
+                        type: integer
+                      periodSeconds:
+                        description: Seconds between two attempts.
+                        format: int32
+                        maximum: 300.0
+                        minimum: 2.0
+                        nullable: true
+                        type: integer
+                      timeoutSeconds:
+                        description: 'Seconds after which an attempt fails. Default: 5.'
+                        format: int32
+                        maximum: 300.0
+                        minimum: 5.0
+                        nullable: true
+                        type: integer
+                    type: object
+                type: object
               push:
                 default:
                   allowed: []
@@ -1075,6 +1191,57 @@ spec:
                     - message: use a duration such as 30s, 1h30m or 7d
                       rule: type(self) != string || self.matches(r'^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$')
                 type: object
+              services:
+                description: Labels and annotations of the Services. Those of an exposed listener are in its `exposure`.
+                properties:
+                  admin:
+                    description: The Service `NAME-admin`, which the operator uses.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Further annotations.
+                        type: object
+                      labels:
+                        additionalProperties:
+                          type: string
+                        description: Further labels.
+                        type: object
+                    type: object
+                  brokers:
+                    description: The headless Service `NAME-brokers`.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Further annotations.
+                        type: object
+                      labels:
+                        additionalProperties:
+                          type: string
+                        description: Further labels.
+                        type: object
+                    type: object
+                  client:
+                    description: The Service `NAME`, to which clients connect first.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Further annotations.
+                        type: object
+                      labels:
+                        additionalProperties:
+                          type: string
+                        description: Further labels.
+                        type: object
+                    type: object
+                  preferSameZone:
+                    description: |-
+                      Lets the Service `NAME` lead clients to a ready broker in their own zone, if there is one
+                      (`trafficDistribution: PreferClose`, Kubernetes 1.31 or later). Default: false.
+                    type: boolean
+                type: object
               storage:
                 default:
                   size: 10Gi
@@ -1086,6 +1253,20 @@ spec:
                       replaces the brokers one at a time.
                     nullable: true
                     type: string
+                  metadata:
+                    description: Labels and annotations of the volume claims, also of existing ones; changes need no restart.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Further annotations.
+                        type: object
+                      labels:
+                        additionalProperties:
+                          type: string
+                        description: Further labels.
+                        type: object
+                    type: object
                   replaceLostVolumes:
                     description: |-
                       Rebuilds a broker whose volume is bound to a node that no longer exists, one at a time, and
@@ -1423,6 +1604,38 @@ spec:
                 description: Audience that ServiceAccount tokens need for this cluster.
                 nullable: true
                 type: string
+              balancing:
+                description: What balancing does, and the goals that it cannot meet.
+                nullable: true
+                properties:
+                  state:
+                    description: |-
+                      `active`, `paused`, `awaitingReports` (of a broker), or `countsOnly` (until the upgrade is
+                      finalized).
+                    type: string
+                  unmetGoals:
+                    description: Goals that no move can meet, at most 20. `weir cluster health` adds their figures.
+                    items:
+                      description: A goal that a broker misses even after all planned moves.
+                      properties:
+                        broker:
+                          description: Name of the broker.
+                          type: string
+                        goal:
+                          description: '`disk`, `load` or `bytes`.'
+                          type: string
+                        message:
+                          description: Why no move helps, and what does.
+                          type: string
+                      required:
+                      - broker
+                      - goal
+                      - message
+                      type: object
+                    type: array
+                required:
+                - state
+                type: object
               boundVolumes:
                 description: Number of the brokers' volume claims that are or were bound.
                 format: int32
@@ -1572,8 +1785,13 @@ spec:
                 description: Replicas that are moving between brokers.
                 nullable: true
                 properties:
+                  blocked:
+                    description: Moves that cannot continue. `weir cluster moves` names their obstacles.
+                    format: int32
+                    nullable: true
+                    type: integer
                   bytesLeft:
-                    description: Estimated size of the data that the new replicas still lack, such as `1.5Gi`.
+                    description: Estimated size of the data that the moves still have to copy, such as `1.5Gi`.
                     type: string
                   planned:
                     description: Replicas that are still on draining brokers.
@@ -1582,6 +1800,15 @@ spec:
                   running:
                     description: Partitions whose set of replicas is changing.
                     format: int32
+                    type: integer
+                  timeLeft:
+                    description: Estimated time for that data, such as `4m`; absent while nothing is being copied.
+                    nullable: true
+                    type: string
+                  waiting:
+                    description: Moves that wait for other moves.
+                    format: int32
+                    nullable: true
                     type: integer
                 required:
                 - bytesLeft

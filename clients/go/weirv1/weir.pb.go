@@ -13918,7 +13918,16 @@ type PeerFrame struct {
 	// level 9.
 	Channels [][]byte `protobuf:"bytes,31,rep,name=channels,proto3" json:"channels,omitempty"`
 	// Encoded requests for copies of damaged entries, and their answers.
-	Repairs       [][]byte `protobuf:"bytes,32,rep,name=repairs,proto3" json:"repairs,omitempty"`
+	Repairs [][]byte `protobuf:"bytes,32,rep,name=repairs,proto3" json:"repairs,omitempty"`
+	// Encoded requests of the controller for reports of bytes and load, and their answers.
+	Reports [][]byte `protobuf:"bytes,33,rep,name=reports,proto3" json:"reports,omitempty"`
+	// Hash of all leaders that the sender has announced and not withdrawn, including `leaders`;
+	// feature level 11.
+	LeadersHash *uint64 `protobuf:"fixed64,40,opt,name=leaders_hash,json=leadersHash,proto3,oneof" json:"leaders_hash,omitempty"`
+	// Asks for the receiver's `leader_list`, because its hash was not the expected one.
+	LeaderQuery bool `protobuf:"varint,41,opt,name=leader_query,json=leaderQuery,proto3" json:"leader_query,omitempty"`
+	// The answer. It takes effect before `leaders`.
+	LeaderList    *LeaderList `protobuf:"bytes,42,opt,name=leader_list,json=leaderList,proto3" json:"leader_list,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -14040,6 +14049,34 @@ func (x *PeerFrame) GetChannels() [][]byte {
 func (x *PeerFrame) GetRepairs() [][]byte {
 	if x != nil {
 		return x.Repairs
+	}
+	return nil
+}
+
+func (x *PeerFrame) GetReports() [][]byte {
+	if x != nil {
+		return x.Reports
+	}
+	return nil
+}
+
+func (x *PeerFrame) GetLeadersHash() uint64 {
+	if x != nil && x.LeadersHash != nil {
+		return *x.LeadersHash
+	}
+	return 0
+}
+
+func (x *PeerFrame) GetLeaderQuery() bool {
+	if x != nil {
+		return x.LeaderQuery
+	}
+	return false
+}
+
+func (x *PeerFrame) GetLeaderList() *LeaderList {
+	if x != nil {
+		return x.LeaderList
 	}
 	return nil
 }
@@ -14495,7 +14532,9 @@ type LeaderAnnouncement struct {
 	// Epoch of the latest replica assignment that the group has completed.
 	SettledEpoch *uint64 `protobuf:"varint,3,opt,name=settled_epoch,json=settledEpoch,proto3,oneof" json:"settled_epoch,omitempty"`
 	// True if the leader cannot read or repair a part of its log, so that a move of the group waits.
-	IsBlocked     bool `protobuf:"varint,4,opt,name=is_blocked,json=isBlocked,proto3" json:"is_blocked,omitempty"`
+	IsBlocked bool `protobuf:"varint,4,opt,name=is_blocked,json=isBlocked,proto3" json:"is_blocked,omitempty"`
+	// True if the sender withdraws its announcement of this term; feature level 11.
+	HasEnded      bool `protobuf:"varint,5,opt,name=has_ended,json=hasEnded,proto3" json:"has_ended,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -14558,6 +14597,58 @@ func (x *LeaderAnnouncement) GetIsBlocked() bool {
 	return false
 }
 
+func (x *LeaderAnnouncement) GetHasEnded() bool {
+	if x != nil {
+		return x.HasEnded
+	}
+	return false
+}
+
+// All leaders that a broker has announced and not withdrawn.
+type LeaderList struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Leaders       []*LeaderAnnouncement  `protobuf:"bytes,1,rep,name=leaders,proto3" json:"leaders,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LeaderList) Reset() {
+	*x = LeaderList{}
+	mi := &file_weir_v1_weir_proto_msgTypes[198]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeaderList) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeaderList) ProtoMessage() {}
+
+func (x *LeaderList) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[198]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeaderList.ProtoReflect.Descriptor instead.
+func (*LeaderList) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{198}
+}
+
+func (x *LeaderList) GetLeaders() []*LeaderAnnouncement {
+	if x != nil {
+		return x.Leaders
+	}
+	return nil
+}
+
 // Reports a replica that has lost its data and must be replaced.
 type DamagedReplica struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -14571,7 +14662,7 @@ type DamagedReplica struct {
 
 func (x *DamagedReplica) Reset() {
 	*x = DamagedReplica{}
-	mi := &file_weir_v1_weir_proto_msgTypes[198]
+	mi := &file_weir_v1_weir_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14583,7 +14674,7 @@ func (x *DamagedReplica) String() string {
 func (*DamagedReplica) ProtoMessage() {}
 
 func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[198]
+	mi := &file_weir_v1_weir_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14596,7 +14687,7 @@ func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedReplica.ProtoReflect.Descriptor instead.
 func (*DamagedReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{198}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *DamagedReplica) GetGroup() uint64 {
@@ -14639,7 +14730,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_weir_v1_weir_proto_msgTypes[199]
+	mi := &file_weir_v1_weir_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14651,7 +14742,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[199]
+	mi := &file_weir_v1_weir_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14664,7 +14755,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{199}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *RaftMessage) GetGroup() uint64 {
@@ -14792,7 +14883,7 @@ type RaftEntry struct {
 
 func (x *RaftEntry) Reset() {
 	*x = RaftEntry{}
-	mi := &file_weir_v1_weir_proto_msgTypes[200]
+	mi := &file_weir_v1_weir_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14804,7 +14895,7 @@ func (x *RaftEntry) String() string {
 func (*RaftEntry) ProtoMessage() {}
 
 func (x *RaftEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[200]
+	mi := &file_weir_v1_weir_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14817,7 +14908,7 @@ func (x *RaftEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftEntry.ProtoReflect.Descriptor instead.
 func (*RaftEntry) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{200}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *RaftEntry) GetKind() uint32 {
@@ -14863,7 +14954,7 @@ type PeerDone struct {
 
 func (x *PeerDone) Reset() {
 	*x = PeerDone{}
-	mi := &file_weir_v1_weir_proto_msgTypes[201]
+	mi := &file_weir_v1_weir_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14875,7 +14966,7 @@ func (x *PeerDone) String() string {
 func (*PeerDone) ProtoMessage() {}
 
 func (x *PeerDone) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[201]
+	mi := &file_weir_v1_weir_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14888,7 +14979,7 @@ func (x *PeerDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerDone.ProtoReflect.Descriptor instead.
 func (*PeerDone) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{201}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{202}
 }
 
 var File_weir_v1_weir_proto protoreflect.FileDescriptor
@@ -16038,7 +16129,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x05hello\x18\x02 \x01(\v2\x12.weir.v1.PeerHelloR\x05hello\"C\n" +
 	"\x0fProposeResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x18\n" +
-	"\aversion\x18\x02 \x01(\x04R\aversion\"\xe0\x04\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\"\x8c\x06\n" +
 	"\tPeerFrame\x12(\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.PeerHelloR\x05hello\x12(\n" +
 	"\x04raft\x18\x02 \x03(\v2\x14.weir.v1.RaftMessageR\x04raft\x125\n" +
@@ -16053,7 +16144,13 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	" \x01(\bR\tcontinued\x121\n" +
 	"\acleaned\x18\x1e \x03(\v2\x17.weir.v1.CleanedReplicaR\acleaned\x12\x1a\n" +
 	"\bchannels\x18\x1f \x03(\fR\bchannels\x12\x18\n" +
-	"\arepairs\x18  \x03(\fR\arepairs\"X\n" +
+	"\arepairs\x18  \x03(\fR\arepairs\x12\x18\n" +
+	"\areports\x18! \x03(\fR\areports\x12&\n" +
+	"\fleaders_hash\x18( \x01(\x06H\x00R\vleadersHash\x88\x01\x01\x12!\n" +
+	"\fleader_query\x18) \x01(\bR\vleaderQuery\x124\n" +
+	"\vleader_list\x18* \x01(\v2\x13.weir.v1.LeaderListR\n" +
+	"leaderListB\x0f\n" +
+	"\r_leaders_hash\"X\n" +
 	"\x0eCleanedReplica\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\x04R\areplica\x12\x16\n" +
@@ -16089,14 +16186,18 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\tbroker_id\x18\x02 \x01(\x04R\bbrokerId\x12 \n" +
 	"\fto_broker_id\x18\x03 \x01(\x04R\n" +
 	"toBrokerId\x12 \n" +
-	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\"\x99\x01\n" +
+	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\"\xb6\x01\n" +
 	"\x12LeaderAnnouncement\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12(\n" +
 	"\rsettled_epoch\x18\x03 \x01(\x04H\x00R\fsettledEpoch\x88\x01\x01\x12\x1d\n" +
 	"\n" +
-	"is_blocked\x18\x04 \x01(\bR\tisBlockedB\x10\n" +
-	"\x0e_settled_epoch\"@\n" +
+	"is_blocked\x18\x04 \x01(\bR\tisBlocked\x12\x1b\n" +
+	"\thas_ended\x18\x05 \x01(\bR\bhasEndedB\x10\n" +
+	"\x0e_settled_epoch\"C\n" +
+	"\n" +
+	"LeaderList\x125\n" +
+	"\aleaders\x18\x01 \x03(\v2\x1b.weir.v1.LeaderAnnouncementR\aleaders\"@\n" +
 	"\x0eDamagedReplica\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\x04R\areplica\"\xc1\x03\n" +
@@ -16269,7 +16370,7 @@ func file_weir_v1_weir_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_weir_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_weir_v1_weir_proto_msgTypes = make([]protoimpl.MessageInfo, 206)
+var file_weir_v1_weir_proto_msgTypes = make([]protoimpl.MessageInfo, 207)
 var file_weir_v1_weir_proto_goTypes = []any{
 	(MessageState)(0),                      // 0: weir.v1.MessageState
 	(CleanupPolicy)(0),                     // 1: weir.v1.CleanupPolicy
@@ -16474,14 +16575,15 @@ var file_weir_v1_weir_proto_goTypes = []any{
 	(*Asleep)(nil),                         // 200: weir.v1.Asleep
 	(*PeerHello)(nil),                      // 201: weir.v1.PeerHello
 	(*LeaderAnnouncement)(nil),             // 202: weir.v1.LeaderAnnouncement
-	(*DamagedReplica)(nil),                 // 203: weir.v1.DamagedReplica
-	(*RaftMessage)(nil),                    // 204: weir.v1.RaftMessage
-	(*RaftEntry)(nil),                      // 205: weir.v1.RaftEntry
-	(*PeerDone)(nil),                       // 206: weir.v1.PeerDone
-	nil,                                    // 207: weir.v1.Queue.ArgumentsEntry
-	nil,                                    // 208: weir.v1.QueueDefinition.ArgumentsEntry
-	nil,                                    // 209: weir.v1.QueuePolicySpec.DefinitionEntry
-	nil,                                    // 210: weir.v1.GroupPositions.OffsetsEntry
+	(*LeaderList)(nil),                     // 203: weir.v1.LeaderList
+	(*DamagedReplica)(nil),                 // 204: weir.v1.DamagedReplica
+	(*RaftMessage)(nil),                    // 205: weir.v1.RaftMessage
+	(*RaftEntry)(nil),                      // 206: weir.v1.RaftEntry
+	(*PeerDone)(nil),                       // 207: weir.v1.PeerDone
+	nil,                                    // 208: weir.v1.Queue.ArgumentsEntry
+	nil,                                    // 209: weir.v1.QueueDefinition.ArgumentsEntry
+	nil,                                    // 210: weir.v1.QueuePolicySpec.DefinitionEntry
+	nil,                                    // 211: weir.v1.GroupPositions.OffsetsEntry
 }
 var file_weir_v1_weir_proto_depIdxs = []int32{
 	6,   // 0: weir.v1.Message.headers:type_name -> weir.v1.Header
@@ -16556,7 +16658,7 @@ var file_weir_v1_weir_proto_depIdxs = []int32{
 	104, // 69: weir.v1.Subscription.policy:type_name -> weir.v1.PolicyEffect
 	108, // 70: weir.v1.PolicyEffect.spec:type_name -> weir.v1.SubscriptionSpec
 	105, // 71: weir.v1.PolicyEffect.queue:type_name -> weir.v1.Queue
-	207, // 72: weir.v1.Queue.arguments:type_name -> weir.v1.Queue.ArgumentsEntry
+	208, // 72: weir.v1.Queue.arguments:type_name -> weir.v1.Queue.ArgumentsEntry
 	107, // 73: weir.v1.Queue.dead_letters:type_name -> weir.v1.DeadLetterExchange
 	106, // 74: weir.v1.Queue.earlier_lifetimes:type_name -> weir.v1.EarlierLifetime
 	2,   // 75: weir.v1.SubscriptionSpec.mode:type_name -> weir.v1.SubscriptionMode
@@ -16593,9 +16695,9 @@ var file_weir_v1_weir_proto_depIdxs = []int32{
 	158, // 106: weir.v1.DeclareDefinitionsRequest.queues:type_name -> weir.v1.QueueDefinition
 	148, // 107: weir.v1.DeclareDefinitionsRequest.bindings:type_name -> weir.v1.Binding
 	146, // 108: weir.v1.ExchangeDefinition.spec:type_name -> weir.v1.ExchangeSpec
-	208, // 109: weir.v1.QueueDefinition.arguments:type_name -> weir.v1.QueueDefinition.ArgumentsEntry
+	209, // 109: weir.v1.QueueDefinition.arguments:type_name -> weir.v1.QueueDefinition.ArgumentsEntry
 	160, // 110: weir.v1.QueuePolicy.spec:type_name -> weir.v1.QueuePolicySpec
-	209, // 111: weir.v1.QueuePolicySpec.definition:type_name -> weir.v1.QueuePolicySpec.DefinitionEntry
+	210, // 111: weir.v1.QueuePolicySpec.definition:type_name -> weir.v1.QueuePolicySpec.DefinitionEntry
 	159, // 112: weir.v1.ApplyQueuePolicyRequest.policy:type_name -> weir.v1.QueuePolicy
 	159, // 113: weir.v1.ApplyQueuePolicyRequest.preceding:type_name -> weir.v1.QueuePolicy
 	159, // 114: weir.v1.ListQueuePoliciesResponse.policies:type_name -> weir.v1.QueuePolicy
@@ -16611,188 +16713,190 @@ var file_weir_v1_weir_proto_depIdxs = []int32{
 	201, // 124: weir.v1.AwaitVersionRequest.hello:type_name -> weir.v1.PeerHello
 	201, // 125: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
 	181, // 126: weir.v1.GroupPositionsResponse.groups:type_name -> weir.v1.GroupPositions
-	210, // 127: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
+	211, // 127: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
 	201, // 128: weir.v1.TransactRequest.hello:type_name -> weir.v1.PeerHello
 	201, // 129: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
 	188, // 130: weir.v1.HelloResponse.members:type_name -> weir.v1.PeerMember
 	201, // 131: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
 	201, // 132: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
 	201, // 133: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
-	204, // 134: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
+	205, // 134: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
 	202, // 135: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
 	4,   // 136: weir.v1.PeerFrame.disk:type_name -> weir.v1.DiskState
 	200, // 137: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
 	197, // 138: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
 	198, // 139: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
 	199, // 140: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
-	203, // 141: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
+	204, // 141: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
 	196, // 142: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
-	205, // 143: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
-	7,   // 144: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
-	21,  // 145: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
-	9,   // 146: weir.v1.Publisher.PublishMessages:input_type -> weir.v1.PublishMessagesRequest
-	17,  // 147: weir.v1.Publisher.PublishToExchange:input_type -> weir.v1.PublishToExchangeRequest
-	19,  // 148: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
-	24,  // 149: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
-	32,  // 150: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
-	32,  // 151: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
-	26,  // 152: weir.v1.Log.Read:input_type -> weir.v1.ReadRequest
-	35,  // 153: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
-	37,  // 154: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
-	28,  // 155: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
-	30,  // 156: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
-	75,  // 157: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
-	49,  // 158: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
-	52,  // 159: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
-	55,  // 160: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
-	56,  // 161: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
-	57,  // 162: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
-	60,  // 163: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
-	64,  // 164: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
-	61,  // 165: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
-	66,  // 166: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
-	68,  // 167: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
-	89,  // 168: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
-	87,  // 169: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
-	39,  // 170: weir.v1.Subscriber.ListConsumers:input_type -> weir.v1.ListConsumersRequest
-	42,  // 171: weir.v1.Subscriber.DescribeMessage:input_type -> weir.v1.MessageRequest
-	44,  // 172: weir.v1.Subscriber.Skip:input_type -> weir.v1.SkipRequest
-	42,  // 173: weir.v1.Subscriber.Redrive:input_type -> weir.v1.MessageRequest
-	46,  // 174: weir.v1.Connections.ListConnections:input_type -> weir.v1.ListConnectionsRequest
-	96,  // 175: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
-	91,  // 176: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
-	118, // 177: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
-	120, // 178: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
-	122, // 179: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
-	124, // 180: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
-	126, // 181: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
-	128, // 182: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
-	130, // 183: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
-	132, // 184: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
-	137, // 185: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
-	131, // 186: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
-	133, // 187: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
-	137, // 188: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
-	134, // 189: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
-	134, // 190: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
-	135, // 191: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
-	138, // 192: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
-	140, // 193: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
-	141, // 194: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
-	142, // 195: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
-	144, // 196: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
-	149, // 197: weir.v1.Exchanges.ApplyExchange:input_type -> weir.v1.ApplyExchangeRequest
-	137, // 198: weir.v1.Exchanges.DeleteExchange:input_type -> weir.v1.DeleteRequest
-	148, // 199: weir.v1.Exchanges.Bind:input_type -> weir.v1.Binding
-	148, // 200: weir.v1.Exchanges.Unbind:input_type -> weir.v1.Binding
-	150, // 201: weir.v1.Exchanges.GetExchange:input_type -> weir.v1.GetExchangeRequest
-	151, // 202: weir.v1.Exchanges.ListExchanges:input_type -> weir.v1.ListExchangesRequest
-	153, // 203: weir.v1.Exchanges.ListBindings:input_type -> weir.v1.ListBindingsRequest
-	156, // 204: weir.v1.Queues.DeclareDefinitions:input_type -> weir.v1.DeclareDefinitionsRequest
-	161, // 205: weir.v1.Queues.ApplyQueuePolicy:input_type -> weir.v1.ApplyQueuePolicyRequest
-	137, // 206: weir.v1.Queues.DeleteQueuePolicy:input_type -> weir.v1.DeleteRequest
-	162, // 207: weir.v1.Queues.GetQueuePolicy:input_type -> weir.v1.GetQueuePolicyRequest
-	163, // 208: weir.v1.Queues.ListQueuePolicies:input_type -> weir.v1.ListQueuePoliciesRequest
-	186, // 209: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
-	189, // 210: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
-	189, // 211: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
-	191, // 212: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
-	193, // 213: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
-	195, // 214: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
-	184, // 215: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
-	168, // 216: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
-	169, // 217: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
-	175, // 218: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
-	179, // 219: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
-	172, // 220: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
-	182, // 221: weir.v1.Peer.Transact:input_type -> weir.v1.TransactRequest
-	177, // 222: weir.v1.Peer.AwaitVersion:input_type -> weir.v1.AwaitVersionRequest
-	165, // 223: weir.v1.Peer.Survey:input_type -> weir.v1.SurveyRequest
-	15,  // 224: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
-	22,  // 225: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
-	12,  // 226: weir.v1.Publisher.PublishMessages:output_type -> weir.v1.PublishMessagesResponse
-	18,  // 227: weir.v1.Publisher.PublishToExchange:output_type -> weir.v1.PublishToExchangeResponse
-	20,  // 228: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
-	25,  // 229: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
-	33,  // 230: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
-	33,  // 231: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
-	27,  // 232: weir.v1.Log.Read:output_type -> weir.v1.ReadResponse
-	36,  // 233: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
-	38,  // 234: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
-	29,  // 235: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
-	31,  // 236: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
-	81,  // 237: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
-	50,  // 238: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
-	53,  // 239: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
-	58,  // 240: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
-	58,  // 241: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
-	58,  // 242: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
-	63,  // 243: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
-	65,  // 244: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
-	62,  // 245: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
-	67,  // 246: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
-	71,  // 247: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
-	90,  // 248: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
-	88,  // 249: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
-	40,  // 250: weir.v1.Subscriber.ListConsumers:output_type -> weir.v1.ListConsumersResponse
-	43,  // 251: weir.v1.Subscriber.DescribeMessage:output_type -> weir.v1.DescribeMessageResponse
-	45,  // 252: weir.v1.Subscriber.Skip:output_type -> weir.v1.SkipResponse
-	62,  // 253: weir.v1.Subscriber.Redrive:output_type -> weir.v1.AcknowledgeWithPublishResponse
-	47,  // 254: weir.v1.Connections.ListConnections:output_type -> weir.v1.ListConnectionsResponse
-	97,  // 255: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
-	92,  // 256: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
-	119, // 257: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
-	121, // 258: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
-	123, // 259: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
-	125, // 260: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
-	127, // 261: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
-	129, // 262: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
-	145, // 263: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
-	145, // 264: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
-	145, // 265: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
-	145, // 266: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
-	145, // 267: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
-	145, // 268: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
-	145, // 269: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
-	145, // 270: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
-	136, // 271: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
-	139, // 272: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
-	145, // 273: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
-	145, // 274: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
-	143, // 275: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
-	145, // 276: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
-	145, // 277: weir.v1.Exchanges.ApplyExchange:output_type -> weir.v1.ApplyResponse
-	145, // 278: weir.v1.Exchanges.DeleteExchange:output_type -> weir.v1.ApplyResponse
-	145, // 279: weir.v1.Exchanges.Bind:output_type -> weir.v1.ApplyResponse
-	145, // 280: weir.v1.Exchanges.Unbind:output_type -> weir.v1.ApplyResponse
-	147, // 281: weir.v1.Exchanges.GetExchange:output_type -> weir.v1.Exchange
-	152, // 282: weir.v1.Exchanges.ListExchanges:output_type -> weir.v1.ListExchangesResponse
-	154, // 283: weir.v1.Exchanges.ListBindings:output_type -> weir.v1.ListBindingsResponse
-	145, // 284: weir.v1.Queues.DeclareDefinitions:output_type -> weir.v1.ApplyResponse
-	145, // 285: weir.v1.Queues.ApplyQueuePolicy:output_type -> weir.v1.ApplyResponse
-	145, // 286: weir.v1.Queues.DeleteQueuePolicy:output_type -> weir.v1.ApplyResponse
-	159, // 287: weir.v1.Queues.GetQueuePolicy:output_type -> weir.v1.QueuePolicy
-	164, // 288: weir.v1.Queues.ListQueuePolicies:output_type -> weir.v1.ListQueuePoliciesResponse
-	187, // 289: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
-	190, // 290: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
-	190, // 291: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
-	192, // 292: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
-	194, // 293: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
-	206, // 294: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
-	185, // 295: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
-	129, // 296: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
-	170, // 297: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
-	176, // 298: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
-	180, // 299: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
-	174, // 300: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
-	183, // 301: weir.v1.Peer.Transact:output_type -> weir.v1.TransactResponse
-	178, // 302: weir.v1.Peer.AwaitVersion:output_type -> weir.v1.AwaitVersionResponse
-	166, // 303: weir.v1.Peer.Survey:output_type -> weir.v1.SurveyResponse
-	224, // [224:304] is the sub-list for method output_type
-	144, // [144:224] is the sub-list for method input_type
-	144, // [144:144] is the sub-list for extension type_name
-	144, // [144:144] is the sub-list for extension extendee
-	0,   // [0:144] is the sub-list for field type_name
+	203, // 143: weir.v1.PeerFrame.leader_list:type_name -> weir.v1.LeaderList
+	202, // 144: weir.v1.LeaderList.leaders:type_name -> weir.v1.LeaderAnnouncement
+	206, // 145: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
+	7,   // 146: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
+	21,  // 147: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
+	9,   // 148: weir.v1.Publisher.PublishMessages:input_type -> weir.v1.PublishMessagesRequest
+	17,  // 149: weir.v1.Publisher.PublishToExchange:input_type -> weir.v1.PublishToExchangeRequest
+	19,  // 150: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
+	24,  // 151: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
+	32,  // 152: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
+	32,  // 153: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
+	26,  // 154: weir.v1.Log.Read:input_type -> weir.v1.ReadRequest
+	35,  // 155: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
+	37,  // 156: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
+	28,  // 157: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
+	30,  // 158: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
+	75,  // 159: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
+	49,  // 160: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
+	52,  // 161: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
+	55,  // 162: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
+	56,  // 163: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
+	57,  // 164: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
+	60,  // 165: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
+	64,  // 166: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
+	61,  // 167: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
+	66,  // 168: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
+	68,  // 169: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
+	89,  // 170: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
+	87,  // 171: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
+	39,  // 172: weir.v1.Subscriber.ListConsumers:input_type -> weir.v1.ListConsumersRequest
+	42,  // 173: weir.v1.Subscriber.DescribeMessage:input_type -> weir.v1.MessageRequest
+	44,  // 174: weir.v1.Subscriber.Skip:input_type -> weir.v1.SkipRequest
+	42,  // 175: weir.v1.Subscriber.Redrive:input_type -> weir.v1.MessageRequest
+	46,  // 176: weir.v1.Connections.ListConnections:input_type -> weir.v1.ListConnectionsRequest
+	96,  // 177: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
+	91,  // 178: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
+	118, // 179: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
+	120, // 180: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
+	122, // 181: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
+	124, // 182: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
+	126, // 183: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
+	128, // 184: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
+	130, // 185: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
+	132, // 186: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
+	137, // 187: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
+	131, // 188: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
+	133, // 189: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
+	137, // 190: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
+	134, // 191: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
+	134, // 192: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
+	135, // 193: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
+	138, // 194: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
+	140, // 195: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
+	141, // 196: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
+	142, // 197: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
+	144, // 198: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
+	149, // 199: weir.v1.Exchanges.ApplyExchange:input_type -> weir.v1.ApplyExchangeRequest
+	137, // 200: weir.v1.Exchanges.DeleteExchange:input_type -> weir.v1.DeleteRequest
+	148, // 201: weir.v1.Exchanges.Bind:input_type -> weir.v1.Binding
+	148, // 202: weir.v1.Exchanges.Unbind:input_type -> weir.v1.Binding
+	150, // 203: weir.v1.Exchanges.GetExchange:input_type -> weir.v1.GetExchangeRequest
+	151, // 204: weir.v1.Exchanges.ListExchanges:input_type -> weir.v1.ListExchangesRequest
+	153, // 205: weir.v1.Exchanges.ListBindings:input_type -> weir.v1.ListBindingsRequest
+	156, // 206: weir.v1.Queues.DeclareDefinitions:input_type -> weir.v1.DeclareDefinitionsRequest
+	161, // 207: weir.v1.Queues.ApplyQueuePolicy:input_type -> weir.v1.ApplyQueuePolicyRequest
+	137, // 208: weir.v1.Queues.DeleteQueuePolicy:input_type -> weir.v1.DeleteRequest
+	162, // 209: weir.v1.Queues.GetQueuePolicy:input_type -> weir.v1.GetQueuePolicyRequest
+	163, // 210: weir.v1.Queues.ListQueuePolicies:input_type -> weir.v1.ListQueuePoliciesRequest
+	186, // 211: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
+	189, // 212: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
+	189, // 213: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
+	191, // 214: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
+	193, // 215: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
+	195, // 216: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
+	184, // 217: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
+	168, // 218: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
+	169, // 219: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
+	175, // 220: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
+	179, // 221: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
+	172, // 222: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
+	182, // 223: weir.v1.Peer.Transact:input_type -> weir.v1.TransactRequest
+	177, // 224: weir.v1.Peer.AwaitVersion:input_type -> weir.v1.AwaitVersionRequest
+	165, // 225: weir.v1.Peer.Survey:input_type -> weir.v1.SurveyRequest
+	15,  // 226: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
+	22,  // 227: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
+	12,  // 228: weir.v1.Publisher.PublishMessages:output_type -> weir.v1.PublishMessagesResponse
+	18,  // 229: weir.v1.Publisher.PublishToExchange:output_type -> weir.v1.PublishToExchangeResponse
+	20,  // 230: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
+	25,  // 231: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
+	33,  // 232: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
+	33,  // 233: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
+	27,  // 234: weir.v1.Log.Read:output_type -> weir.v1.ReadResponse
+	36,  // 235: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
+	38,  // 236: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
+	29,  // 237: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
+	31,  // 238: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
+	81,  // 239: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
+	50,  // 240: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
+	53,  // 241: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
+	58,  // 242: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
+	58,  // 243: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
+	58,  // 244: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
+	63,  // 245: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
+	65,  // 246: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
+	62,  // 247: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
+	67,  // 248: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
+	71,  // 249: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
+	90,  // 250: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
+	88,  // 251: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
+	40,  // 252: weir.v1.Subscriber.ListConsumers:output_type -> weir.v1.ListConsumersResponse
+	43,  // 253: weir.v1.Subscriber.DescribeMessage:output_type -> weir.v1.DescribeMessageResponse
+	45,  // 254: weir.v1.Subscriber.Skip:output_type -> weir.v1.SkipResponse
+	62,  // 255: weir.v1.Subscriber.Redrive:output_type -> weir.v1.AcknowledgeWithPublishResponse
+	47,  // 256: weir.v1.Connections.ListConnections:output_type -> weir.v1.ListConnectionsResponse
+	97,  // 257: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
+	92,  // 258: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
+	119, // 259: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
+	121, // 260: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
+	123, // 261: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
+	125, // 262: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
+	127, // 263: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
+	129, // 264: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
+	145, // 265: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
+	145, // 266: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
+	145, // 267: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
+	145, // 268: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
+	145, // 269: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
+	145, // 270: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
+	145, // 271: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
+	145, // 272: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
+	136, // 273: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
+	139, // 274: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
+	145, // 275: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
+	145, // 276: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
+	143, // 277: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
+	145, // 278: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
+	145, // 279: weir.v1.Exchanges.ApplyExchange:output_type -> weir.v1.ApplyResponse
+	145, // 280: weir.v1.Exchanges.DeleteExchange:output_type -> weir.v1.ApplyResponse
+	145, // 281: weir.v1.Exchanges.Bind:output_type -> weir.v1.ApplyResponse
+	145, // 282: weir.v1.Exchanges.Unbind:output_type -> weir.v1.ApplyResponse
+	147, // 283: weir.v1.Exchanges.GetExchange:output_type -> weir.v1.Exchange
+	152, // 284: weir.v1.Exchanges.ListExchanges:output_type -> weir.v1.ListExchangesResponse
+	154, // 285: weir.v1.Exchanges.ListBindings:output_type -> weir.v1.ListBindingsResponse
+	145, // 286: weir.v1.Queues.DeclareDefinitions:output_type -> weir.v1.ApplyResponse
+	145, // 287: weir.v1.Queues.ApplyQueuePolicy:output_type -> weir.v1.ApplyResponse
+	145, // 288: weir.v1.Queues.DeleteQueuePolicy:output_type -> weir.v1.ApplyResponse
+	159, // 289: weir.v1.Queues.GetQueuePolicy:output_type -> weir.v1.QueuePolicy
+	164, // 290: weir.v1.Queues.ListQueuePolicies:output_type -> weir.v1.ListQueuePoliciesResponse
+	187, // 291: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
+	190, // 292: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
+	190, // 293: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
+	192, // 294: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
+	194, // 295: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
+	207, // 296: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
+	185, // 297: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
+	129, // 298: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
+	170, // 299: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
+	176, // 300: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
+	180, // 301: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
+	174, // 302: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
+	183, // 303: weir.v1.Peer.Transact:output_type -> weir.v1.TransactResponse
+	178, // 304: weir.v1.Peer.AwaitVersion:output_type -> weir.v1.AwaitVersionResponse
+	166, // 305: weir.v1.Peer.Survey:output_type -> weir.v1.SurveyResponse
+	226, // [226:306] is the sub-list for method output_type
+	146, // [146:226] is the sub-list for method input_type
+	146, // [146:146] is the sub-list for extension type_name
+	146, // [146:146] is the sub-list for extension extendee
+	0,   // [0:146] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_weir_proto_init() }
@@ -16873,6 +16977,7 @@ func file_weir_v1_weir_proto_init() {
 	file_weir_v1_weir_proto_msgTypes[111].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[127].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[128].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[190].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[197].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -16880,7 +16985,7 @@ func file_weir_v1_weir_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_weir_proto_rawDesc), len(file_weir_v1_weir_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   206,
+			NumMessages:   207,
 			NumExtensions: 0,
 			NumServices:   11,
 		},

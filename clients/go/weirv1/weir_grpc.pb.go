@@ -3478,7 +3478,8 @@ type PeerClient interface {
 	// Waits up to two seconds until the receiver has applied a version of the metadata. Requires
 	// feature level 10.
 	AwaitVersion(ctx context.Context, in *AwaitVersionRequest, opts ...grpc.CallOption) (*AwaitVersionResponse, error)
-	// Returns the counts of queues that the called broker leads, or its connections.
+	// Returns the counts of queues that the called broker leads, or its connections. The metadata
+	// leader also reports the balance of the cluster, and begins manual moves.
 	Survey(ctx context.Context, in *SurveyRequest, opts ...grpc.CallOption) (*SurveyResponse, error)
 }
 
@@ -3687,7 +3688,8 @@ type PeerServer interface {
 	// Waits up to two seconds until the receiver has applied a version of the metadata. Requires
 	// feature level 10.
 	AwaitVersion(context.Context, *AwaitVersionRequest) (*AwaitVersionResponse, error)
-	// Returns the counts of queues that the called broker leads, or its connections.
+	// Returns the counts of queues that the called broker leads, or its connections. The metadata
+	// leader also reports the balance of the cluster, and begins manual moves.
 	Survey(context.Context, *SurveyRequest) (*SurveyResponse, error)
 	mustEmbedUnimplementedPeerServer()
 }

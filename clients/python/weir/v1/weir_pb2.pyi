@@ -2293,7 +2293,7 @@ class ProposeResponse(_message.Message):
     def __init__(self, number: _Optional[int] = ..., version: _Optional[int] = ...) -> None: ...
 
 class PeerFrame(_message.Message):
-    __slots__ = ("hello", "raft", "leaders", "disk", "asleep", "pulse", "incarnation_query", "incarnation_answer", "damaged", "continued", "cleaned", "channels", "repairs")
+    __slots__ = ("hello", "raft", "leaders", "disk", "asleep", "pulse", "incarnation_query", "incarnation_answer", "damaged", "continued", "cleaned", "channels", "repairs", "reports", "leaders_hash", "leader_query", "leader_list")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     RAFT_FIELD_NUMBER: _ClassVar[int]
     LEADERS_FIELD_NUMBER: _ClassVar[int]
@@ -2307,6 +2307,10 @@ class PeerFrame(_message.Message):
     CLEANED_FIELD_NUMBER: _ClassVar[int]
     CHANNELS_FIELD_NUMBER: _ClassVar[int]
     REPAIRS_FIELD_NUMBER: _ClassVar[int]
+    REPORTS_FIELD_NUMBER: _ClassVar[int]
+    LEADERS_HASH_FIELD_NUMBER: _ClassVar[int]
+    LEADER_QUERY_FIELD_NUMBER: _ClassVar[int]
+    LEADER_LIST_FIELD_NUMBER: _ClassVar[int]
     hello: PeerHello
     raft: _containers.RepeatedCompositeFieldContainer[RaftMessage]
     leaders: _containers.RepeatedCompositeFieldContainer[LeaderAnnouncement]
@@ -2320,7 +2324,11 @@ class PeerFrame(_message.Message):
     cleaned: _containers.RepeatedCompositeFieldContainer[CleanedReplica]
     channels: _containers.RepeatedScalarFieldContainer[bytes]
     repairs: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, hello: _Optional[_Union[PeerHello, _Mapping]] = ..., raft: _Optional[_Iterable[_Union[RaftMessage, _Mapping]]] = ..., leaders: _Optional[_Iterable[_Union[LeaderAnnouncement, _Mapping]]] = ..., disk: _Optional[_Union[DiskState, str]] = ..., asleep: _Optional[_Iterable[_Union[Asleep, _Mapping]]] = ..., pulse: _Optional[_Union[BrokerPulse, _Mapping]] = ..., incarnation_query: _Optional[_Union[IncarnationQuery, _Mapping]] = ..., incarnation_answer: _Optional[_Union[IncarnationAnswer, _Mapping]] = ..., damaged: _Optional[_Iterable[_Union[DamagedReplica, _Mapping]]] = ..., continued: bool = ..., cleaned: _Optional[_Iterable[_Union[CleanedReplica, _Mapping]]] = ..., channels: _Optional[_Iterable[bytes]] = ..., repairs: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    reports: _containers.RepeatedScalarFieldContainer[bytes]
+    leaders_hash: int
+    leader_query: bool
+    leader_list: LeaderList
+    def __init__(self, hello: _Optional[_Union[PeerHello, _Mapping]] = ..., raft: _Optional[_Iterable[_Union[RaftMessage, _Mapping]]] = ..., leaders: _Optional[_Iterable[_Union[LeaderAnnouncement, _Mapping]]] = ..., disk: _Optional[_Union[DiskState, str]] = ..., asleep: _Optional[_Iterable[_Union[Asleep, _Mapping]]] = ..., pulse: _Optional[_Union[BrokerPulse, _Mapping]] = ..., incarnation_query: _Optional[_Union[IncarnationQuery, _Mapping]] = ..., incarnation_answer: _Optional[_Union[IncarnationAnswer, _Mapping]] = ..., damaged: _Optional[_Iterable[_Union[DamagedReplica, _Mapping]]] = ..., continued: bool = ..., cleaned: _Optional[_Iterable[_Union[CleanedReplica, _Mapping]]] = ..., channels: _Optional[_Iterable[bytes]] = ..., repairs: _Optional[_Iterable[bytes]] = ..., reports: _Optional[_Iterable[bytes]] = ..., leaders_hash: _Optional[int] = ..., leader_query: bool = ..., leader_list: _Optional[_Union[LeaderList, _Mapping]] = ...) -> None: ...
 
 class CleanedReplica(_message.Message):
     __slots__ = ("group", "replica", "offset")
@@ -2397,16 +2405,24 @@ class PeerHello(_message.Message):
     def __init__(self, cluster_id: _Optional[str] = ..., broker_id: _Optional[int] = ..., to_broker_id: _Optional[int] = ..., incarnation: _Optional[int] = ...) -> None: ...
 
 class LeaderAnnouncement(_message.Message):
-    __slots__ = ("group", "term", "settled_epoch", "is_blocked")
+    __slots__ = ("group", "term", "settled_epoch", "is_blocked", "has_ended")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     SETTLED_EPOCH_FIELD_NUMBER: _ClassVar[int]
     IS_BLOCKED_FIELD_NUMBER: _ClassVar[int]
+    HAS_ENDED_FIELD_NUMBER: _ClassVar[int]
     group: int
     term: int
     settled_epoch: int
     is_blocked: bool
-    def __init__(self, group: _Optional[int] = ..., term: _Optional[int] = ..., settled_epoch: _Optional[int] = ..., is_blocked: bool = ...) -> None: ...
+    has_ended: bool
+    def __init__(self, group: _Optional[int] = ..., term: _Optional[int] = ..., settled_epoch: _Optional[int] = ..., is_blocked: bool = ..., has_ended: bool = ...) -> None: ...
+
+class LeaderList(_message.Message):
+    __slots__ = ("leaders",)
+    LEADERS_FIELD_NUMBER: _ClassVar[int]
+    leaders: _containers.RepeatedCompositeFieldContainer[LeaderAnnouncement]
+    def __init__(self, leaders: _Optional[_Iterable[_Union[LeaderAnnouncement, _Mapping]]] = ...) -> None: ...
 
 class DamagedReplica(_message.Message):
     __slots__ = ("group", "replica")

@@ -3480,7 +3480,8 @@ class PeerServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Survey(self, request, context):
-        """Returns the counts of queues that the called broker leads, or its connections.
+        """Returns the counts of queues that the called broker leads, or its connections. The metadata
+        leader also reports the balance of the cluster, and begins manual moves.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

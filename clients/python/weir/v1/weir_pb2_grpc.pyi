@@ -1318,7 +1318,9 @@ class PeerStub:
     feature level 10.
     """
     Survey: _grpc.UnaryUnaryMultiCallable[_weir_pb2.SurveyRequest, _weir_pb2.SurveyResponse]
-    """Returns the counts of queues that the called broker leads, or its connections."""
+    """Returns the counts of queues that the called broker leads, or its connections. The metadata
+    leader also reports the balance of the cluster, and begins manual moves.
+    """
 
 @_typing.type_check_only
 class PeerAsyncStub(PeerStub):
@@ -1373,7 +1375,9 @@ class PeerAsyncStub(PeerStub):
     feature level 10.
     """
     Survey: _aio.UnaryUnaryMultiCallable[_weir_pb2.SurveyRequest, _weir_pb2.SurveyResponse]  # type: ignore[assignment]
-    """Returns the counts of queues that the called broker leads, or its connections."""
+    """Returns the counts of queues that the called broker leads, or its connections. The metadata
+    leader also reports the balance of the cluster, and begins manual moves.
+    """
 
 class PeerServicer(metaclass=_abc_1.ABCMeta):
     """Internal calls between brokers."""
@@ -1515,6 +1519,8 @@ class PeerServicer(metaclass=_abc_1.ABCMeta):
         request: _weir_pb2.SurveyRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_weir_pb2.SurveyResponse, _abc.Awaitable[_weir_pb2.SurveyResponse]]:
-        """Returns the counts of queues that the called broker leads, or its connections."""
+        """Returns the counts of queues that the called broker leads, or its connections. The metadata
+        leader also reports the balance of the cluster, and begins manual moves.
+        """
 
 def add_PeerServicer_to_server(servicer: PeerServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

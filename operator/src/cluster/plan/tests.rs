@@ -375,6 +375,16 @@ fn a_broken_pod_alone_may_be_evicted_while_the_other_brokers_have_all_its_replic
 }
 
 #[test]
+fn a_move_whose_old_replicas_are_in_sync_does_not_degrade_the_cluster() {
+    let mut moving = snapshot(3);
+    moving.metadata.topics[0].partitions[0].settled = false;
+
+    let plan = decide(3, &seen(3, moving));
+    assert_eq!(reason(&plan, "Progressing"), "Balancing");
+    assert_eq!(reason(&plan, "Degraded"), "FullyReplicated");
+}
+
+#[test]
 fn a_pod_whose_replicas_catch_up_is_neither_stuck_nor_broken() {
     let mut behind = snapshot(3);
     behind.statuses.get_mut(&7).unwrap().replicas[2].in_sync = false;

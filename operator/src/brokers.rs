@@ -12,6 +12,7 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 use weir_proto::v1::admin_client::AdminClient;
 use weir_proto::v1::metadata_client::MetadataClient;
+use weir_proto::v1::queues_client::QueuesClient;
 use weir_proto::v1::security_client::SecurityClient;
 use weir_proto::{pages, v1};
 use weir_tls::internal::MemberIdentity;
@@ -324,6 +325,15 @@ impl Brokers {
             async move { Ok(client.get(request).await?.into_inner()) }
         };
         pages::metadata(Default::default(), page).await.map_err(|status| refused(address, status))
+    }
+
+    /// Reads all queue policies of a cluster.
+    pub async fn queue_policies(&self, address: &str) -> Result<Vec<v1::QueuePolicy>, BrokerError> {
+        let page = |request: v1::ListQueuePoliciesRequest| async move {
+            let list = |to| async { QueuesClient::new(to).list_queue_policies(request).await };
+            self.call_at(address, address, list).await
+        };
+        pages::queue_policies(page).await
     }
 
     async fn take_snapshot(&self, address: &str) -> Result<ClusterSnapshot, BrokerError> {

@@ -2,6 +2,9 @@
 //! → validate → apply to the brokers → status. A kind of resource is one implementation of
 //! [`Declared`].
 
+pub mod order;
+
+use self::order::Step;
 use crate::apply;
 use crate::brokers::{BrokerError, Brokers, ClusterSnapshot};
 use crate::cluster::RECONCILE_TIMEOUT;
@@ -14,7 +17,6 @@ use crate::locate::{
     Blocked, FORCE_DELETE, Located, check_current, check_owner_is_deleted, deletion_blocked,
     hibernated, locate, locate_to_delete,
 };
-use crate::order::{self, Step};
 use crate::reason::Reason;
 use crate::watched::Namespaced;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};

@@ -2,9 +2,9 @@
 
 use crate::brokers::{BrokerError, ClusterSnapshot};
 use crate::conditions::ConditionUpdate;
+use crate::declared::order::Step;
 use crate::declared::{Applied, Declared, Existing, Lookup, Named, Owner, full_name};
 use crate::locate::Blocked;
-use crate::order::Step;
 use tonic::Status;
 use tonic::transport::Channel;
 use weir_crds::{

@@ -18,7 +18,6 @@ pub mod fence;
 pub mod health;
 pub mod in_sync;
 pub mod locate;
-pub mod order;
 pub mod orphans;
 pub mod policy;
 pub mod queue_policy;

@@ -2,26 +2,13 @@
 
 use crate::brokers::{BrokerError, ClusterSnapshot};
 use crate::conditions::ConditionUpdate;
-use crate::context::Context;
+use crate::declared::order::Step;
 use crate::declared::{Applied, Declared, Existing, Lookup, Named, Owner};
 use crate::locate::Blocked;
-use crate::order::Step;
 use tonic::transport::Channel;
 use weir_crds::{ClusterRef, DeletionPolicy, QueuePolicy, QueuePolicyStatus, StreamCluster};
 use weir_proto::v1::queues_client::QueuesClient;
-use weir_proto::{levels, pages, v1};
-
-/// Reads all policies of the cluster with this admin address.
-pub(crate) async fn list(
-    context: &Context,
-    address: &str,
-) -> Result<Vec<v1::QueuePolicy>, BrokerError> {
-    let page = |request: v1::ListQueuePoliciesRequest| async move {
-        let list = |to| async { QueuesClient::new(to).list_queue_policies(request).await };
-        context.brokers.call_at(address, address, list).await
-    };
-    pages::queue_policies(page).await
-}
+use weir_proto::{levels, v1};
 
 impl Declared for QueuePolicy {
     type Spec = v1::QueuePolicySpec;

@@ -96,7 +96,7 @@ async fn release_queue_policies(
     cache: &Store<QueuePolicy>,
 ) -> Result<(), ReconcileError> {
     let address = admin_address(context, cluster);
-    let stored = crate::queue_policy::list(context, &address).await?;
+    let stored = context.brokers.queue_policies(&address).await?;
     let policies = Vec::from_iter(stored.iter().map(|found| (&found.name, &found.owner_uid)));
     release_of_kind(context, cluster, cache, policies).await
 }

@@ -28,7 +28,7 @@ pub(crate) async fn carry_out(
     let mut pending = Vec::from_iter(recorded(&api, &names).await?);
     if pending.len() > 1 && snapshot.metadata.feature_level >= levels::SAFEGUARDS {
         let address = names.admin_address(&context.settings.domain);
-        sort(&mut pending, &crate::queue_policy::list(context, &address).await?);
+        sort(&mut pending, &context.brokers.queue_policies(&address).await?);
     }
 
     let mut done = Map::new();

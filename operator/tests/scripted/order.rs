@@ -7,7 +7,7 @@ use crate::{ADDRESS, SUBSCRIPTION, TOPIC, delete, reconcile, subscription_object
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
-use weir_operator::order::SKIP_ORDER;
+use weir_operator::declared::order::SKIP_ORDER;
 use weir_operator::turns::Turns;
 use weir_proto::{levels, v1};
 

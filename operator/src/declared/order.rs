@@ -8,7 +8,6 @@ use crate::brokers::ClusterSnapshot;
 use crate::context::Context;
 use crate::declared::{Declared, Lookup, blocked, full_name};
 use crate::locate::{Blocked, Located};
-use crate::queue_policy;
 use crate::reason::Reason;
 use crate::turns::Turn;
 use kube::ResourceExt as _;
@@ -87,7 +86,7 @@ pub(crate) async fn admit<K: Declared>(
 
     let mut policies = Vec::new();
     if snapshot.metadata.feature_level >= levels::SAFEGUARDS {
-        policies = queue_policy::list(context, &located.address).await.map_err(blocked)?;
+        policies = context.brokers.queue_policies(&located.address).await.map_err(blocked)?;
         policies.retain(|policy| namespace(&policy.name) == home);
     }
 

@@ -142,3 +142,31 @@ async fn a_deletion_waits_for_the_brokers_unless_it_is_forced() -> Result<()> {
     ensure!(!site.run("weir topic list").await?.contains("patient"));
     site.has_messages().await
 }
+
+/// Drill: AwaitingResources
+#[tokio::test]
+#[ignore = "needs Kubernetes: make e2e-resource-remedies"]
+async fn a_limit_waits_for_an_invalid_policy_unless_the_order_is_skipped() -> Result<()> {
+    let site = Site::start("ordering").await?;
+    site.declare("Topic/jobs", json!({"partitions": 1, "untilAcknowledged": true})).await?;
+    let queue = json!({"topic": "jobs", "mode": "shared", "start": "earliest", "queue": {}});
+    site.declare("Subscription/jobs", queue).await?;
+    site.ready("Subscription/jobs").await?;
+
+    let limit =
+        |of: &str, length: u32| json!({"pattern": of, "definition": {"max-length": length}});
+    site.declare("QueuePolicy/broken", limit("(", 1_000)).await?;
+    site.declare("QueuePolicy/short", limit("jobs", 100)).await?;
+    site.shows("QueuePolicy/short", "AwaitingResources").await?;
+
+    let skip = runbook("AwaitingResources").command("kubectl annotate");
+    site.run(&skip.replace("NAME", "short")).await?;
+    site.ready("QueuePolicy/short").await?;
+
+    site.run("kubectl annotate queuepolicy short weir.dev/skip-order-").await?;
+    site.change("QueuePolicy/short", limit("jobs", 10)).await?;
+    site.shows("QueuePolicy/short", "AwaitingResources").await?;
+
+    site.delete("QueuePolicy/broken").await?;
+    site.ready("QueuePolicy/short").await
+}

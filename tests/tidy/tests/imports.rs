@@ -294,9 +294,11 @@ fn the_leaves_of_the_core_import_only_each_other() {
     for leaf in &leaves {
         assert!(graph[leaf].iter().all(|f| leaves.contains(f)), "{leaf} imports {:?}", graph[leaf]);
     }
-    // effects carry the writes to the store, the responses of the state machines, and what repairs
-    // read and send
-    let carried = ["machine/", "storage.rs", "repair/message.rs", "repair/reads.rs"].map(file);
+    // effects carry the writes to the store, the responses of the state machines, what repairs
+    // read and send, and the brokers' reports
+    let carried =
+        ["machine/", "storage.rs", "repair/message.rs", "repair/reads.rs", "balance/report.rs"]
+            .map(file);
     let is_allowed = |f: &&String| leaves.iter().chain(&carried).any(|start| f.starts_with(start));
     assert_eq!(graph[&file("effects.rs")].iter().find(|f| !is_allowed(f)), None);
 }

@@ -254,28 +254,3 @@ fn a_plan_after_a_creation_or_a_deletion_visits_only_that_partition() {
     }
     assert_eq!(cluster.planner.visits, 20);
 }
-
-#[test]
-#[ignore = "a measurement"]
-#[expect(clippy::disallowed_methods, reason = "only a measurement reads the clock")]
-fn time_of_a_search_over_100_000_partitions() {
-    let mut cluster = Cluster::new(&("abc".repeat(33) + "a"));
-    cluster.settings.paused = true;
-    for topic in 0..1_000 {
-        cluster.add_topic(100, 3, |at| skewed_log(1, 100 * topic + at));
-    }
-    cluster.run(45);
-
-    for added in ["", "abcabc"] {
-        cluster.add_brokers(added);
-        cluster.run(5);
-        let mut planner = std::mem::take(&mut cluster.planner);
-        cluster.now_ms += 1_000;
-        let situation = Situation { settings: Default::default(), ..cluster.situation() };
-
-        let start = std::time::Instant::now();
-        let moves = planner.commands(&situation).len() + planner.queue.len();
-        println!("{} new brokers: {moves} moves in {:?}", added.len(), start.elapsed());
-        cluster.planner = planner;
-    }
-}

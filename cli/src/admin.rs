@@ -24,8 +24,7 @@ mod topic;
 mod trim;
 
 pub(crate) use self::apply::{
-    Apply, apply_files, apply_policy, read, replicas_on, subscription_request,
-    topic_request,
+    Apply, apply_files, apply_policy, read, replicas_on, subscription_request, topic_request,
 };
 pub(crate) use self::common::{deletion, found, note_manifest, result};
 pub(crate) use self::exchange::{Exchange, exchange};

@@ -11,15 +11,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
+use weir_crds::ValidatedSubscription;
 use weir_crds::manifest::{self, Declared, ManifestError};
 use weir_crds::order::{NO_SAFE_ORDER, Round, Schedule, Setup};
-use weir_crds::ValidatedSubscription;
-use weir_proto::{pages, v1};
-use weir_proto::v1::metadata_client::MetadataClient;
 use weir_proto::v1::admin_client::AdminClient;
 use weir_proto::v1::exchanges_client::ExchangesClient;
+use weir_proto::v1::metadata_client::MetadataClient;
 use weir_proto::v1::queues_client::QueuesClient;
 use weir_proto::v1::security_client::SecurityClient;
+use weir_proto::{pages, v1};
 use weir_security::scram;
 use weir_stderr::output::{note, warning};
 

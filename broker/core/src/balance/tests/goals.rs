@@ -2,11 +2,11 @@
 
 use super::*;
 
-/// Runs `count` seeds, or `RUNS`, or only `SEED`.
+/// Runs `count` seeds, or `BALANCE_RUNS`, or only `SEED`.
 #[expect(clippy::disallowed_methods, reason = "only a test reads the variable")]
 fn seeds(count: u64) -> std::ops::Range<u64> {
     let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
-    number("SEED").map_or(0..number("RUNS").unwrap_or(count), |seed| seed..seed + 1)
+    number("SEED").map_or(0..number("BALANCE_RUNS").unwrap_or(count), |seed| seed..seed + 1)
 }
 
 /// A size and a rate. They are proportional for even seeds, and independent for odd ones.

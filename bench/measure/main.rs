@@ -8,6 +8,7 @@ mod console;
 mod costs;
 mod disk;
 mod import;
+mod kafka_latency;
 mod kafka_tools;
 mod listener;
 mod load;
@@ -19,6 +20,7 @@ mod record;
 mod scale;
 mod security;
 mod services;
+mod shards;
 mod share_groups;
 mod table;
 mod topics;
@@ -51,10 +53,14 @@ enum Measurement {
     Disk,
     /// Cost of a record with ten times the data, ten times the partitions, and three replicas
     Scale,
+    /// The serial share of brokers with one, four and eight shards
+    Shards,
     /// Pauses while 100 brokers are killed under full load
     Kills,
     /// Weir and Kafka, with Kafka's tools
     KafkaTools,
+    /// Weir, and Kafka without and with syncs: latency from producer to consumer under load
+    KafkaLatency,
     /// Weir and Kafka, with Kafka's share consumer
     ShareGroups,
     /// Weir and RocketMQ, with RocketMQ's gRPC client
@@ -140,8 +146,10 @@ fn measure(what: Measurement, load: &Load) -> anyhow::Result<()> {
         Measurement::Weir => table::in_turns(load.rounds, &["Weir"], |_| native::figures(load)),
         Measurement::Disk => disk::compare(load),
         Measurement::Scale => scale::measure(load),
+        Measurement::Shards => shards::compare(load),
         Measurement::Kills => of_test("brokers_are_killed_one_after_the_other", "result"),
         Measurement::KafkaTools => kafka_tools::compare(load),
+        Measurement::KafkaLatency => kafka_latency::compare(load),
         Measurement::ShareGroups => share_groups::compare(load),
         Measurement::RocketmqClient => peers::rocket::compare_singles(load),
         Measurement::RabbitmqClient => queues::compare(load),

@@ -9,7 +9,6 @@ use futures::channel::mpsc;
 use futures::stream::{self, BoxStream};
 use std::time::{Duration, Instant};
 use tonic::transport::Channel;
-use weir_harness::Process;
 use weir_harness::stats::median;
 use weir_proto::v1::publisher_client::PublisherClient;
 use weir_proto::v1::subscriber_client::SubscriberClient;
@@ -83,7 +82,7 @@ async fn measure(weir: &Weir, way: Way, topic: &str, count: usize) -> anyhow::Re
     let (batches, queued) = mpsc::unbounded();
     let mut acks = stub.publish_stream(queued).await?.into_inner();
     let processes = weir.processes();
-    let cpu = || processes.iter().copied().flat_map(Process::thread_cpu_times).sum::<Duration>();
+    let cpu = || processes.iter().flat_map(|broker| broker.thread_cpu_times("")).sum::<Duration>();
     let before = cpu();
     let end = Instant::now() + RUN;
     let mut times = Vec::new();

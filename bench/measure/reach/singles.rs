@@ -8,7 +8,6 @@ use anyhow::Context as _;
 use prost::Message as _;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
-use weir_harness::Process;
 use weir_harness::stats::median;
 use weir_proto::v1;
 
@@ -77,7 +76,7 @@ fn measure(weir: &Weir, clients: u8, has_ids: bool, out: &mut Figures) -> anyhow
     run(&mut publishers, WARM_UP)?;
 
     let processes = weir.processes();
-    let cpu = || processes.iter().copied().flat_map(Process::thread_cpu_times).sum::<Duration>();
+    let cpu = || processes.iter().flat_map(|broker| broker.thread_cpu_times("")).sum::<Duration>();
     let before = cpu();
     let times = run(&mut publishers, RUN)?;
     let cpu_us = cpu().saturating_sub(before).as_secs_f64() * 1e6;

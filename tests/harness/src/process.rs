@@ -85,10 +85,12 @@ impl Process {
         self.times(4)
     }
 
-    /// Returns the processor time of each thread, in nanoseconds instead of ticks of 10 ms.
-    pub fn thread_cpu_times(self) -> Vec<Duration> {
+    /// Returns the processor time of each thread whose name begins with a text, in nanoseconds
+    /// instead of ticks of 10 ms.
+    pub fn thread_cpu_times(self, prefix: &str) -> Vec<Duration> {
+        let is_named = |id: &String| self.read(&format!("task/{id}/comm")).starts_with(prefix);
         let time = |id| self.read(&format!("task/{id}/schedstat")).split(' ').next()?.parse().ok();
-        self.list("task").filter_map(time).map(Duration::from_nanos).collect()
+        self.list("task").filter(is_named).filter_map(time).map(Duration::from_nanos).collect()
     }
 
     pub fn open_files(self) -> usize {

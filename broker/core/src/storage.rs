@@ -175,7 +175,8 @@ pub enum WriteOp {
     /// Removes all data of the group except the id of this replica, so that it is never created
     /// again.
     Destroy { group: RaftGroupId, replica: ReplicaId },
-    /// Stores the newest incarnation of a broker, which may be this one.
+    /// Stores the newest incarnation of a broker, which may be this one. A newer stored one stays,
+    /// because the rounds of different writers have no order.
     Incarnation { broker: BrokerId, incarnation: Incarnation },
 }
 
@@ -263,7 +264,8 @@ impl Fingerprint {
     }
 }
 
-/// Durable storage of many groups.
+/// Durable storage of many groups. Several threads may write and sync at one time, if the rounds of
+/// each group are written one after the other.
 pub trait Store: Send + Sync + 'static {
     /// Returns all groups.
     fn load(&self) -> Result<Vec<StoredGroup>, StoreError>;
@@ -320,6 +322,6 @@ pub trait Store: Send + Sync + 'static {
     fn try_write(&self, ops: &[WriteOp]) -> Result<bool, StoreError> {
         self.write(ops).map(|()| true)
     }
-    /// Makes all writes durable.
+    /// Makes the writes of all threads durable that have returned before this call.
     fn sync(&self) -> Result<(), StoreError>;
 }

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use weir_core::ids::{BrokerId, Incarnation};
 use weir_core::machine::metadata::state::Broker;
-use weir_core::storage::{Store as _, StoreError, WriteOp};
+use weir_core::storage::{Store as _, StoreError};
 use weir_peer::dial::{Target, hello};
 use weir_peer::formation::{Formation, Identity};
-use weir_store::keys::incarnations::IDENTITY;
+use weir_store::keys::incarnations::{self, IDENTITY};
 use weir_store::rocks::RocksStore;
 use weir_tls::dial::Dialer;
 
@@ -41,8 +41,9 @@ pub(crate) fn mark_rolled_back(store: &RocksStore, broker: BrokerId) -> Result<(
         return Ok(()); // an interrupted start has dated it back already
     }
 
+    // A round never lowers an incarnation.
     let incarnation = Incarnation((own.start() << 32).saturating_sub(1));
-    store.write(&[WriteOp::Incarnation { broker, incarnation }])?;
+    store.put_own(&incarnations::key(broker), &incarnations::encode(broker, incarnation))?;
     store.sync()
 }
 

@@ -5,7 +5,7 @@
 //! truncated step by step. The kernel frees files that are not open at once, for example after a
 //! kill.
 
-use crate::open_files::{files_limit, held_max, payloads_open_max};
+use crate::open_files::{deleted_open_max, files_limit, held_max};
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::MetadataExt as _;
@@ -53,7 +53,7 @@ impl Removal {
         let written = Arc::new(AtomicU64::new(LOOK_BYTES));
         let ended = Arc::new(AtomicBool::new(false));
         let mut files = Files { folder: folder.to_owned(), ..Files::default() };
-        let deleted_max = payloads_open_max(files_limit()) / 2;
+        let deleted_max = deleted_open_max(files_limit()) / 2;
         let (deleted, to_free) = sync_channel(deleted_max);
         let counted = written.clone();
         let over = ended.clone();

@@ -17,6 +17,7 @@
 //! entry.
 
 mod collect;
+mod cuts;
 mod ends;
 mod entries;
 mod garbage;
@@ -25,10 +26,12 @@ mod options;
 mod patience;
 mod references;
 mod rewrite;
+mod rising;
 mod rows;
 mod sectors;
 mod statistics;
 mod sweeps;
+mod syncs;
 mod times;
 
 pub use crate::payloads::usage::PayloadBytes;
@@ -39,13 +42,14 @@ pub use statistics::Statistics;
 use crate::direct;
 use crate::keys::offsets::OffsetRow;
 use crate::keys::{self, incarnations, offsets, state};
-use crate::payloads::{self, Appender, Payloads};
+use crate::payloads::{self, Appenders, Payloads};
 use crate::removal::Removal;
 use crate::space::{Sizes, StoreMemory};
 use crate::synced::{self, Ends, Synced};
 use crate::torn;
+use cuts::Cuts;
 use options::{LOG, META, OFFSETS, STATE, database_options, families};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use patience::Patience;
 use rocksdb::{
     Cache, ColumnFamily, DB, DBRecoveryMode, Direction, ErrorKind, IteratorMode, LogLevel,
@@ -58,6 +62,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 use sweeps::Sweeps;
+use syncs::Syncs;
 use weir_core::eraftpb::Entry;
 use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::node::incarnation::Incarnation;
@@ -90,10 +95,17 @@ pub struct RocksStore {
     failed_reads: Mutex<FailedReads>,
     payloads: Payloads,
     writes_payload_files: AtomicBool,
-    /// Locked from the write of a round's payloads until that of its rows.
-    appender: Mutex<Appender>,
-    /// Locked while rows of the log are written, after `appender`.
-    sweeps: Mutex<Sweeps>,
+    /// A round locks an appender, `log_rows` and `turn` in this order.
+    appenders: Appenders,
+    /// Rounds share it while they write rows. The collector takes it alone to change rows that it
+    /// has read.
+    log_rows: RwLock<()>,
+    /// Orders the rounds that write rising rows (`rising.rs`).
+    turn: Mutex<Sweeps>,
+    /// The stored number of the next payload file is at least this.
+    stored_next_file: AtomicU64,
+    syncs: Syncs,
+    cuts: Mutex<Cuts>,
     /// Number of the first payload file that is created after opening.
     first_new_file: u64,
     /// Number of the replicas that were deleted since opening.
@@ -230,8 +242,12 @@ impl RocksStore {
             failed_reads: Mutex::default(),
             payloads: payloads.map_err(|error| file_error(path, &error))?,
             writes_payload_files: AtomicBool::new(false),
-            appender: Mutex::default(),
-            sweeps: Mutex::default(),
+            appenders: Appenders::default(),
+            log_rows: RwLock::default(),
+            turn: Mutex::default(),
+            stored_next_file: AtomicU64::new(0),
+            syncs: Syncs::default(),
+            cuts: Mutex::default(),
             first_new_file: 0,
             deleted_replicas: AtomicU64::new(0),
         })
@@ -593,10 +609,16 @@ impl Store for RocksStore {
     }
 
     fn sync(&self) -> Result<(), StoreError> {
-        // everything counted in the mark is already in the log's file, so this sync covers it
-        let mark = self.mark();
-        self.db.flush_wal(true).map_err(|e| self.failed(e))?;
-        self.synced.iter().for_each(|synced| synced.move_to(mark));
+        let number = self.syncs.next();
+        self.syncs.complete(number, || {
+            // everything counted in the mark is already in the log's file, so this sync covers it
+            let mark = self.mark();
+            self.db.flush_wal(true).map_err(|e| self.failed(e))?;
+            self.synced.iter().for_each(|synced| synced.move_to(mark));
+            Ok(())
+        })?;
+
+        self.delete_cut_tables(number);
         Ok(())
     }
 }

@@ -341,7 +341,7 @@ fn a_store_whose_last_write_truncates_no_offset_opens() {
         Step::Truncate { which: 0 },
     ];
     let rounds = steps.into_iter().map(|step| Act::Round(vec![(0, step)]));
-    compare(rounds.chain([Act::Reopen]).collect());
+    compare(rounds.chain([Act::Sync, Act::Reopen]).collect());
 }
 
 /// Version 0.1.0 compares the two numbers, so a rollback needs them to be equal.
@@ -350,6 +350,7 @@ fn a_truncation_writes_only_what_recovery_counts() {
     let folder = tempfile::tempdir().unwrap();
     let store = RocksStore::open(folder.path()).unwrap();
     store.write(&[WriteOp::Truncate { group: RaftGroupId(0), index: 0, offset: 0 }]).unwrap();
+    store.sync().unwrap();
     drop(store);
     let written = weir_store::synced::read(folder.path()).unwrap();
     drop(RocksStore::open(folder.path()).unwrap());
@@ -405,6 +406,7 @@ fn retention_keeps_a_table_whose_last_entry_is_retained() {
     let group = RaftGroupId(1);
     store.write(&[WriteOp::PutCheckpoint { group, checkpoint }]).unwrap();
     store.write(&[WriteOp::Truncate { group, index: last - 1, offset: after.0 }]).unwrap();
+    store.sync().unwrap();
     assert_eq!(store.entries(group, last, last + 1, 0).map(|e| e.len()), Ok(1));
 }
 
@@ -426,6 +428,7 @@ fn a_table_that_ends_with_the_first_retained_entry_is_kept() {
         .unwrap();
     store.compact().unwrap();
     store.write(&round(&mut known, &[(0, Step::Truncate { which: 0 })])).unwrap();
+    store.sync().unwrap();
     assert_eq!(store.entries(group, 2, 3, 0).map(|e| e.len()), Ok(1));
 }
 

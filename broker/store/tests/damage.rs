@@ -321,11 +321,12 @@ fn files_are_deleted_only_with_a_synced_truncation() {
     store.compact().unwrap(); // the creation's tombstone would extend the file beyond the entries
     append(&store, 2, 12, 100);
     store.compact().unwrap();
-    let synced = || weir_store::synced::read(folder.path()).unwrap().sequence;
-    let before = synced();
+    let has_tables = || store.property("rocksdb.live-sst-files-size") != Some(0);
     let truncate = [WriteOp::Truncate { group: GROUP, index: 11, offset: 100 }];
-    assert_eq!(store.try_write(&truncate), Ok(false), "the thread of the core never syncs");
+    assert_eq!(store.try_write(&truncate), Ok(false), "the thread of the core never waits");
     store.write(&truncate).unwrap();
-    assert_eq!(store.property("rocksdb.live-sst-files-size"), Some(0));
-    assert!(synced() > before, "a power loss would undo the truncation, but not the deletion");
+    assert!(has_tables(), "a power loss would undo the truncation, but not the deletion");
+
+    store.sync().unwrap();
+    assert!(!has_tables());
 }

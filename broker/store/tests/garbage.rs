@@ -74,6 +74,7 @@ impl Filled {
 
     fn delete(&self) {
         self.store.write(&[WriteOp::Destroy { group: DELETED, replica: ReplicaId(1) }]).unwrap();
+        self.store.sync().unwrap();
     }
 
     /// Runs the steps that are due, and returns their number.

@@ -1,6 +1,8 @@
 //! Payload files: what is written to them, what a power loss or damage leaves, and how their space
 //! is freed.
 
+mod writers;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -341,7 +343,7 @@ fn an_accepted_loss_of_the_write_ahead_log_costs_only_the_last_files() {
     let folder = tempfile::tempdir().unwrap();
     let store = begin(folder.path());
     let mut last = 0;
-    while files(folder.path(), "payload").len() < 4 {
+    while files(folder.path(), "payload").len() < 5 {
         last += 1;
         synced(&store, &[append(KEPT, entry(KEPT, last, 8 << 20))]);
     }

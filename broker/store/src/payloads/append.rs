@@ -2,9 +2,11 @@
 
 use super::Payloads;
 use crate::keys::payloads::{Place, Reference};
+use crate::open_files::{appenders_max, files_limit};
+use parking_lot::{Mutex, MutexGuard};
 use std::fs::File;
 use std::io::{self, IoSlice, Write as _};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// A payload to write.
 pub(crate) struct Payload<'a> {
@@ -49,6 +51,7 @@ impl Appender {
         let parts = records.flat_map(|(header, payload)| [&header[..], payload.data]);
         write_all(&mut current.file, &mut Vec::from_iter(parts.map(IoSlice::new)))?;
         current.file.sync_data()?;
+        to.appended_bytes.fetch_add(current.bytes - start, Ordering::Relaxed);
         let mut usage = to.usage.lock();
         usage.add_bytes(current.number, current.bytes - start);
         usage.add_live(current.number, current.bytes - start);
@@ -59,6 +62,36 @@ impl Appender {
     /// Appends no more to a file.
     pub(crate) fn seal(&mut self, file: u64) {
         self.0.take_if(|current| current.number == file);
+    }
+}
+
+/// The appenders of the threads that write rounds.
+pub(crate) struct Appenders {
+    all: Vec<Mutex<Appender>>,
+    /// Spreads the writers that find no idle appender.
+    waits: AtomicUsize,
+}
+
+impl Default for Appenders {
+    fn default() -> Self {
+        let all = (0..appenders_max(files_limit())).map(|_| Mutex::default()).collect();
+        Self { all, waits: AtomicUsize::new(0) }
+    }
+}
+
+impl Appenders {
+    /// Takes the first idle appender, so that only writers which overlap begin further files.
+    pub(crate) fn take(&self) -> MutexGuard<'_, Appender> {
+        self.all.iter().find_map(Mutex::try_lock).unwrap_or_else(|| {
+            self.all[self.waits.fetch_add(1, Ordering::Relaxed) % self.all.len()].lock()
+        })
+    }
+
+    /// Appends no more to the files that are due. Each is judged after its present writer is done.
+    pub(crate) fn seal(&self, is_due: impl Fn(u64) -> bool) {
+        for appender in &self.all {
+            appender.lock().0.take_if(|current| is_due(current.number));
+        }
     }
 }
 

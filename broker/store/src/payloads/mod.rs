@@ -6,7 +6,7 @@ pub(crate) mod format;
 pub(crate) mod read;
 pub(crate) mod usage;
 
-pub(crate) use append::{Appender, Payload};
+pub(crate) use append::{Appender, Appenders, Payload};
 
 use format::{SUFFIX, path};
 use parking_lot::Mutex;
@@ -22,6 +22,8 @@ pub(crate) struct Payloads {
     /// Size at which a file is complete, in bytes.
     file_bytes: u64,
     next_file: AtomicU64,
+    /// Bytes that were appended since opening.
+    appended_bytes: AtomicU64,
     pub(crate) usage: Mutex<Usage>,
     pub(crate) reader: Reader,
 }
@@ -44,6 +46,7 @@ impl Payloads {
             folder: folder.to_owned(),
             file_bytes,
             next_file: next_file.into(),
+            appended_bytes: AtomicU64::new(0),
             usage: Mutex::new(usage),
             reader: Reader::new(folder),
         })
@@ -56,6 +59,16 @@ impl Payloads {
     /// Number of the next file; 1 if there has never been one.
     pub(crate) fn next_file(&self) -> u64 {
         self.next_file.load(Ordering::Relaxed)
+    }
+
+    /// Returns how many files the bytes would fill that were appended since opening.
+    pub(crate) fn filled_files(&self) -> u64 {
+        self.appended_bytes.load(Ordering::Relaxed) / self.file_bytes
+    }
+
+    /// Returns true if a file is too large to be continued.
+    pub(crate) fn is_full(&self, file: u64) -> bool {
+        self.usage.lock().of(file).held >= self.file_bytes
     }
 
     /// Gives no file a number below `file`. A missing file may be put back under its number.

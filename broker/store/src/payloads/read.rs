@@ -21,6 +21,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+/// Open files that share a lock. Opening a file may wait for the disk, and delays only their readers.
+const STRIPE_FILES: usize = 8;
+
+/// Open files with their numbers, in the order of their last use.
+type Stripe = Mutex<VecDeque<(u64, Arc<Open>)>>;
+
 struct Open {
     file: File,
     is_cold: AtomicBool,
@@ -36,9 +42,7 @@ impl Open {
 /// Reads the payload files of a folder, and keeps some of them open.
 pub(crate) struct Reader {
     folder: PathBuf,
-    /// The files with their numbers, in the order of their last use.
-    open: Mutex<VecDeque<(u64, Arc<Open>)>>,
-    open_max: usize,
+    stripes: Vec<Stripe>,
 }
 
 /// Returns true for an error which means that synced bytes are missing, changed or in a bad
@@ -51,13 +55,18 @@ pub(crate) fn is_damage(error: &io::Error) -> bool {
 
 impl Reader {
     pub(super) fn new(folder: &Path) -> Self {
-        let open_max = payloads_open_max(files_limit());
-        Self { folder: folder.to_owned(), open: Mutex::default(), open_max }
+        let stripes = (payloads_open_max(files_limit()) / STRIPE_FILES).max(1);
+        let stripes = (0..stripes).map(|_| Stripe::default()).collect();
+        Self { folder: folder.to_owned(), stripes }
+    }
+
+    fn stripe(&self, file: u64) -> &Stripe {
+        &self.stripes[file as usize % self.stripes.len()]
     }
 
     /// Opens under the lock, so that no deleted file is added after [`Self::close`].
     fn open(&self, number: u64) -> io::Result<Arc<Open>> {
-        let mut files = self.open.lock();
+        let mut files = self.stripe(number).lock();
         let known = files.iter().rposition(|(file, _)| *file == number);
         let open = match known.and_then(|at| files.remove(at)) {
             Some((_, open)) => open,
@@ -66,7 +75,7 @@ impl Reader {
                 Arc::new(Open { file, is_cold: false.into() })
             }
         };
-        if files.len() >= self.open_max {
+        if files.len() >= STRIPE_FILES {
             files.pop_front();
         }
         files.push_back((number, open.clone()));
@@ -74,18 +83,19 @@ impl Reader {
     }
 
     pub(super) fn close(&self, file: u64) {
-        self.open.lock().retain(|(number, _)| *number != file);
+        self.stripe(file).lock().retain(|(number, _)| *number != file);
     }
 
-    /// Returns true if the file of a place is cold, which this may find out.
-    pub(crate) fn is_cold(&self, place: Place) -> bool {
+    /// Returns true if the file of a place is cold, which this may find out. A file that may
+    /// still grow is not, because its next payloads belong in the cache.
+    pub(crate) fn is_cold(&self, place: Place, is_complete: impl Fn(u64) -> bool) -> bool {
         let Ok(open) = self.open(place.file) else { return false };
         let mut byte = [0];
         let buffers = &mut [IoSliceMut::new(&mut byte)];
         let last = place.position.saturating_add(place.record_bytes() - 1);
         let mut misses =
             || preadv2(&open.file, buffers, last, ReadWriteFlags::NOWAIT) == Err(Errno::AGAIN);
-        if !open.is_cold.load(Ordering::Relaxed) && misses() {
+        if !open.is_cold.load(Ordering::Relaxed) && misses() && is_complete(place.file) {
             open.is_cold.store(true, Ordering::Relaxed);
             let _ = fadvise(&open.file, 0, None, Advice::Random);
         }
@@ -131,5 +141,27 @@ impl Reader {
             Err(error) if is_damage(&error) => Ok(None),
             Err(error) => Err(error),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_opens_while_another_stripe_is_locked_and_each_stripe_keeps_its_last_files() {
+        let folder = tempfile::tempdir().unwrap();
+        let stripes = vec![Stripe::default(), Stripe::default()];
+        let reader = Reader { folder: folder.path().to_owned(), stripes };
+
+        let _opening = reader.stripe(1).lock();
+        for file in (2..=20).step_by(2) {
+            File::create(path(folder.path(), file)).unwrap();
+            reader.open(file).unwrap();
+        }
+        reader.close(10);
+
+        let open = Vec::from_iter(reader.stripe(2).lock().iter().map(|(file, _)| *file));
+        assert_eq!(open, [6, 8, 12, 14, 16, 18, 20]);
     }
 }

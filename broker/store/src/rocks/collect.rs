@@ -1,4 +1,4 @@
-//! Frees the space of payload files, in small steps beside the writer of rounds.
+//! Frees the space of payload files, in small steps beside the writers of rounds.
 //!
 //! Each record has a reference, which is written together with the row of its entry. A round that
 //! removes or replaces entries only notes their indexes as a sweep, so it takes no longer for a
@@ -20,8 +20,8 @@ use weir_core::storage::{Store as _, StoreError};
 
 /// Files that one step deletes.
 const STEP_FILES: usize = 8;
-/// New files after which the memtables are flushed. Rows without payloads fill them so slowly that
-/// the write-ahead log would otherwise be the only index of many GB.
+/// Payloads after which the memtables are flushed, in full files. Rows without payloads fill them so
+/// slowly that the write-ahead log would otherwise be the only index of many GB.
 const UNFLUSHED_FILES: u64 = 4;
 
 /// The progress of freeing space. A store has one collector from its opening until it is closed.
@@ -38,8 +38,8 @@ pub struct Collector {
     missing: Vec<(RaftGroupId, u64)>,
     appender: Appender,
     moved_bytes: u64,
-    /// Number of the next file at the last flush; `None` before the first one.
-    flushed_at: Option<u64>,
+    /// The payloads from opening until the last flush, in full files.
+    flushed_files: u64,
 }
 
 impl Default for Collector {
@@ -52,7 +52,7 @@ impl Default for Collector {
             missing: Vec::new(),
             appender: Appender::default(),
             moved_bytes: 0,
-            flushed_at: None,
+            flushed_files: 0,
         }
     }
 }
@@ -106,8 +106,7 @@ impl Collector {
         if store.damage().is_some() || store.payloads.next_file() == 1 {
             return Ok(false);
         }
-        let flushed_at = self.flushed_at.unwrap_or(store.first_new_file);
-        if store.payloads.next_file() >= flushed_at + UNFLUSHED_FILES {
+        if store.payloads.filled_files() >= self.flushed_files + UNFLUSHED_FILES {
             self.flush(store)?;
         }
         if self.count(store)? || self.delete_unused(store)? {
@@ -133,9 +132,9 @@ impl Collector {
     }
 
     fn flush(&mut self, store: &RocksStore) -> Result<(), StoreError> {
-        let next_file = store.payloads.next_file();
+        let filled_files = store.payloads.filled_files();
         store.flush()?;
-        self.flushed_at = Some(next_file);
+        self.flushed_files = filled_files;
         Ok(())
     }
 
@@ -199,17 +198,19 @@ impl Collector {
     /// Deletes files without a reference. Neither a power loss nor the loss of the write-ahead log
     /// may restore a row without its file, so the rows are synced and flushed first.
     fn delete_unused(&mut self, store: &RocksStore) -> Result<bool, StoreError> {
-        let unused = || Vec::from_iter(store.payloads.usage.lock().unused().take(STEP_FILES));
-        if unused().is_empty() {
+        let mut files = Vec::from_iter(store.payloads.usage.lock().unused().take(STEP_FILES));
+        if files.is_empty() {
             return Ok(false);
         }
-        let files = {
-            // The writer of rounds may have been about to use one of them.
-            let mut appender = store.appender.lock();
-            let files = unused();
-            files.iter().for_each(|file| appender.seal(*file));
-            files
-        };
+
+        // A round may be about to use one of them. Only the collector makes a used file unused.
+        let is_unused = |file| store.payloads.usage.lock().of(file).live == 0;
+        store.appenders.seal(is_unused);
+        files.retain(|file| is_unused(*file));
+        if files.is_empty() {
+            return Ok(false);
+        }
+
         store.sync()?;
         self.flush(store)?; // of the removals and the new places
         for file in files {
@@ -246,7 +247,7 @@ impl Collector {
 
     fn choose(&mut self, store: &RocksStore, disk: Disk) -> Option<Move> {
         let chosen = store.payloads.usage.lock().next_move(disk)?;
-        store.appender.lock().seal(chosen.file);
+        store.appenders.seal(|file| file == chosen.file);
         self.appender.seal(chosen.file);
         Some(chosen)
     }
@@ -268,7 +269,7 @@ impl RocksStore {
         let [first, .., last] = stale else { return self.release(WriteBatch::default(), stale) };
         let from = first.key();
         let to = after(&last.key());
-        let _rounds_wait = self.sweeps.lock();
+        let _rounds_wait = self.log_rows.write();
         if self.references(&from..&to)? != stale {
             return self.release(WriteBatch::default(), stale); // a round has added one between them
         }
@@ -336,7 +337,7 @@ impl RocksStore {
         }));
         let copies = appender.append(&self.payloads, &payloads);
         let copies = copies.map_err(|error| file_error(&self.path, &error))?;
-        let _rounds_wait = self.sweeps.lock();
+        let _rounds_wait = self.log_rows.write();
         let mut batch = WriteBatch::default();
         let mut moved = Vec::new();
         let mut used = Vec::new();
@@ -354,6 +355,7 @@ impl RocksStore {
             }
         }
         self.put_references(&mut batch, &used);
+        self.put_next_file(&mut batch, &used); // no round has its turn now
         self.release(batch, &moved)
     }
 }

@@ -54,9 +54,10 @@ impl RocksStore {
     /// those that the reader will want next.
     fn read_ahead(&self, group: RaftGroupId, rows: &[LogRow], high: u64, bytes_max: u64) {
         let reader = &self.payloads.reader;
-        // The writer of rounds and the collector may still append to the last two files.
+        // Most reads are of the last two files, and save the test of the cache.
         let recent = self.payloads.next_file().saturating_sub(2).max(self.first_new_file);
-        let is_cold = |place: Place| place.file < recent && reader.is_cold(place);
+        let is_complete = |file| file < self.first_new_file || self.payloads.is_full(file);
+        let is_cold = |place: Place| place.file < recent && reader.is_cold(place, is_complete);
         if !places(rows).next_back().is_some_and(is_cold) {
             return;
         }
@@ -80,7 +81,8 @@ impl RocksStore {
             let file = self.payloads.path(place.file);
             let what = format!("{} at byte {}: {error}", file.display(), place.position);
             if is_damage(&error) {
-                self.appender.lock().seal(place.file); // the repaired payload needs a sound file
+                // The repaired payload needs a sound file.
+                self.appenders.seal(|file| file == place.file);
                 StoreError::Damaged { group, index, what }
             } else {
                 StoreError::Io(what)

@@ -20,10 +20,25 @@ const PIECE_BYTES: u64 = 256 << 10;
 /// after one takes time with the square of their number. Rows without payloads fill it too slowly.
 const RANGE_DELETIONS_MAX: u32 = 1_000;
 
+/// Returns the options for the threads of flushes and compactions. Each compaction needs its own
+/// part of the reserve, so a larger machine divides them among threads instead of running more.
+fn background_threads(processors: usize, sizes: Sizes) -> String {
+    let compactions = if sizes.is_small { 1 } else { 2 };
+    let threads = if sizes.is_small { 1 } else { (processors / 4).clamp(1, 4) };
+    format!(
+        "max_background_compactions={compactions};max_subcompactions={threads};\
+         max_background_flushes={threads}"
+    )
+}
+
 pub(super) fn database_options(direct: bool, sizes: Sizes) -> Options {
-    // This limits the flushed data that is on its way through the page cache. The crate has no
-    // other way to set it.
-    let known = format!("strict_bytes_per_sync=true;delayed_write_rate={DELAYED_BYTES_PER_SECOND}");
+    let processors = std::thread::available_parallelism().map_or(1, usize::from);
+    let threads = background_threads(processors, sizes);
+    // Strictness limits the flushed data that is on its way through the page cache. The crate has
+    // no other way to set it.
+    let known = format!(
+        "strict_bytes_per_sync=true;delayed_write_rate={DELAYED_BYTES_PER_SECOND};{threads}"
+    );
     let mut options =
         Options::default().get_options_from_string(known).expect("RocksDB knows these options");
     options.set_bytes_per_sync(PIECE_BYTES);
@@ -37,8 +52,6 @@ pub(super) fn database_options(direct: bool, sizes: Sizes) -> Options {
     options.set_track_and_verify_wals_in_manifest(true);
     options.set_max_total_wal_size(sizes.log); // limits what a start after a kill replays
     options.set_db_write_buffer_size(sizes.memtables as usize);
-    // on a small disk only one compaction runs at a time, because each needs disk space
-    options.set_max_background_jobs(if sizes.is_small { 2 } else { 3 });
     // otherwise RocksDB's own log files and its list of files would grow for years
     options.set_keep_log_file_num(3);
     options.set_max_log_file_size((sizes.memtable / 4) as usize);
@@ -91,4 +104,21 @@ pub(super) fn families(
         options.set_disable_auto_compactions(damaged);
         ColumnFamilyDescriptor::new(name, options)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn threads_grow_with_the_machine_and_concurrent_compactions_do_not() {
+        let numbers = |processors, disk| {
+            let options = background_threads(processors, Sizes::of(disk));
+            Vec::from_iter(options.chars().filter_map(|character| character.to_digit(10)))
+        };
+
+        let on_large_disk = [2, 8, 64].map(|processors| numbers(processors, 1 << 40));
+        assert_eq!(on_large_disk, [[2, 1, 1], [2, 2, 2], [2, 4, 4]]);
+        assert_eq!(numbers(64, 1 << 30), [1, 1, 1]);
+    }
 }

@@ -2,7 +2,7 @@
 
 use super::{META, RocksStore, Row, file_error};
 use crate::blobs::Flaw;
-use crate::keys::payloads::{NEXT_FILE, REFERENCES, Reference, SWEEPS, Sweep, encode_next_file};
+use crate::keys::payloads::{REFERENCES, Reference, SWEEPS, Sweep};
 use crate::payloads::read::is_damage;
 use rocksdb::{Direction, IteratorMode, ReadOptions, WriteBatch};
 use std::collections::BTreeMap;
@@ -50,18 +50,14 @@ impl RocksStore {
         self.own_range(keys).take(STEP_ROWS).map(decode).collect()
     }
 
-    /// Adds the rows that keep the files of new records. The caller holds the lock of `sweeps`, so
-    /// that the stored number of the next file never falls.
+    /// Adds the rows that keep the files of new records.
     pub(super) fn put_references(&self, batch: &mut WriteBatch, records: &[Reference]) {
         for (key, value) in records.iter().map(Reference::row) {
             batch.put_cf(self.family(META), key, value);
         }
-        if !records.is_empty() {
-            batch.put_cf(self.family(META), NEXT_FILE, encode_next_file(self.payloads.next_file()));
-        }
     }
 
-    /// Adds sweeps to a batch. The caller holds the lock of `sweeps`. Each row of a batch takes a
+    /// Adds sweeps to a batch. The caller holds the lock `turn`. Each row of a batch takes a
     /// sequence number, so the numbers of later batches are higher.
     pub(super) fn put_sweeps(&self, batch: &mut WriteBatch, sweeps: impl Iterator<Item = Sweep>) {
         let mut last = None;
@@ -89,7 +85,9 @@ impl RocksStore {
             let groups = self.load_for_start()?;
             let mut batch = WriteBatch::default();
             for stored in &groups {
-                self.put_references(&mut batch, &self.missing_references(stored)?);
+                let missing = self.missing_references(stored)?;
+                self.put_references(&mut batch, &missing);
+                self.put_next_file(&mut batch, &missing);
             }
             let whole = |of: &StoredGroup| Sweep { group: of.group.0, first: 0, last: u64::MAX };
             self.put_sweeps(&mut batch, groups.iter().map(whole));

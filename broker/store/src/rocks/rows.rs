@@ -1,21 +1,22 @@
 //! The writing of a round: its large payloads, and the rows that each operation writes or deletes.
 //! A row may reach the disk as soon as it is written, so its payload is synced before.
+//! Several threads write rounds at one time, each for other groups.
 
+use super::cuts::changed_starts;
 use super::patience::Patience;
-use super::{LOG, META, OFFSETS, RocksStore, STATE, file_error};
+use super::{LOG, OFFSETS, RocksStore, STATE, file_error};
 use crate::keys::payloads::Reference;
 use crate::keys::state::ReplicaCondition;
-use crate::keys::{incarnations, log, offsets, state};
+use crate::keys::{log, offsets, state};
 use crate::payloads::Payload;
 use crate::payloads::format::checksum;
 use rocksdb::{ErrorKind, WriteBatch, WriteOptions};
-use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use weir_core::batch::max_timestamp_ms;
 use weir_core::entry::{EntryContext, EntryKind};
 use weir_core::eraftpb::Entry;
 use weir_core::ids::{RaftGroupId, ReplicaId};
-use weir_core::storage::{Checkpoint, Store as _, StoreError, WriteOp};
+use weir_core::storage::{Checkpoint, StoreError, WriteOp};
 
 /// Smallest batch in a payload file, in bytes. For a smaller one, the further rows save little.
 const PAYLOAD_BYTES_MIN: usize = 1 << 10;
@@ -51,27 +52,19 @@ fn is_large(entry: &Entry) -> bool {
 type Records<'a> = std::slice::Iter<'a, Reference>;
 
 impl RocksStore {
-    /// The group whose oldest entries an operation removes, and the index of the last of them.
-    fn removed_entries(op: &WriteOp) -> Option<(RaftGroupId, u64)> {
-        match op {
-            WriteOp::Truncate { group, index, .. } => Some((*group, *index)),
-            WriteOp::Install { group, checkpoint } => Some((*group, checkpoint.index)),
-            WriteOp::Destroy { group, .. } => Some((*group, u64::MAX)),
-            _ => None,
-        }
-    }
-
     /// Writes a round. Returns false if it is refused for lack of patience.
     pub(super) fn write_round(
         &self,
         ops: &[WriteOp],
         patience: Patience,
     ) -> Result<bool, StoreError> {
+        let starts = changed_starts(ops);
         if patience == Patience::None {
-            // deleting files waits for the disk
-            let deletes = ops.iter().any(|op| Self::removed_entries(op).is_some());
-            return if deletes { Ok(false) } else { self.write_rows(ops, &[], patience) };
+            // The lock of the cuts is held while tables are deleted.
+            return if starts.is_empty() { self.write_rows(ops, &[], patience) } else { Ok(false) };
         }
+        self.forget_cuts(&starts);
+
         let large = entries_of(ops).filter(|(_, entry)| is_large(entry));
         let bytes: usize = large.clone().map(|(_, entry)| entry.data.len()).sum();
         let bytes_min = match patience {
@@ -86,13 +79,18 @@ impl RocksStore {
                 data: &entry.data,
                 checksum: checksum(&entry.data),
             }));
-            let mut appender = self.appender.lock();
+            // Held until the rows are written: a move would take the records for garbage.
+            let mut appender = self.appenders.take();
             let records = appender.append(&self.payloads, &payloads);
             self.write_rows(ops, &records.map_err(|e| file_error(&self.path, &e))?, patience)?;
         } else {
             self.write_rows(ops, &[], patience)?;
         }
-        self.delete_files(ops).map(|()| true)
+
+        self.note_cuts(starts);
+        let deleted = ops.iter().filter(|op| matches!(op, WriteOp::Destroy { .. }));
+        self.deleted_replicas.fetch_add(deleted.count() as u64, Ordering::Relaxed);
+        Ok(true)
     }
 
     fn write_rows(
@@ -111,15 +109,22 @@ impl RocksStore {
         let mut buffer = Vec::new();
         let mut unplaced = records.iter();
         ops.iter().for_each(|op| self.add_op(&mut batch, op, &mut unplaced, &mut buffer));
-        let sweeps = match patience {
-            Patience::None => self.sweeps.try_lock(),
-            _ => Some(self.sweeps.lock()),
-        };
-        let Some(mut sweeps) = sweeps else { return Ok(false) };
         self.put_references(&mut batch, records);
-        if self.payloads.next_file() > 1 {
-            self.put_sweeps(&mut batch, ops.iter().filter_map(|op| sweeps.of(op)));
-        }
+
+        let Some(_collector_waits) = patience.share(&self.log_rows) else { return Ok(false) };
+        let mut next_file = None;
+        let _turn = if self.needs_turn(ops, records) {
+            let Some(mut sweeps) = patience.lock(&self.turn) else { return Ok(false) };
+            next_file = self.put_next_file(&mut batch, records);
+            self.put_incarnations(&mut batch, ops);
+            if self.payloads.next_file() > 1 {
+                self.put_sweeps(&mut batch, ops.iter().filter_map(|op| sweeps.of(op)));
+            }
+            Some(sweeps)
+        } else {
+            None
+        };
+
         let mut options = WriteOptions::default();
         options.set_no_slowdown(patience == Patience::None);
         self.ends().writing += 1;
@@ -128,35 +133,13 @@ impl RocksStore {
             let is_refused = patience == Patience::None && error.kind() == ErrorKind::Incomplete;
             return if is_refused { Ok(false) } else { Err(self.failed(error)) };
         }
+
+        if let Some(next_file) = next_file {
+            self.stored_next_file.store(next_file, Ordering::Release);
+        }
         self.removal.iter().for_each(|removal| removal.wrote(bytes as u64));
         self.count_ends(ops);
         Ok(true)
-    }
-
-    /// Deletes the files that contain only entries which `ops` have removed. RocksDB records that
-    /// durably at once, so the removal is synced first. Otherwise a power loss could restore the
-    /// old start of a log without its entries.
-    fn delete_files(&self, ops: &[WriteOp]) -> Result<(), StoreError> {
-        let mut removed = BTreeMap::new();
-        for op in ops {
-            removed.extend(Self::removed_entries(op));
-            if let WriteOp::Create { group, .. } = op {
-                removed.remove(group); // the new replica writes under the same keys
-            }
-            if let WriteOp::Destroy { .. } = op {
-                self.deleted_replicas.fetch_add(1, Ordering::Relaxed);
-            }
-        }
-        if !removed.is_empty() {
-            self.sync()?;
-        }
-        for (group, last) in removed {
-            let from = log::key(group.0, 0);
-            let to = log::key(group.0, last);
-            // If this fails, compaction removes the files.
-            let _ = self.db.delete_file_in_range_cf(self.family(LOG), from, to);
-        }
-        Ok(())
     }
 
     fn add_op(
@@ -211,13 +194,7 @@ impl RocksStore {
                 self.wipe_log(batch, *group);
                 self.put_checkpoint(batch, *group, checkpoint);
             }
-            WriteOp::Incarnation { broker, incarnation } => {
-                batch.put_cf(
-                    self.family(META),
-                    incarnations::key(*broker),
-                    incarnations::encode(*broker, *incarnation),
-                );
-            }
+            WriteOp::Incarnation { .. } => {} // see `put_incarnations`
             WriteOp::Quarantine { group, replica } => {
                 self.put_replica(batch, *group, *replica, ReplicaCondition::Quarantined);
             }
@@ -292,5 +269,57 @@ impl RocksStore {
         self.wipe_log(batch, group);
         batch.delete_cf(self.family(STATE), state::key(group.0, state::HARD));
         batch.delete_cf(self.family(STATE), state::key(group.0, state::REPLICA));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use weir_core::storage::Store as _;
+
+    fn append(index: u64) -> [WriteOp; 1] {
+        let kind = EntryKind::Batch;
+        let context = EntryContext { kind, base_offset: index, count: 1, append_time_ms: 0 };
+        let data = vec![0; SYNCED_ROUND_BYTES_MIN].into();
+        let entry = Entry { index, term: 1, context: context.encode(), data, ..Default::default() };
+        [WriteOp::Append { group: RaftGroupId(1), entries: vec![entry], replace_from: None }]
+    }
+
+    #[test]
+    fn an_ordinary_round_waits_for_no_lock_of_another_writer() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = RocksStore::open(folder.path()).unwrap();
+        store.use_payload_files();
+        store.write_for_sync(&append(1)).unwrap();
+
+        let _appender = store.appenders.take();
+        let _rows = store.log_rows.read();
+        let _cuts = store.cuts.lock();
+        store.write_for_sync(&append(2)).unwrap();
+        assert_eq!(store.stored_next_file.load(Ordering::Relaxed), 3, "it has its own file");
+
+        let _turn = store.turn.lock();
+        store.write_for_sync(&append(3)).unwrap();
+        assert_eq!(store.try_write(&append(4)), Ok(true));
+        store.sync().unwrap();
+    }
+
+    #[test]
+    fn a_cut_adds_no_sync_and_its_tables_stay_until_a_sync_has_covered_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = RocksStore::open(folder.path()).unwrap();
+        let has_tables = || store.property("rocksdb.live-sst-files-size") != Some(0);
+        store.write(&append(1)).unwrap();
+        store.compact().unwrap();
+
+        let sync = store.syncs.next();
+        let cut = WriteOp::Truncate { group: RaftGroupId(1), index: 2, offset: 3 };
+        store.write_for_sync(&[cut]).unwrap();
+        store.delete_cut_tables(sync - 1);
+        assert!(has_tables());
+
+        store.sync().unwrap();
+        assert!(!has_tables());
+        assert_eq!(store.syncs.next(), sync + 1);
     }
 }

@@ -11,6 +11,11 @@ use weir_core::storage::WriteOp;
 pub(super) struct Sweeps(HashMap<RaftGroupId, u64>);
 
 impl Sweeps {
+    /// Returns true if an operation may remove or replace entries.
+    pub(super) fn is_due(op: &WriteOp) -> bool {
+        Self::default().of(op).is_some()
+    }
+
     /// Returns the entries that an operation removes or replaces.
     pub(super) fn of(&mut self, op: &WriteOp) -> Option<Sweep> {
         let (group, first, last) = match op {

@@ -28,11 +28,17 @@ const LOOK_BYTES: u64 = 4 << 20;
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Interval of these checks while it is idle.
 const LOOK_IDLE: Duration = Duration::from_secs(1);
+/// Names that are listed for each scan, on average. A larger folder is listed less often.
+const LISTED_NAMES: usize = 1_000;
+/// Between listings, the search for new files ends after this many numbers without one.
+const GAP_MAX: u64 = 32;
 /// With less free disk space than this, deleted files are freed at once.
 const FREE_BYTES_MIN: u64 = 2 << 30;
 
 /// Suffixes of the files that grow large.
 const KINDS: [&str; 3] = ["log", "blob", "sst"];
+/// Index of blob files in [`KINDS`].
+const BLOB: usize = 1;
 /// Index of tables in [`KINDS`].
 const TABLE: usize = 2;
 
@@ -114,6 +120,9 @@ struct Files {
     held: BTreeMap<Name, File>,
     /// Deleted files, with the number of bytes that each still has.
     removed: VecDeque<(File, u64)>,
+    scans_until_listing: usize,
+    /// Highest number of a file that was found.
+    newest: u64,
 }
 
 impl Files {
@@ -121,14 +130,43 @@ impl Files {
         self.folder.join(format!("{number:06}.{}", KINDS[kind]))
     }
 
-    fn names(&self) -> Vec<Name> {
+    /// Returns all large files, or between the listings of a large folder the recent ones.
+    fn names(&mut self) -> Vec<Name> {
+        if self.scans_until_listing > 0 {
+            self.scans_until_listing -= 1;
+            return self.recent_names();
+        }
+
         let Ok(folder) = std::fs::read_dir(&self.folder) else { return Vec::new() };
         let name = |file: std::fs::DirEntry| {
             let name = file.file_name();
             let (number, kind) = name.to_str()?.split_once('.')?;
             Some((KINDS.iter().position(|k| *k == kind)?, number.parse().ok()?))
         };
-        folder.filter_map(|file| name(file.ok()?)).collect()
+        let mut listed = 0;
+        let files = folder.inspect(|_| listed += 1);
+        let names: Vec<Name> = files.filter_map(|file| name(file.ok()?)).collect();
+
+        self.scans_until_listing = listed / LISTED_NAMES;
+        self.newest = names.iter().map(|(_, number)| *number).max().unwrap_or(0);
+        names
+    }
+
+    /// Finds recent logs and tables by their numbers, which RocksDB gives out in order. Recent blob
+    /// files are deleted last.
+    fn recent_names(&mut self) -> Vec<Name> {
+        let mut names = Vec::new();
+        let mut number = self.newest.saturating_sub(GAP_MAX);
+        while number < self.newest.saturating_add(GAP_MAX) {
+            number += 1;
+            if let Some(kind) = (0..KINDS.len()).find(|kind| self.path((*kind, number)).exists()) {
+                self.newest = self.newest.max(number);
+                names.push((kind, number));
+            }
+        }
+
+        names.retain(|(kind, _)| *kind != BLOB);
+        names
     }
 
     /// Opens the files that will probably be deleted next: the oldest logs and blob files, and the
@@ -252,5 +290,20 @@ mod tests {
         assert_eq!(files.removed.len(), 1);
         files.take(&to_free, 2);
         assert_eq!(files.removed.len(), 2);
+    }
+
+    #[test]
+    fn a_large_folder_is_listed_less_often_and_its_new_logs_are_still_found() {
+        let folder = tempfile::tempdir().unwrap();
+        let create = |name: &str| drop(File::create(folder.path().join(name)).unwrap());
+        (0..2 * LISTED_NAMES).for_each(|number| create(&format!("{number:06}.payload")));
+        create("000100.blob");
+        let mut files = Files { folder: folder.path().to_owned(), ..Files::default() };
+
+        let listed = [(); 4].map(|()| !files.names().is_empty());
+        assert_eq!(listed, [true, false, false, true]);
+
+        ["000120.log", "000140.blob", "000160.sst"].into_iter().for_each(create);
+        assert_eq!(files.names(), [(0, 120), (TABLE, 160)]);
     }
 }

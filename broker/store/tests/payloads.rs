@@ -398,6 +398,31 @@ fn more_references_than_one_step_examines_are_counted_and_swept() {
 }
 
 #[test]
+fn a_start_frees_expired_files_before_it_has_counted_all_references() {
+    let folder = tempfile::tempdir().unwrap();
+    let small = Vec::from_iter((1..=5_000).map(|at| append(KEPT, entry(KEPT, at, 1_024))));
+    synced(&begin(folder.path()), &small);
+    for indexes in [[1, 2], [3, 4]] {
+        synced(&open(folder.path()), &indexes.map(|at| append(BRIEF, entry(BRIEF, at, BYTES))));
+    }
+
+    let store = open(folder.path());
+    let old = files(folder.path(), "payload");
+    synced(&store, &[truncate(BRIEF, 3)]);
+    let mut collector = Collector::default();
+    for _ in 0..2 {
+        collector.step(&store, WITHOUT_RESERVE).unwrap();
+    }
+    let small_bytes = 1_024 + HEADER_BYTES as u64;
+    assert_eq!(store.payload_bytes().live, 2_048 * small_bytes, "the count has not ended");
+    assert_eq!(Vec::from_iter(old.iter().map(|file| file.exists())), [true, false, true]);
+
+    collect(&store, &mut collector);
+    assert_eq!(store.payload_bytes().live, 5_000 * small_bytes + RECORD_BYTES);
+    read(&store, BRIEF, 4).unwrap();
+}
+
+#[test]
 fn readers_and_the_writer_of_rounds_do_not_notice_moves() {
     let folder = tempfile::tempdir().unwrap();
     let store = begin(folder.path());

@@ -38,7 +38,7 @@ impl Payloads {
             let name = path.file_name().and_then(|name| name.to_str());
             let number = name.and_then(|name| name.strip_suffix(SUFFIX)?.parse::<u64>().ok());
             if let Some(file) = number.filter(|file| self::path(folder, *file) == path) {
-                usage.add_bytes(file, path.metadata()?.len());
+                usage.add_old_file(file, path.metadata()?.len());
                 next_file = next_file.max(file.saturating_add(1));
             }
         }

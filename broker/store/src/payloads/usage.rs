@@ -1,7 +1,8 @@
 //! The live bytes of each payload file, and the choice of the next file to empty.
 
+use crate::keys::payloads::Place;
 use crate::space::Disk;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// With more garbage than this, in percent of the live bytes and beside half of the reserve, moves
 /// take a larger share of the disk.
@@ -33,6 +34,8 @@ struct FileUsage {
     deleted_bytes: u64,
     /// All its records that can be moved were moved.
     is_passed: bool,
+    /// Bytes from before opening that may have a reference which is not counted yet.
+    uncounted: u64,
 }
 
 /// A file whose live records should be moved.
@@ -45,7 +48,11 @@ pub(crate) struct Move {
 
 /// The usage of all files, by their numbers.
 #[derive(Default)]
-pub(crate) struct Usage(BTreeMap<u64, FileUsage>);
+pub(crate) struct Usage {
+    files: BTreeMap<u64, FileUsage>,
+    /// Kept beside the files, because each step of the collector asks while writers wait.
+    unused: BTreeSet<u64>,
+}
 
 fn sum<'a>(files: impl Iterator<Item = &'a FileUsage>) -> PayloadBytes {
     files.fold(PayloadBytes::default(), |sum, file| PayloadBytes {
@@ -55,51 +62,91 @@ fn sum<'a>(files: impl Iterator<Item = &'a FileUsage>) -> PayloadBytes {
 }
 
 impl Usage {
+    fn change(&mut self, file: u64, change: impl FnOnce(&mut FileUsage)) {
+        let usage = self.files.entry(file).or_default();
+        change(usage);
+
+        if usage.bytes.live == 0 && usage.uncounted == 0 {
+            self.unused.insert(file);
+        } else {
+            self.unused.remove(&file);
+        }
+    }
+
+    /// Adds a file from before opening. An empty one may have lost records that are in use.
+    pub(crate) fn add_old_file(&mut self, file: u64, bytes: u64) {
+        self.change(file, |usage| {
+            usage.bytes.held = bytes;
+            usage.uncounted = bytes.max(1);
+        });
+    }
+
+    /// Counts the reference of a record from before opening. Returns false if its file is missing
+    /// or too short; its size then says nothing about further references.
+    pub(crate) fn count(&mut self, place: Place) -> bool {
+        let bytes = place.record_bytes();
+        let is_there = place.position + bytes <= self.of(place.file).held;
+        self.change(place.file, |usage| {
+            usage.bytes.live += bytes;
+            let left = usage.uncounted.checked_sub(bytes).filter(|_| is_there);
+            usage.uncounted = left.unwrap_or(u64::MAX);
+        });
+        is_there
+    }
+
+    /// Notes that all references are counted, so that the remaining bytes are garbage.
+    pub(crate) fn finish_count(&mut self) {
+        for file in Vec::from_iter(self.files.keys().copied()) {
+            self.change(file, |usage| usage.uncounted = 0);
+        }
+    }
+
     pub(crate) fn add_bytes(&mut self, file: u64, bytes: u64) {
-        self.0.entry(file).or_default().bytes.held += bytes;
+        self.change(file, |usage| usage.bytes.held += bytes);
     }
 
     pub(crate) fn add_live(&mut self, file: u64, bytes: u64) {
-        self.0.entry(file).or_default().bytes.live += bytes;
+        self.change(file, |usage| usage.bytes.live += bytes);
     }
 
     /// Counts a record as garbage. Each record is released once, after it was counted as live.
     pub(crate) fn release(&mut self, file: u64, bytes: u64) {
-        self.0.get_mut(&file).expect("a file with live bytes is known").bytes.live -= bytes;
+        self.change(file, |usage| usage.bytes.live -= bytes);
     }
 
     /// Notes that a released record was one of a deleted replica.
     pub(crate) fn add_deleted(&mut self, file: u64, bytes: u64) {
-        self.0.entry(file).and_modify(|usage| usage.deleted_bytes += bytes);
+        self.files.entry(file).and_modify(|usage| usage.deleted_bytes += bytes);
     }
 
     /// Excludes a file from further moves.
     pub(crate) fn pass(&mut self, file: u64) {
-        self.0.entry(file).and_modify(|usage| usage.is_passed = true);
+        self.files.entry(file).and_modify(|usage| usage.is_passed = true);
     }
 
     pub(crate) fn remove(&mut self, file: u64) {
-        self.0.remove(&file);
+        self.files.remove(&file);
+        self.unused.remove(&file);
     }
 
     pub(crate) fn of(&self, file: u64) -> PayloadBytes {
-        self.0.get(&file).map(|usage| usage.bytes).unwrap_or_default()
+        self.files.get(&file).map(|usage| usage.bytes).unwrap_or_default()
     }
 
     pub(crate) fn total(&self) -> PayloadBytes {
-        sum(self.0.values())
+        sum(self.files.values())
     }
 
-    /// Files without a live record.
+    /// Files that are known to have no live record.
     pub(crate) fn unused(&self) -> impl Iterator<Item = u64> {
-        self.0.iter().filter(|(_, usage)| usage.bytes.live == 0).map(|(file, _)| *file)
+        self.unused.iter().copied()
     }
 
     /// Returns the file with the smallest share of live bytes among those that are due, if the disk
     /// has space for a copy of them. All files are due if there is too much garbage. Otherwise only
     /// the space of deleted replicas is, because whoever deletes a topic expects it back.
     pub(crate) fn next_move(&self, disk: Disk) -> Option<Move> {
-        let movable = || self.0.iter().filter(|(_, usage)| !usage.is_passed);
+        let movable = || self.files.iter().filter(|(_, usage)| !usage.is_passed);
         let total = sum(movable().map(|(_, usage)| usage));
         let are_all_due = total.garbage() > disk.tolerated_garbage(total.live);
 
@@ -166,6 +213,20 @@ mod tests {
         assert_eq!(usage.next_move(LARGE), None);
         usage.add_deleted(2, 10 * MIB);
         assert_eq!(usage.next_move(LARGE), Some(Move { file: 2, step_bytes: STEP_BYTES }));
+    }
+
+    #[test]
+    fn an_old_file_is_unused_before_the_count_ends_only_if_all_its_bytes_were_released() {
+        let mut usage = Usage::default();
+        for (file, bytes, position) in [(1, 100, 0), (2, 200, 0), (3, 100, 100), (4, 0, 0)] {
+            usage.add_old_file(file, bytes);
+            usage.count(Place { file, position, length: 72, checksum: 0 });
+            usage.release(file, 100);
+        }
+        assert_eq!(Vec::from_iter(usage.unused()), [1]);
+
+        usage.finish_count();
+        assert_eq!(Vec::from_iter(usage.unused()), [1, 2, 3, 4]);
     }
 
     proptest! {

@@ -109,15 +109,16 @@ impl Collector {
         if store.payloads.filled_files() >= self.flushed_files + UNFLUSHED_FILES {
             self.flush(store)?;
         }
-        if self.count(store)? || self.delete_unused(store)? {
+        let has_counted = self.count(store)?;
+        if self.delete_unused(store)? {
             return Ok(true);
         }
         // While sweeps are pending, the live records of a file may be about to become garbage.
         let has_swept = self.sweep(store)?;
-        if self.moving.is_none() && !has_swept {
+        if self.moving.is_none() && !has_swept && !has_counted {
             self.moving = self.choose(store, disk).map(|chosen| (chosen, NextRecord::Header(0)));
         }
-        Ok(self.move_records(store)? || has_swept)
+        Ok(self.move_records(store)? || has_swept || has_counted)
     }
 
     /// Returns the bytes that were moved since the last call.
@@ -145,13 +146,27 @@ impl Collector {
         let mut usage = store.payloads.usage.lock();
         let old = references.iter().filter(|reference| reference.place.file < store.first_new_file);
         for &Reference { group, index, place } in old {
-            usage.add_live(place.file, place.record_bytes());
-            if place.position + place.record_bytes() > usage.of(place.file).held {
+            if !usage.count(place) {
                 self.missing.push((RaftGroupId(group), index));
             }
         }
         self.uncounted = resumption(&references);
+        if self.uncounted.is_none() {
+            usage.finish_count();
+        }
         Ok(true)
+    }
+
+    /// Counts the references that a sweep is about to delete before [`Self::count`] reaches them.
+    /// If the deletion fails, they are counted twice, which only keeps their files.
+    fn count_ahead(&self, store: &RocksStore, stale: &[Reference]) {
+        let Some(from) = &self.uncounted else { return };
+        let mut usage = store.payloads.usage.lock();
+        for reference in stale {
+            if reference.place.file < store.first_new_file && reference.key() >= *from {
+                usage.count(reference.place);
+            }
+        }
     }
 
     /// Deletes stale references of the first sweep.
@@ -177,6 +192,7 @@ impl Collector {
         if resumes.is_none() {
             batch.delete_cf(store.family(META), &key);
         }
+        self.count_ahead(store, &stale);
         if stale.len() == STEP_ROWS {
             store.release_adjacent(&stale)?;
         } else {

@@ -1,7 +1,7 @@
 //! Searches in the log of a partition, by term and by record timestamp. Neither needs replicated
 //! state. Terms never fall along the log, so they are found by bisection. Record timestamps have no
-//! order. The first search reads the largest timestamp of each batch from the index of offsets, and
-//! keeps the largest of each [`Span`]. Later searches read one span of the index and one batch.
+//! order. A search reads the largest timestamp of each batch from the index of offsets, up to its
+//! answer, and keeps the largest of each [`Span`]. Later searches there read one span and one batch.
 //! A stored header may leave its largest timestamp unset; the records of that batch are read instead.
 
 use crate::memory::unpack::Unpacker;
@@ -95,8 +95,14 @@ fn span_of(start: u64, times: &[BatchTime]) -> Option<Span> {
     Some(Span { offsets: start..times.last()?.end_offset, max_timestamp_ms })
 }
 
-/// Returns spans from the start of the log to its end, and keeps the complete ones.
-async fn spans(log: &PartitionReader, unpacker: &Unpacker) -> Result<Vec<Span>, StoreError> {
+/// Returns the next spans that end after offset `after`, and keeps the complete ones. They reach to
+/// the end of the log, or at least to the first span with a timestamp from `wanted` on.
+async fn spans(
+    log: &PartitionReader,
+    unpacker: &Unpacker,
+    after: u64,
+    wanted: Option<i64>,
+) -> Result<Vec<Span>, StoreError> {
     let mut kept = log.spans.lock().await;
     let start = log.tail.start_offset();
     kept.retain(|span| span.offsets.end > start);
@@ -106,15 +112,24 @@ async fn spans(log: &PartitionReader, unpacker: &Unpacker) -> Result<Vec<Span>, 
         let empty = Span { offsets: start..first.offsets.end, max_timestamp_ms: i64::MIN };
         *first = span_of(start, &times).unwrap_or(empty);
     }
-    loop {
+
+    let is_next = |span: &Span| span.offsets.end > after;
+    let matches =
+        |span: &Span| is_next(span) && wanted.is_some_and(|wanted| span.max_timestamp_ms >= wanted);
+    let mut is_found = kept.iter().any(matches);
+    let mut incomplete = None;
+    while !is_found {
         let from = kept.last().map_or(start, |span| span.offsets.end);
         let times = batch_times(log, unpacker, from).await?;
         let span = span_of(from, &times);
         if times.len() < SPAN_BATCHES {
-            return Ok(kept.iter().cloned().chain(span).collect());
+            incomplete = span;
+            break;
         }
+        is_found = span.as_ref().is_some_and(matches);
         kept.extend(span);
     }
+    Ok(kept.iter().cloned().chain(incomplete).filter(is_next).collect())
 }
 
 /// Finds the first record whose timestamp is at least `wanted`, by default the largest one.
@@ -125,14 +140,24 @@ pub(crate) async fn timestamp(
 ) -> Result<Option<Timed>, StoreError> {
     // All readers share the spans.
     let all = log.uncommitted();
-    let spans = spans(&all, unpacker).await?;
+    let mut unsearched = VecDeque::from(spans(&all, unpacker, 0, wanted).await?);
     let end = log.tail.visible_end(log.isolation);
     // As in Kafka, the largest timestamp may be that of an aborted record.
     let log = if wanted.is_some() { log } else { &all };
-    let largest = spans.iter().map(|span| span.max_timestamp_ms).max();
+    let largest = unsearched.iter().map(|span| span.max_timestamp_ms).max();
     let Some(wanted) = wanted.or(largest) else { return Ok(None) };
     let mut misses = 0;
-    for span in spans.iter().filter(|span| span.max_timestamp_ms >= wanted) {
+    let mut searched = 0;
+    while searched < end {
+        if unsearched.is_empty() {
+            unsearched = spans(&all, unpacker, searched, Some(wanted)).await?.into();
+        }
+        let Some(span) = unsearched.pop_front() else { break };
+        searched = span.offsets.end;
+        if span.max_timestamp_ms < wanted {
+            continue;
+        }
+
         let times = batch_times(log, unpacker, span.offsets.start).await?;
         for time in times.iter().filter(|time| time.max_timestamp_ms >= wanted) {
             let Some(batch) = batch_at(log, time.end_offset - 1).await? else { continue };
@@ -219,6 +244,23 @@ mod tests {
                 let expected = kept().find(|(_, timestamp)| *timestamp >= least);
                 assert_eq!(found.map(|f| (f.offset, f.timestamp_ms)), expected, "{wanted:?}");
             }
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_search_reads_the_index_only_up_to_its_answer() {
+        let engine = testing::start().await;
+        let log = engine.view.partition(engine.create_topic(1).await[0]).unwrap();
+        for timestamp_ms in 0..20 {
+            let record = Record { timestamp_ms, ..Default::default() };
+            let batch = weir_records::encode(&[record], Compression::None, None).unwrap();
+            forward::append(&engine, "default/t", 0, batch, forward::Limit::Topic).await.unwrap();
+        }
+
+        for (wanted, spans_read) in [(1, 1), (9, 3), (5, 3), (19, 5)] {
+            let found = timestamp(&log, &engine.unpacker, Some(wanted)).await.unwrap();
+            assert_eq!(found.map(|found| found.timestamp_ms), Some(wanted));
+            assert_eq!(log.spans.lock().await.len(), spans_read);
         }
     }
 }

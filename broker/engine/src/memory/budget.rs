@@ -10,9 +10,16 @@ use std::sync::Arc;
 pub const TOTAL_MIN: usize = 512 << 20;
 /// Total of a broker with the default limit of its container, in bytes.
 pub const TOTAL_DEFAULT: usize = 2 << 30;
-/// Largest total, in bytes. Further memory serves readers as the page cache, and `relayed` must
-/// stay below the window of a connection between brokers.
+/// Largest total that the pools take whole, in bytes. Further memory serves readers as the page
+/// cache, until the pools have only an eighth of the total.
 pub const TOTAL_MAX: usize = 4 << 30;
+/// The pools of a large broker divide one such part of its total.
+const LARGE_SHARE: usize = 8;
+/// Total at which all pools stop growing, in bytes.
+const LARGE_TOTAL_MAX: usize = 256 << 30;
+/// Pools that stop at [`TOTAL_MAX`]. `relayed` must stay below the window of a connection between
+/// brokers, and the memtables must fit into the reserve of the disk.
+const CAPPED: [&str; 2] = ["relayed", "memtables"];
 /// Limit of the batches in flight in one partition, in bytes; a larger batch is in flight alone.
 /// The rest of [`weir_core::limits::Limits::uncommitted_bytes_max`] is for control records.
 pub(crate) const WINDOW_BYTES: usize = 32 << 20;
@@ -38,9 +45,11 @@ pub struct Row {
 
 impl Row {
     /// Returns its part of a total. That grows evenly from the floor to the default, and in
-    /// proportion to the total beyond.
-    pub const fn bytes(&self, total: usize) -> usize {
-        let mib = (if total < TOTAL_MAX { total } else { TOTAL_MAX }) >> 20;
+    /// proportion to the pools' share of the total beyond.
+    pub fn bytes(&self, total: usize) -> usize {
+        let large_share =
+            if CAPPED.contains(&self.name) { 0 } else { total.min(LARGE_TOTAL_MAX) / LARGE_SHARE };
+        let mib = total.min(TOTAL_MAX).max(large_share) >> 20;
         if total >= TOTAL_DEFAULT {
             return (self.default_mib << 20) * mib / (TOTAL_DEFAULT >> 20);
         }
@@ -76,7 +85,7 @@ macro_rules! pools {
         }
 
         impl Budget {
-            /// Divides a total in bytes, which is kept between [`TOTAL_MIN`] and [`TOTAL_MAX`].
+            /// Divides a total in bytes, which counts as at least [`TOTAL_MIN`].
             pub fn new(total: usize) -> Self {
                 let mut pools = ROWS.iter().map(|row| row.pool(total));
                 Self(Arc::new(Pools { $($name: pools.next().expect("it has a row"),)+ }))
@@ -236,7 +245,19 @@ mod tests {
         for total in (TOTAL_MIN..=TOTAL_MAX).step_by(1 << 20) {
             assert!((total - ROWS.len()..=total).contains(&sum(total)), "{total}");
         }
-        assert_eq!([0, usize::MAX].map(sum), [TOTAL_MIN, TOTAL_MAX]);
+        assert_eq!([0, 32 << 30].map(sum), [TOTAL_MIN, TOTAL_MAX]);
+    }
+
+    #[test]
+    fn the_pools_of_a_large_broker_grow_except_those_with_another_bound() {
+        let mib = |total| {
+            let budget = Budget::new(total);
+            [&budget.tails, &budget.relayed, &budget.memtables].map(|pool| pool.limit() >> 20)
+        };
+        let [tails, relayed, memtables] = mib(TOTAL_MAX);
+
+        assert_eq!(mib(64 << 30), [2 * tails, relayed, memtables]);
+        assert_eq!(mib(usize::MAX), [8 * tails, relayed, memtables]);
     }
 
     #[test]

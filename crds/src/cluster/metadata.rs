@@ -71,6 +71,29 @@ impl Metadata {
 }
 
 impl StreamClusterSpec {
+    /// Replaces the labels and annotations of each object that has invalid ones by those of `valid`.
+    pub fn restore_invalid_metadata(&mut self, valid: &Self) {
+        for (metadata, valid) in [
+            (&mut self.storage.metadata, &valid.storage.metadata),
+            (&mut self.services.client, &valid.services.client),
+            (&mut self.services.brokers, &valid.services.brokers),
+            (&mut self.services.admin, &valid.services.admin),
+        ] {
+            if metadata.validate("").is_err() {
+                metadata.clone_from(valid);
+            }
+        }
+
+        for listener in &mut self.listeners {
+            let Some(exposure) = &mut listener.exposure else { continue };
+            if check_labels(&exposure.labels).is_err() {
+                let before = valid.listeners.iter().find(|before| before.name == listener.name);
+                let before = before.and_then(|before| before.exposure.as_ref());
+                exposure.labels = before.map(|before| before.labels.clone()).unwrap_or_default();
+            }
+        }
+    }
+
     /// Validates the labels and annotations of volume claims and Services.
     pub fn validate_metadata(&self) -> Result<(), Invalid> {
         self.storage.metadata.validate("spec.storage.metadata")?;

@@ -5,11 +5,11 @@ use crate::reason::Reason;
 use k8s_openapi::api::core::v1::Secret;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use weir_crds::cluster::Kafka;
 use weir_crds::cluster::access::{Audit, Authorization, Monitoring, PushRules, Quotas};
 use weir_crds::cluster::balancing::Balancing;
 use weir_crds::cluster::listeners::{Listener, Tls};
 use weir_crds::cluster::metadata::{Metadata, Services};
+use weir_crds::cluster::{Kafka, Storage};
 use weir_crds::{Invalid, StreamCluster, StreamClusterSpec};
 use weir_security::settings::{
     AddressLimits, AuthorizationMode, InternalMode, Mechanism, TlsMode, is_default,
@@ -99,6 +99,27 @@ pub(super) struct Accepted {
     claims: Metadata,
 }
 
+impl Accepted {
+    /// Returns `spec` with these values.
+    fn applied_to(self, spec: &StreamClusterSpec) -> StreamClusterSpec {
+        StreamClusterSpec {
+            listeners: self.listeners,
+            tls: self.tls,
+            authorization: self.authorization,
+            quotas: self.quotas,
+            push: self.push,
+            audit: self.audit,
+            per_address: self.per_address,
+            monitoring: self.monitoring,
+            kafka: self.kafka,
+            balancing: self.balancing,
+            services: self.services,
+            storage: Storage { metadata: self.claims, ..spec.storage.clone() },
+            ..spec.clone()
+        }
+    }
+}
+
 impl State {
     /// Returns the state of a cluster that has no Secret. If it has lost it, the status shows how
     /// far a migration had come.
@@ -123,6 +144,13 @@ impl State {
         spec: &StreamClusterSpec,
         namespace: &str,
     ) -> Result<StreamClusterSpec, Invalid> {
+        // An invalid label must not hold back a change of security, such as a withdrawn grant.
+        let mut spec = spec.clone();
+        if let Some(before) = self.accepted.clone() {
+            let valid = before.applied_to(&spec);
+            spec.restore_invalid_metadata(&valid);
+        }
+
         let accepted = match spec.settings(namespace).and(spec.validate_metadata()) {
             _ if spec.paused
                 && let Some(before) = &self.accepted =>
@@ -145,36 +173,9 @@ impl State {
             },
             Err(invalid) => self.accepted.clone().ok_or(invalid)?,
         };
-        let Accepted {
-            listeners,
-            tls,
-            authorization,
-            quotas,
-            push,
-            audit,
-            per_address,
-            monitoring,
-            kafka,
-            balancing,
-            services,
-            claims,
-        } = self.accepted.insert(accepted).clone();
-        self.is_open &= listeners.is_empty();
-        let mut spec = StreamClusterSpec {
-            listeners,
-            tls,
-            authorization,
-            quotas,
-            push,
-            audit,
-            per_address,
-            monitoring,
-            kafka,
-            balancing,
-            services,
-            ..spec.clone()
-        };
-        spec.storage.metadata = claims;
+
+        let mut spec = self.accepted.insert(accepted).clone().applied_to(&spec);
+        self.is_open &= spec.listeners.is_empty();
         spec.listeners = spec.listeners_or_default();
         if self.is_open {
             if spec.per_address == AddressLimits::default() {

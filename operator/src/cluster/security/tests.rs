@@ -225,3 +225,22 @@ fn brokers_that_may_not_know_amqp_get_no_settings_for_it() {
         assert_eq!(has, [level == levels::QUEUES; 2]);
     }
 }
+
+#[test]
+fn invalid_labels_hold_back_no_change_of_security() {
+    let spec = |label: &str, tls: &str| -> weir_crds::StreamClusterSpec {
+        let labels = serde_json::json!({"team": label});
+        let exposure = serde_json::json!({"hosts": ["b{ordinal}.example.org"], "labels": labels});
+        let spec = serde_json::json!({
+            "storage": {"metadata": {"labels": labels}},
+            "services": {"admin": {"labels": labels}},
+            "listeners": [{"name": "grpc", "tls": {"mode": tls}, "exposure": exposure}],
+        });
+        serde_json::from_value(spec).unwrap()
+    };
+    let mut state = Stored::default().state;
+    state.accept(&spec("shop", "Optional"), "shop").unwrap();
+
+    let in_force = state.accept(&spec("two words", "Required"), "shop").unwrap();
+    assert_eq!(in_force, spec("shop", "Required"));
+}

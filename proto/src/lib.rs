@@ -11,6 +11,7 @@ pub mod v1;
 #[path = "gen/numbers.rs"]
 mod numbers;
 
+pub mod digests;
 pub mod inproc;
 pub mod limits;
 pub mod log_filter;

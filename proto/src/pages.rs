@@ -86,6 +86,8 @@ where
         }
         (token, pages) = (page_token, pages + 1);
         whole.next_page_token = page.next_page_token;
+        whole.healthy_digest =
+            whole.healthy_digest.map(|sum| sum.wrapping_add(page.healthy_digest.unwrap_or(0)));
         let mut partitions = page.partitions.into_iter().peekable();
         if let Some(last) = whole.partitions.last_mut()
             && let Some(more) = partitions.next_if(|p| p.group == last.group)

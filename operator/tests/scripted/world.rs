@@ -287,6 +287,7 @@ impl World {
                 settled: true,
                 partition: at as u32,
                 leader_epoch: 1,
+                leaving: Vec::new(),
             });
         }
         state.topics.insert(topic.name.clone(), topic);

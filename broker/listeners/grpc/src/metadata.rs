@@ -3,13 +3,14 @@
 use crate::GrpcContext;
 use crate::pages::{self, Behind, PageSpace, StatusPosition};
 use std::collections::HashSet;
+use std::ops::Bound::Unbounded;
 use tonic::Request;
 use weir_engine::PartitionStatus;
 use weir_engine::facade::cluster::ClusterView;
 use weir_engine::memory::budget::ANSWER_BYTES_MAX;
 use weir_engine::model::{self, METADATA_GROUP, RaftGroupId, ReplicaStatus};
-use weir_proto::v1;
 use weir_proto::v1::metadata_server::Metadata;
+use weir_proto::{digests, v1};
 use weir_rpc::api::RpcResult;
 use weir_rpc::bounds;
 use weir_rpc::declare;
@@ -29,6 +30,7 @@ fn partition(cluster: &ClusterView<'_>, partition: u32, group: u64) -> v1::Parti
             .map(|a| a.replicas.iter().map(|r| r.broker).collect())
             .unwrap_or_default(),
         settled: assignment.is_some_and(|a| a.is_settled()),
+        leaving: assignment.iter().flat_map(|a| &a.leaving).map(|r| r.broker).collect(),
     }
 }
 
@@ -97,6 +99,20 @@ fn subscription(cluster: &ClusterView<'_>, s: &model::Subscription) -> v1::Subsc
     }
 }
 
+/// Returns [`digests::metadata`] of the answer with these topics, without building it.
+fn digest<'a>(cluster: &ClusterView<'_>, topics: impl Iterator<Item = &'a model::Topic>) -> u64 {
+    let leaders = topics.flat_map(|topic| &topic.groups).map(|group| {
+        let (broker, epoch) = cluster.leader_with_epoch(RaftGroupId(*group)).unwrap_or_default();
+        digests::leader(*group, broker.0, epoch)
+    });
+    let subscriptions = cluster.subscriptions(Unbounded).map(|s| {
+        let denied = cluster.access_denied(s).map(|error| error.message).unwrap_or_default();
+        digests::subscription(s.id, cluster.topics_of(s).map(|t| t.name.as_str()), &denied)
+    });
+
+    digests::sum([digests::text(cluster.id()), digests::sum(leaders), digests::sum(subscriptions)])
+}
+
 fn replica(r: &ReplicaStatus) -> v1::ReplicaStatus {
     v1::ReplicaStatus {
         broker: r.broker.0,
@@ -109,16 +125,21 @@ fn replica(r: &ReplicaStatus) -> v1::ReplicaStatus {
 
 /// Status of the partitions that this broker leads, by group, starting at `from`. An empty list
 /// of `topics` (full names) selects all. Stops at `bytes_max` on the wire and then returns the
-/// next position.
+/// next position. With a `healthy_digest`, healthy partitions are only added to that.
 async fn describe_page(
     cluster: &ClusterView<'_>,
     topics: &HashSet<String>,
     from: StatusPosition,
     bytes_max: usize,
+    healthy_digest: &mut Option<u64>,
 ) -> (Vec<v1::PartitionStatus>, Option<StatusPosition>) {
     let mut out = Vec::new();
     let mut space = PageSpace::beside(
-        &v1::DescribeResponse { broker: u64::MAX, ..Default::default() },
+        &v1::DescribeResponse {
+            broker: u64::MAX,
+            healthy_digest: *healthy_digest,
+            ..Default::default()
+        },
         bytes_max,
     );
     let first = RaftGroupId(from.group);
@@ -141,6 +162,13 @@ async fn describe_page(
             slowed_percent: status.slowed_percent,
             unrepaired_entries: status.unrepaired_entries,
         };
+        if let Some(digest) = healthy_digest
+            && partition.replicas.iter().all(|replica| replica.voter && replica.in_sync)
+        {
+            *digest = digest.wrapping_add(digests::members(&partition));
+            continue;
+        }
+
         let behind = if status.group == first { from.subscription } else { 0 };
         let mut place = StatusPosition { group: status.group.0, subscription: behind };
         if !space.take(&partition) {
@@ -202,7 +230,8 @@ impl Metadata for GrpcContext {
     ) -> RpcResult<v1::GetMetadataResponse> {
         let session = self.session(&request);
         let answers = self.budget().metadata(self.connection(&request));
-        let v1::GetMetadataRequest { topics: wanted, page_token } = request.into_inner();
+        let v1::GetMetadataRequest { topics: wanted, page_token, known_version, known_digest } =
+            request.into_inner();
         let behind = Behind::parse(&page_token).or_status()?;
         let wanted = bounds::topics(Names(&session.namespace), &wanted).or_status()?;
         let held = answers.take(ANSWER_BYTES_MAX).await;
@@ -232,7 +261,12 @@ impl Metadata for GrpcContext {
         let is_wanted = |t: &&model::Topic| wanted.is_empty() || wanted.contains(&t.name);
         let topics = |from| cluster.topics(from).filter(is_wanted).map(|t| topic(cluster, t));
         let subscriptions = |from| cluster.subscriptions(from).map(|s| subscription(cluster, s));
-        let page = pages::fill(head, behind, topics, subscriptions);
+        head.unchanged = page_token.is_empty()
+            && known_version == Some(head.version)
+            && known_digest == digest(cluster, cluster.topics(Unbounded).filter(is_wanted));
+
+        let page =
+            if head.unchanged { head } else { pages::fill(head, behind, topics, subscriptions) };
         Ok(response::once(Default::default(), EncodedResponse::new(&page, held)))
     }
 
@@ -242,15 +276,17 @@ impl Metadata for GrpcContext {
     ) -> RpcResult<v1::DescribeResponse> {
         let session = self.session(&request);
         let answers = self.budget().status(self.connection(&request));
-        let v1::DescribeRequest { topics, page_token } = request.into_inner();
+        let v1::DescribeRequest { topics, page_token, only_unhealthy } = request.into_inner();
         let from = StatusPosition::parse(&page_token).or_status()?;
         let topics = bounds::topics(Names(&session.namespace), &topics).or_status()?;
         let held = answers.take(ANSWER_BYTES_MAX).await;
         let cluster = &self.cluster(&session).or_status()?;
-        let (partitions, next) = describe_page(cluster, &topics, from, ANSWER_BYTES_MAX).await;
+        let mut healthy_digest = only_unhealthy.then_some(0);
+        let (partitions, next) =
+            describe_page(cluster, &topics, from, ANSWER_BYTES_MAX, &mut healthy_digest).await;
         let next_page_token = next.map_or(String::new(), StatusPosition::token);
         let broker = if cluster.is_hidden() { 0 } else { cluster.this_broker().0 };
-        let page = v1::DescribeResponse { broker, partitions, next_page_token };
+        let page = v1::DescribeResponse { broker, partitions, next_page_token, healthy_digest };
         Ok(response::once(Default::default(), EncodedResponse::new(&page, held)))
     }
 }

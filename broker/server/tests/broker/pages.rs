@@ -14,7 +14,7 @@ use weir_core::machine::metadata::state::{Broker, MetadataState, SubscriptionSpe
 use weir_harness::{PATIENCE, broker_config, eventually, eventually_is, program};
 use weir_peer::formation::Identity;
 use weir_proto::v1::metadata_client::MetadataClient;
-use weir_proto::{pages, v1};
+use weir_proto::{digests, pages, v1};
 
 const TOPICS: usize = 3_000;
 const SUBSCRIPTIONS: usize = 2_000;
@@ -100,6 +100,24 @@ async fn describe(client: &MetadataClient<Channel>) -> v1::DescribeResponse {
     whole
 }
 
+async fn check_that_known_answers_are_not_repeated(client: &MetadataClient<Channel>) {
+    let ask = async |version, known_digest| {
+        let known_version = Some(version);
+        let request = v1::GetMetadataRequest { known_version, known_digest, ..Default::default() };
+        client.clone().get(request).await.unwrap().into_inner()
+    };
+    let (digest, short) = eventually("the metadata rests", async || {
+        let known = get(client).await;
+        let digest = digests::metadata(&known);
+        let answer = ask(known.version, digest).await;
+        if answer.unchanged { Ok((digest, answer)) } else { Err(answer.version) }
+    })
+    .await;
+    assert_eq!((short.brokers.len(), short.topics.len(), short.subscriptions.len()), (1, 0, 0));
+    assert!(!ask(short.version - 1, digest).await.unchanged);
+    assert!(!ask(short.version, !digest).await.unchanged);
+}
+
 fn names<'a>(all: impl Iterator<Item = &'a String>) -> Vec<&'a str> {
     let mut names: Vec<&str> = all.map(String::as_str).collect();
     names.sort_unstable();
@@ -142,6 +160,13 @@ async fn metadata_of_thousands_of_topics_and_subscriptions_reaches_clients_with_
     let groups: std::collections::BTreeSet<u64> =
         described.partitions.iter().map(|p| p.group).collect();
     assert_eq!(groups.len(), described.partitions.len());
+
+    let request = v1::DescribeRequest { only_unhealthy: true, ..Default::default() };
+    let unhealthy = client.clone().describe(request).await.unwrap().into_inner();
+    let digest = digests::sum(described.partitions.iter().map(digests::members));
+    assert_eq!((unhealthy.partitions.len(), unhealthy.healthy_digest), (0, Some(digest)));
+    check_that_known_answers_are_not_repeated(&client).await;
+
     // the same through the client library and the command line
     let weir = weir_client::Client::new(&address).unwrap();
     let cluster = weir.connect(PATIENCE).await.unwrap();

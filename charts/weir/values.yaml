@@ -83,8 +83,10 @@ cluster:
   networkPolicy: {}
   # Labels and annotations of the Services `client`, `brokers` and `admin`, such as {client: {labels: {team: shop}}}.
   services: {}
-  # Timing of the brokers' `startup` and `liveness` probes, such as {startup: {failureThreshold: 900}}. A change replaces the brokers one at a time.
+  # Timing of the brokers' `startup` and `liveness` probes, such as {startup: {failureThreshold: 900}}. A change rolls the pods.
   probes: {}
+  # Most pods that a roll stops together, such as {maxUnavailable: 1}. Empty: a third of the brokers, or one with fewer than three zones.
+  rollingUpdate: {}
   # With {maxUnavailable: 0}, a drain evicts no broker. Empty: one at a time, while all replicas are in sync.
   disruptionBudget: {}
   # CPU and memory of each broker. Empty: requests of 250m and 512Mi, and a memory limit of 2Gi.

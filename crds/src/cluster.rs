@@ -93,15 +93,18 @@ pub struct StreamClusterSpec {
     /// Moves of replicas between brokers; changes need no restart.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub balancing: Option<balancing::Balancing>,
-    /// Pod template that is merged over the operator's; a change replaces the pods one at a time.
+    /// Pod template that is merged over the operator's; a change rolls the pods.
     /// It cannot change the broker's image, command, ports, probes or volumes, nor the operator's
     /// labels. The condition `TemplateIgnored` names such fields.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub template: Option<template::PodTemplate>,
-    /// Timing of the startup and liveness probes; a change replaces the pods one at a time. The
+    /// Timing of the startup and liveness probes; a change rolls the pods. The
     /// readiness probe is fixed, because evictions rely on it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub probes: probes::Probes,
+    /// Replacement of outdated pods.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rolling_update: RollingUpdate,
     /// Evictions of brokers, such as those of `kubectl drain`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub disruption_budget: DisruptionBudget,
@@ -202,7 +205,7 @@ pub struct StreamClusterSpec {
     #[schemars(regex(pattern = log_filter::PATTERN))]
     pub log_level: String,
     /// Format of the brokers' logs: `text` (the default), or `json` for one object on each line. A
-    /// change replaces the brokers one at a time.
+    /// change rolls the pods.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log_format: Option<LogFormat>,
 }
@@ -241,6 +244,17 @@ pub struct AcceptDataLoss {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100), inner(length(max = 63), regex(pattern = LABEL_PATTERN)))]
     pub absent_brokers: Vec<String>,
+}
+
+/// Replacement of outdated pods.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct RollingUpdate {
+    /// Most pods that a roll stops together. They are of one zone, and every partition keeps a
+    /// majority in sync. Default: a third of the brokers, or 1 with fewer than three zones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1))]
+    pub max_unavailable: Option<i32>,
 }
 
 /// Evictions of brokers.
@@ -462,6 +476,9 @@ pub struct StreamClusterStatus {
     /// Brokers as recorded in the cluster's metadata.
     #[serde(default)]
     pub members: Vec<Member>,
+    /// Brokers that have failed while no roll was under way. A roll does not wait for them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub absent_brokers: Vec<String>,
     /// Version that the brokers run; absent while they run different versions.
     pub version: Option<String>,
     /// Version of each broker, by its name.

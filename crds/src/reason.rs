@@ -44,7 +44,7 @@ reasons! {
     Joining,
     /// Brokers are being drained.
     Draining,
-    /// Pods are replaced, one at a time.
+    /// Outdated pods are replaced.
     Rolling,
     /// A broker is replaced by one with a new volume.
     Replacing,

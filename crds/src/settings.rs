@@ -63,6 +63,9 @@ impl StreamClusterSpec {
         let is_safe = matches!(self.disruption_budget.max_unavailable, None | Some(0 | 1));
         require(is_safe, "must be 0 or 1; two brokers could be a majority")
             .map_err(at("spec.disruptionBudget.maxUnavailable"))?;
+        let stops_any = self.rolling_update.max_unavailable.is_none_or(|pods| pods >= 1);
+        require(stops_any, "must be at least 1; spec.paused stops a roll")
+            .map_err(at("spec.rollingUpdate.maxUnavailable"))?;
         self.outage_grace_ms()?;
         self.validate_issuers()?;
         log_filter::check(&self.log_level).map_err(|e| invalid("spec.logLevel", e))

@@ -1,9 +1,9 @@
 //! Scales a cluster on Kubernetes from three to six brokers and back, under a skewed load whose
-//! acknowledged records are verified.
+//! acknowledged records are verified. The six brokers are also rolled.
 
 use anyhow::{Context as _, ensure};
 use kube::ResourceExt as _;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use weir_e2e::invalid::topic;
@@ -47,6 +47,23 @@ async fn pod_uids(k: &Kubernetes) -> anyhow::Result<BTreeSet<String>> {
     Ok(k.brokers().await?.iter().filter_map(|pod| pod.uid()).collect())
 }
 
+/// Gives the brokers two shards, which replaces every pod.
+async fn roll(k: &Kubernetes) -> anyhow::Result<()> {
+    let before = k.brokers().await?;
+    let broker = json!({"name": "broker", "env": [{"name": "WEIR_SHARDS", "value": "2"}]});
+    k.change_cluster(json!({"template": {"spec": {"containers": [broker]}}})).await?;
+
+    for pod in before.iter().rev() {
+        k.restarted(pod).await?;
+    }
+    k.settled(before.len() as i32, LONG).await?;
+
+    for pod in k.brokers().await? {
+        println!("{} was replaced at {:?}", pod.name_any(), pod.creation_timestamp());
+    }
+    Ok(())
+}
+
 #[tokio::test]
 #[ignore = "needs Kubernetes: make e2e-scale"]
 async fn scaling_under_skewed_load_ends_balanced_and_fails_no_publish() -> anyhow::Result<()> {
@@ -61,7 +78,7 @@ async fn scaling_under_skewed_load_ends_balanced_and_fails_no_publish() -> anyho
     k.install(None, &values)?;
     k.settled(3, LONG).await?;
     state_is(&k, "paused").await?;
-    let first_pods = pod_uids(&k).await?;
+    let mut earlier_pods = pod_uids(&k).await?;
 
     shell(&section("operations/scaling.md", "Settings").block("kubectl")).await?;
     state_is(&k, "active").await?;
@@ -74,9 +91,15 @@ async fn scaling_under_skewed_load_ends_balanced_and_fails_no_publish() -> anyho
         let settled = k.settled(brokers as i32, LONG).await?;
         let even = k.until_ok("the load is even", LONG, async || is_balanced(&k, brokers).await);
         println!("{brokers} brokers are balanced after {:.0?}", settled + even.await?);
+
+        let kept = pod_uids(&k).await?.intersection(&earlier_pods).count();
+        ensure!(kept == 3, "scaling has replaced a pod of the first three brokers");
+        if brokers == 6 {
+            roll(&k).await?;
+            earlier_pods = pod_uids(&k).await?;
+        }
     }
 
-    load.verify(&k, "scaling").await?;
-    ensure!(pod_uids(&k).await? == first_pods, "a pod of the first three brokers was replaced");
+    load.verify(&k, "scaling and a roll").await?;
     Ok(())
 }

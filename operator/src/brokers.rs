@@ -1,7 +1,10 @@
 //! Clients of the brokers' services, and the operator's view of their state.
 
+use crate::catch_up::{self, CatchingUp};
 use crate::channels::Channels;
 use crate::in_sync::{self, LastInSync};
+use crate::refresh;
+use k8s_openapi::jiff::Timestamp;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -60,7 +63,11 @@ pub struct ClusterSnapshot {
     /// Ids of the brokers that responded themselves.
     pub answered: BTreeSet<u64>,
     /// Replicas that a status shows as in sync even if they are behind at this moment.
-    pub last_in_sync: Arc<LastInSync>,
+    pub last_in_sync: LastInSync,
+    /// Progress of the brokers whose replicas are behind.
+    pub catching_up: CatchingUp,
+    /// Sizes, offsets and backlogs of healthy partitions are those of an earlier snapshot.
+    pub has_old_figures: bool,
     /// Security reports of the brokers that responded, after [`Brokers::add_reports`].
     pub reports: tokio::sync::OnceCell<Vec<v1::SecurityReport>>,
 }
@@ -112,17 +119,10 @@ impl ClusterSnapshot {
         self.in_sync(partition).into_iter().chain(shown.map(|((_, broker), _)| *broker)).collect()
     }
 
-    /// Returns true if the broker of this name responds, but one of its replicas is not in sync.
-    pub fn catches_up(&self, name: &str) -> bool {
-        let named = |id: &u64| self.name(*id) == Some(name);
-        let lacks = |p: &v1::Partition| {
-            // only a leader knows which replicas are in sync
-            let is_led = self.statuses.contains_key(&p.group);
-            let in_sync = self.in_sync(p);
-            is_led && p.replicas.iter().any(|id| named(id) && !in_sync.contains(id))
-        };
-        self.answered.iter().any(named)
-            && self.partitions().chain(&self.metadata.metadata_group).any(lacks)
+    /// Returns true if the broker of this name responds, and its replicas are behind but advance.
+    pub fn catches_up(&self, name: &str, now: Timestamp) -> bool {
+        let progress = self.broker(name).and_then(|broker| self.catching_up.get(&broker.id));
+        progress.is_some_and(|progress| !progress.is_stalled(now))
     }
 
     /// Returns the broker that has a name now. Earlier ones of this name are lost.
@@ -143,6 +143,32 @@ impl ClusterSnapshot {
 
 type Kept = Option<(Instant, Arc<ClusterSnapshot>)>;
 
+/// The last snapshot of a cluster, on which the next one builds.
+#[derive(Clone)]
+struct Previous {
+    snapshot: Arc<ClusterSnapshot>,
+    figures_read_at: Instant,
+}
+
+impl Previous {
+    /// A change of the metadata may concern any figure, such as those of a new subscription.
+    fn has_figures_for(&self, metadata: &v1::GetMetadataResponse) -> bool {
+        self.snapshot.metadata.version == metadata.version
+            && self.figures_read_at.elapsed() < refresh::figures_last(metadata)
+    }
+
+    fn statuses_by_leader(&self) -> HashMap<u64, Vec<&v1::PartitionStatus>> {
+        let snapshot = &self.snapshot;
+        let mut led: HashMap<_, Vec<_>> = HashMap::new();
+        for partition in snapshot.partitions().chain(&snapshot.metadata.metadata_group) {
+            led.entry(partition.leader)
+                .or_default()
+                .extend(snapshot.statuses.get(&partition.group));
+        }
+        led
+    }
+}
+
 /// Connections to the brokers of all clusters, by the address of their Admin service.
 #[derive(Clone, Default)]
 pub struct Brokers {
@@ -151,7 +177,7 @@ pub struct Brokers {
     channels: Arc<Mutex<HashMap<String, Arc<Channels>>>>,
     // one lock for each cluster, so that concurrent reconciliations share one snapshot
     snapshots: Arc<Mutex<HashMap<String, Arc<tokio::sync::Mutex<Kept>>>>>,
-    last_in_sync: Arc<Mutex<HashMap<String, Arc<LastInSync>>>>,
+    previous: Arc<Mutex<HashMap<String, Previous>>>,
     grants_changed: tokio::sync::watch::Sender<()>,
 }
 
@@ -294,7 +320,7 @@ impl Brokers {
     pub fn forget_cluster(&self, address: &str) {
         self.forget(address);
         self.channels.lock().remove(address);
-        self.last_in_sync.lock().remove(address);
+        self.previous.lock().remove(address);
     }
 
     /// Returns a snapshot of a cluster that is at most two seconds old.
@@ -309,7 +335,7 @@ impl Brokers {
         {
             return Ok(snapshot.clone());
         }
-        let snapshot = Arc::new(self.take_snapshot(address).await?);
+        let snapshot = self.take_snapshot(address).await?;
         *kept = Some((Instant::now(), snapshot.clone()));
         Ok(snapshot)
     }
@@ -318,13 +344,15 @@ impl Brokers {
         &self,
         cluster: &str,
         address: &str,
+        known: Option<&v1::GetMetadataResponse>,
     ) -> Result<v1::GetMetadataResponse, BrokerError> {
         let client = MetadataClient::new(self.channel(cluster, address).await?);
         let page = |request| {
             let mut client = client.clone();
             async move { Ok(client.get(request).await?.into_inner()) }
         };
-        pages::metadata(Default::default(), page).await.map_err(|status| refused(address, status))
+        let answer = pages::metadata(refresh::metadata_request(known), page).await;
+        Ok(refresh::complete_metadata(answer.map_err(|status| refused(address, status))?, known))
     }
 
     /// Reads all queue policies of a cluster.
@@ -336,8 +364,12 @@ impl Brokers {
         pages::queue_policies(page).await
     }
 
-    async fn take_snapshot(&self, address: &str) -> Result<ClusterSnapshot, BrokerError> {
-        let mut metadata = self.metadata(address, address).await?;
+    async fn newest_metadata(
+        &self,
+        address: &str,
+        known: Option<&v1::GetMetadataResponse>,
+    ) -> Result<v1::GetMetadataResponse, BrokerError> {
+        let mut metadata = self.metadata(address, address, known).await?;
         if metadata.brokers.is_empty() {
             return Err(unreachable(address, "the broker is still joining"));
         }
@@ -355,47 +387,81 @@ impl Brokers {
             }
             let leader =
                 leader.ok_or_else(|| unreachable(address, "the metadata has no leader"))?;
-            metadata = self.metadata(address, &leader).await?;
+            metadata = self.metadata(address, &leader, Some(&metadata)).await?;
             if metadata.answered_by != metadata.controller {
                 return Err(unreachable(&leader, "the metadata's leader is changing"));
             }
         }
-        let addresses = metadata.brokers.iter().map(|b| &b.admin_address).filter(|a| !a.is_empty());
-        let ask = addresses.map(async |a| {
-            let client = MetadataClient::new(self.channel(address, a).await.ok()?);
-            let page = |request| {
-                let mut client = client.clone();
-                async move {
-                    let answer = tokio::time::timeout(DESCRIBE_MAX, client.describe(request)).await;
-                    let answer =
-                        answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no response")));
-                    Ok(answer?.into_inner())
-                }
-            };
-            pages::describe(Default::default(), page).await.ok()
-        });
-        let mut statuses: HashMap<u64, v1::PartitionStatus> = HashMap::new();
-        let mut answered = BTreeSet::new();
-        for v1::DescribeResponse { broker, partitions, .. } in
-            futures::future::join_all(ask).await.into_iter().flatten()
-        {
-            answered.insert(broker);
+        Ok(metadata)
+    }
+
+    /// Returns the statuses of the groups that a broker leads; `None` if it does not respond. If
+    /// they are `known`, the broker is asked only for the unhealthy ones.
+    async fn describe(
+        &self,
+        cluster: &str,
+        address: &str,
+        known: Option<&[&v1::PartitionStatus]>,
+    ) -> Option<v1::DescribeResponse> {
+        let client = MetadataClient::new(self.channel(cluster, address).await.ok()?);
+        let page = |request| {
+            let mut client = client.clone();
+            async move {
+                let answer = tokio::time::timeout(DESCRIBE_MAX, client.describe(request)).await;
+                let answer =
+                    answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no response")));
+                Ok(answer?.into_inner())
+            }
+        };
+
+        if let Some(known) = known {
+            let request = v1::DescribeRequest { only_unhealthy: true, ..Default::default() };
+            let unhealthy = pages::describe(request, page).await.ok()?;
+            if let Some(whole) = refresh::complete_statuses(unhealthy, known) {
+                return Some(whole);
+            }
+        }
+        pages::describe(Default::default(), page).await.ok()
+    }
+
+    async fn take_snapshot(&self, address: &str) -> Result<Arc<ClusterSnapshot>, BrokerError> {
+        let previous = self.previous.lock().get(address).cloned();
+        let known = previous.as_ref().map(|previous| &previous.snapshot.metadata);
+        let metadata = self.newest_metadata(address, known).await?;
+
+        let reused = previous.as_ref().filter(|previous| previous.has_figures_for(&metadata));
+        let figures_read_at = reused.map_or_else(Instant::now, |previous| previous.figures_read_at);
+        let led = reused.map(Previous::statuses_by_leader).unwrap_or_default();
+        let mut calls = Vec::new();
+        for broker in metadata.brokers.iter().filter(|broker| !broker.admin_address.is_empty()) {
+            let known = led.get(&broker.id).map(Vec::as_slice);
+            calls.push(self.describe(address, &broker.admin_address, known));
+        }
+        let answers = futures::future::join_all(calls).await;
+
+        let mut snapshot =
+            ClusterSnapshot { metadata, has_old_figures: reused.is_some(), ..Default::default() };
+        for v1::DescribeResponse { broker, partitions, .. } in answers.into_iter().flatten() {
+            snapshot.answered.insert(broker);
             for status in partitions {
-                let known = statuses.entry(status.group).or_default();
+                let known = snapshot.statuses.entry(status.group).or_default();
                 if status.term >= known.term {
                     *known = status;
                 }
             }
         }
-        let mut all = self.last_in_sync.lock();
-        let before = all.entry(address.to_owned()).or_default();
-        *before = Arc::new(in_sync::update(before, &statuses, &answered, Instant::now()));
-        Ok(ClusterSnapshot {
-            metadata,
-            statuses,
-            answered,
-            last_in_sync: before.clone(),
-            reports: Default::default(),
-        })
+
+        let before =
+            previous.as_ref().map(|previous| previous.snapshot.clone()).unwrap_or_default();
+        let ClusterSnapshot { statuses, answered, .. } = &snapshot;
+        snapshot.last_in_sync =
+            in_sync::update(&before.last_in_sync, statuses, answered, Instant::now());
+        snapshot.catching_up =
+            catch_up::update(before.catching_up.clone(), &snapshot, Timestamp::now());
+
+        let snapshot = Arc::new(snapshot);
+        let next = Previous { snapshot: snapshot.clone(), figures_read_at };
+        self.previous.lock().insert(address.to_owned(), next);
+        Ok(snapshot)
     }
 }

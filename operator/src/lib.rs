@@ -5,6 +5,7 @@
 
 pub mod apply;
 pub mod brokers;
+pub mod catch_up;
 mod changes;
 mod channels;
 pub mod cluster;
@@ -22,6 +23,7 @@ pub mod orphans;
 pub mod policy;
 pub mod queue_policy;
 pub mod recent;
+mod refresh;
 pub mod retained;
 pub mod retire;
 pub mod secrets;

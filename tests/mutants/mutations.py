@@ -13,10 +13,13 @@ SUITES = {
     "compaction": "binary_id(weir-sim)",
     "engine": "binary_id(weir-engine)",
     "gateway": "binary(broker)",
+    "peer": "binary_id(weir-peer)",
     "queues": "binary_id(weir-queues)",
     "backup": "binary_id(weir-backup)",
     "client": "binary_id(weir-client)",
     "store": "binary(store)",
+    "operator": "binary_id(weir-operator)",
+    "store-lib": "binary_id(weir-store)",
 }
 # Builds those programs. With --workspace, the features are those of the ordinary tests.
 TARGETS = "--workspace --lib --test scenarios --test seeds --test broker --test store"
@@ -25,9 +28,11 @@ FOLDER_TESTS = {
     "broker/engine/": ["engine/subscribe::|access::tests|latest::tests"],
     "broker/gateway/": ["gateway/gateway::"],
     "broker/listeners/": ["queues/.", "gateway/amqp::"],
+    "broker/peer/": ["peer/peers::"],
     "broker/store/": ["store/."],
     "cli/backup/": ["backup/."],
     "clients/rust/": ["client/follow::"],
+    "operator/": ["operator/."],
     "": ["core/.", "scenarios/.", "compaction/.", "seeds/."],
 }
 

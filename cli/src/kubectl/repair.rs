@@ -92,7 +92,9 @@ impl State {
 
     fn check_others(&self, name: &str) -> anyhow::Result<()> {
         let joined = self.status.members.iter().filter(|m| m.phase != "expected");
-        for other in joined.map(|m| &m.name).filter(|other| *other != name) {
+        // The operator knows whether an absent broker shares a partition with this one.
+        let awaited = joined.filter(|m| !self.status.absent_brokers.contains(&m.name));
+        for other in awaited.map(|m| &m.name).filter(|other| *other != name) {
             ensure!(self.serves(other), "{other} is away; bring it back before you stop {name}");
         }
         Ok(())

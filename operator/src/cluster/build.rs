@@ -104,7 +104,7 @@ pub fn children(
             metadata: meta(names.config()),
             spec: Some(PodDisruptionBudgetSpec {
                 max_unavailable: Some(IntOrString::Int(wanted.disruption.pods_max)),
-                selector: Some(names.label_selector()),
+                selector: Some(super::exemption::selector(names, wanted.exempt.as_deref())),
                 unhealthy_pod_eviction_policy: Some(unhealthy.to_owned()),
                 ..Default::default()
             }),
@@ -454,6 +454,7 @@ pub(super) mod tests {
             template_storage,
             set: SetStep::Apply,
             disruption,
+            exempt: None,
         };
         children(&cluster, &Names::of(&cluster), &Seen::default(), &wanted, &settings, false)
     }

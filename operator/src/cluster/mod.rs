@@ -10,12 +10,14 @@ pub mod claims;
 mod config;
 mod data_loss;
 mod error;
+mod exemption;
 pub mod hibernation;
 pub mod kstatus;
 mod lost;
 pub mod names;
 mod network;
 mod observe;
+mod outage;
 mod owned;
 pub mod plan;
 mod queue;
@@ -97,6 +99,9 @@ async fn reconcile_once(
         // the StatefulSet is not applied then, and a pause is when administrators scale it
         if let Err(error) = volumes::retain_when_scaled(&context, &names).await {
             tracing::warn!(%error, "scaling the StatefulSet down may delete volumes; retrying");
+        }
+        if let Err(error) = exemption::withdraw(&context, &names).await {
+            tracing::warn!(%error, "the PodDisruptionBudget may leave out a pod; retrying");
         }
     }
     if cluster.spec.paused {
@@ -208,7 +213,7 @@ async fn execute_plan(
         Some(_) => {}
         None => plan.report_calls(),
     }
-    if let Some(pod) = &plan.replace {
+    for pod in &plan.replace {
         volumes::replace(context, cluster, pod).await?;
     }
     // applied last, so that evictions stay forbidden if the operator ends before this point

@@ -2,7 +2,7 @@
 
 use super::names::{ADMIN_PORT, Names};
 use super::seen::{self, ClaimSeen, EventSeen, PodSeen, Seen};
-use super::{ClusterError, balance, build, cause, kube, lost, queue};
+use super::{ClusterError, balance, build, cause, exemption, kube, lost, outage, queue};
 use crate::brokers::{BrokerError, ClusterSnapshot};
 use crate::context::Context;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -26,6 +26,8 @@ pub(super) async fn observe(
     let client = &context.client;
     let sets: Api<StatefulSet> = Api::namespaced(client.clone(), &names.namespace);
     let set = sets.get_opt(&names.stateful_set()).await.map_err(kube("reading the StatefulSet"))?;
+    // before the pods, so that they show the eviction of a pod that is no longer exempt
+    let exempt = exemption::read(context, names).await?;
     let pods: Api<Pod> = Api::namespaced(client.clone(), &names.namespace);
     let own = ListParams::default().labels(&names.selector_text());
     let list = pods.list(&own).await.map_err(kube("listing pods"))?;
@@ -106,7 +108,12 @@ pub(super) async fn observe(
         services,
         rolled_back,
         unreachable,
+        cordoned: Default::default(),
+        exempt,
     };
+    if outage::is_large(&seen) && seen.pods.iter().any(|pod| !pod.ready || pod.terminating) {
+        seen.cordoned = exemption::cordoned_nodes(context).await;
+    }
     for uid in cause::suspects(&seen) {
         let event = last_event(context, names, &uid).await;
         seen.events.extend(event.map(|event| (uid, event)));

@@ -5,24 +5,25 @@ mod conditions;
 mod disruption;
 mod health;
 mod membership;
+#[cfg(test)]
+mod model;
 mod roll;
 mod steps;
 #[cfg(test)]
 mod tests;
-mod timeouts;
+mod wave;
 
 pub use self::disruption::Disruption;
-pub use self::health::BROKEN_AFTER_SECONDS;
 pub use self::membership::drain_refused;
 pub use self::roll::STUCK_AFTER_SECONDS;
 pub use self::steps::{AdminCall, Plan, Wanted};
+pub use super::seen::BROKEN_AFTER_SECONDS;
 
 use self::conditions::{conditions, explain};
-use self::disruption::disruption;
+use self::disruption::{disruption, exemption};
 use self::health::Health;
 use self::membership::{drain_replaced, known_brokers, racks, scale};
 use self::roll::roll;
-use self::timeouts::Timeouts;
 use super::balance;
 use super::claims::{self, Claims};
 use super::kstatus::Outlook;
@@ -46,7 +47,7 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     let snapshot = seen.snapshot.as_deref();
     let cluster_id = snapshot.map_or(known_id, |s| s.metadata.cluster_id.clone());
     let had = seen.pods_wanted.unwrap_or(spec.brokers);
-    let mut repair = repair::plan(spec, names, seen);
+    let mut repair = repair::plan(spec, names, seen, now);
     let brokers = spec.brokers + i32::from(repair.has_spare);
     let mut calls = Vec::new();
     let pods = match snapshot {
@@ -75,18 +76,32 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
         template_storage: seen.template_storage.clone().unwrap_or(volumes),
         set: storage::plan(&spec.storage, seen),
         disruption: Disruption::default(),
+        exempt: None,
     };
     let mut health = Health::of(names, seen, pods);
     let deletion = |ordinal: &i32| format!("the deletion of the claim {}", names.claim(*ordinal));
     health.joining.extend(claims.occupied.iter().map(deletion));
-    let (replace, roll) = roll(seen, &health, pods, &cluster_id, &Timeouts::of(spec, seen), now);
-    let replace = replace.or(repair.restart.take());
-    drain_replaced(&repair, replace.is_some(), &mut calls);
-    let disruption = match spec.disruption_budget.max_unavailable {
-        Some(0) => Disruption::default(),
-        _ => disruption(names, seen, pods, &wanted.cluster_id, replace.is_some(), now),
+
+    let (mut replace, roll) = roll(cluster, names, seen, &health, &wanted, now);
+    if replace.is_empty() {
+        replace.extend(repair.restart.take());
+    }
+    let replaces = !replace.is_empty();
+    if seen.exempt.is_some() {
+        // That pod may be evicted at any moment. This plan only ends its exemption.
+        replace.clear();
+    }
+    drain_replaced(&repair, replaces, &mut calls);
+
+    let allows_evictions = spec.disruption_budget.max_unavailable != Some(0);
+    let exempt = exemption(seen, now).filter(|_| allows_evictions && !replaces);
+    let disruption = if allows_evictions && exempt.is_none() {
+        disruption(names, seen, pods, &wanted.cluster_id, replaces, now)
+    } else {
+        Disruption::default()
     };
-    let wanted = Wanted { disruption, ..wanted };
+    let wanted = Wanted { disruption, exempt, ..wanted };
+
     let rebuilt = snapshot.map(|s| rebuilt(&before.members, s)).unwrap_or_default();
     let moving = snapshot.map(|s| moves(s, names)).unwrap_or_default();
     let mut conditions = conditions(&health, spec.brokers, seen, &moving, &roll);
@@ -118,6 +133,7 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
         moves: snapshot.is_some().then_some(balance::with_progress(moving, seen)),
         balancing: balance::status(seen),
         members: snapshot.map_or(before.members, members),
+        absent_brokers: wave::absent_brokers(&before.absent_brokers, seen, now),
         ..before // versions, feature levels and security
     };
     if let Some(snapshot) = snapshot {
@@ -158,7 +174,8 @@ fn hibernate(plan: &mut Plan, volumes: &Storage, names: &Names, seen: &Seen, now
     plan.wanted.disruption = Disruption::default();
     plan.calls.clear();
     plan.claims = Claims { steps: storage::marks(volumes, seen), occupied: Vec::new() };
-    plan.replace = None;
+    plan.wanted.exempt = None;
+    plan.replace.clear();
     plan.finalizes_upgrade = false;
     plan.is_rolled_out = false;
     hibernation.conditions.into_iter().for_each(|update| plan.set_condition(update));

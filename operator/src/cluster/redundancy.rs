@@ -1,8 +1,10 @@
 //! Decides whether a cluster can do without one of its brokers. The functions are pure.
 
 use super::names::Names;
+use super::outage::{Outage, is_large};
 use super::seen::Seen;
 use crate::brokers::ClusterSnapshot;
+use k8s_openapi::jiff::Timestamp;
 use weir_proto::v1;
 
 /// Returns true if the replicas of a partition outside of a broker are all in sync and a majority.
@@ -18,7 +20,7 @@ pub(super) fn fully_replicated_without(
 }
 
 /// Fails if a broker other than `name` does not serve. One that has never joined does not count.
-pub(super) fn check_others(names: &Names, seen: &Seen, name: &str) -> Result<(), String> {
+pub(super) fn check_all_serve(names: &Names, seen: &Seen, name: &str) -> Result<(), String> {
     let all: Vec<String> = match &seen.snapshot {
         Some(snapshot) => {
             let joined = snapshot.metadata.brokers.iter().filter(|b| b.phase != "expected");
@@ -32,8 +34,21 @@ pub(super) fn check_others(names: &Names, seen: &Seen, name: &str) -> Result<(),
     }
 }
 
+/// Fails if a broker other than `name` is away. A large cluster does not wait for absent ones.
+pub(super) fn check_others(
+    names: &Names,
+    seen: &Seen,
+    name: &str,
+    now: Timestamp,
+) -> Result<(), String> {
+    match check_all_serve(names, seen, name) {
+        Err(_) if is_large(seen) && Outage::of(seen, now).is_ok() => Ok(()),
+        checked => checked,
+    }
+}
+
 /// Returns every partition with the name of its topic, and the metadata group.
-fn groups(snapshot: &ClusterSnapshot) -> impl Iterator<Item = (&str, &v1::Partition)> {
+pub(super) fn groups(snapshot: &ClusterSnapshot) -> impl Iterator<Item = (&str, &v1::Partition)> {
     let metadata = snapshot.metadata.metadata_group.iter().map(|group| ("the metadata", group));
     let topics = snapshot.metadata.topics.iter();
     topics.flat_map(|t| t.partitions.iter().map(|p| (t.name.as_str(), p))).chain(metadata)
@@ -76,17 +91,29 @@ pub(super) fn check_give_up(names: &Names, seen: &Seen, name: &str) -> Result<()
     };
 
     let why = format!("the other replicas of {topic} are not all in sync");
-    Err(check_others(names, seen, name)
+    Err(check_all_serve(names, seen, name)
         .map_or_else(|away| format!("{why}; {away}"), |()| why.clone()))
 }
 
-/// Fails unless a broker may be taken out of service. One that is down must be dispensable. One that
-/// serves needs all others to serve, and either all replicas to be in sync or the others to suffice.
-pub(super) fn check_stop(names: &Names, seen: &Seen, name: &str) -> Result<(), String> {
+/// Fails unless a broker may be taken out of service. One that is down must be dispensable.
+pub(super) fn check_stop(
+    names: &Names,
+    seen: &Seen,
+    name: &str,
+    now: Timestamp,
+) -> Result<(), String> {
     if !seen.serves(name) {
         return check_give_up(names, seen, name);
     }
-    check_others(names, seen, name)?;
+    match check_complete(names, seen, name) {
+        Err(_) if is_large(seen) => Outage::of(seen, now)?.stop(name),
+        checked => checked,
+    }
+}
+
+/// Fails unless all other brokers serve, and either all replicas are in sync or theirs suffice.
+fn check_complete(names: &Names, seen: &Seen, name: &str) -> Result<(), String> {
+    check_all_serve(names, seen, name)?;
 
     let snapshot = seen.snapshot.as_deref().ok_or("no broker responds")?;
     let all = || groups(snapshot).map(|(_, group)| group);

@@ -6,13 +6,14 @@
 
 use super::claims::Step;
 use super::names::{Names, REPLACEMENT_ANNOTATION};
-use super::redundancy::{check_give_up, check_others, check_stop};
+use super::redundancy::{check_all_serve, check_give_up, check_others, check_stop};
 use super::seen::{ClaimSeen, PodSeen, Replacement, Seen};
 use super::status::human_bytes;
 use super::storage::{self, SetStep};
 use crate::brokers::ClusterSnapshot;
 use crate::conditions::ConditionUpdate;
 use crate::reason::Reason;
+use k8s_openapi::jiff::Timestamp;
 use serde_json::json;
 use weir_crds::cluster::REPLACE_ANNOTATION;
 use weir_crds::{StreamClusterSpec, quantity};
@@ -49,11 +50,11 @@ impl Repair {
 }
 
 /// Decides the next step of a restart, and that of a replacement.
-pub(super) fn plan(spec: &StreamClusterSpec, names: &Names, seen: &Seen) -> Repair {
+pub(super) fn plan(spec: &StreamClusterSpec, names: &Names, seen: &Seen, now: Timestamp) -> Repair {
     let mut repair = Repair::default();
-    restart(names, seen, &mut repair);
+    restart(names, seen, now, &mut repair);
     let Some(snapshot) = seen.snapshot.as_deref() else { return repair };
-    let cluster = Cluster { spec, names, seen, snapshot };
+    let cluster = Cluster { spec, names, seen, snapshot, now };
     let marked = cluster.claims().find_map(|claim| {
         let replacement = claim.replacement.as_ref()?;
         (replacement.cluster_id == snapshot.metadata.cluster_id).then_some((claim, replacement))
@@ -65,7 +66,7 @@ pub(super) fn plan(spec: &StreamClusterSpec, names: &Names, seen: &Seen) -> Repa
     repair
 }
 
-fn restart(names: &Names, seen: &Seen, repair: &mut Repair) {
+fn restart(names: &Names, seen: &Seen, now: Timestamp, repair: &mut Repair) {
     let mut requested = seen.pods.iter().filter(|pod| pod.asks_restart && !pod.terminating);
     // one that is not ready goes first, because the others wait for it
     let Some(pod) = requested.clone().find(|pod| !pod.ready).or_else(|| requested.next()) else {
@@ -75,9 +76,9 @@ fn restart(names: &Names, seen: &Seen, repair: &mut Repair) {
     let responds = |s: &ClusterSnapshot| s.answered.iter().any(|id| s.name(*id) == Some(name));
     let is_down = !pod.ready && !seen.snapshot.as_deref().is_some_and(responds);
     let checked = if seen.serves(name) {
-        check_stop(names, seen, name)
+        check_stop(names, seen, name, now)
     } else {
-        check_others(names, seen, name)
+        check_others(names, seen, name, now)
             .and_then(|()| if is_down { Ok(()) } else { check_give_up(names, seen, name) })
     };
     match checked {
@@ -95,6 +96,7 @@ struct Cluster<'a> {
     names: &'a Names,
     seen: &'a Seen,
     snapshot: &'a ClusterSnapshot,
+    now: Timestamp,
 }
 
 impl Cluster<'_> {
@@ -130,7 +132,7 @@ impl Cluster<'_> {
         // a spare also shows that the new class provides volumes, before any data moves
         let has_spare = outdated.is_some() || self.needs_spare() || !self.fits_without_one();
         repair.has_spare = has_spare && self.active(self.spec.brokers).is_some();
-        let checked = check_stop(self.names, self.seen, name);
+        let checked = check_stop(self.names, self.seen, name, self.now);
         if let (Err(why), Some(_)) = (&checked, requested) {
             return repair.report(Reason::RepairWaits, format!("{name} is not replaced: {why}"));
         }
@@ -207,11 +209,8 @@ impl Cluster<'_> {
 
     /// A broker that serves keeps its replicas until they are moved, so they need not be in sync.
     fn check_drain(&self, name: &str) -> Result<(), String> {
-        let others = check_others(self.names, self.seen, name);
-        if others.is_ok() || self.seen.serves(name) {
-            return others;
-        }
-        check_give_up(self.names, self.seen, name)
+        check_all_serve(self.names, self.seen, name)
+            .or_else(|_| check_stop(self.names, self.seen, name, self.now))
     }
 
     fn needs_spare(&self) -> bool {

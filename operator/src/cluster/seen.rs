@@ -14,7 +14,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use kube::api::ObjectMeta;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use weir_crds::cluster::metadata::Metadata;
 use weir_crds::cluster::{REPLACE_ANNOTATION, RESTART_ANNOTATION, Storage};
@@ -23,6 +23,11 @@ use weir_proto::v1::SecurityReport;
 
 /// Exit code of a broker that is older than its data or the feature level of its cluster.
 pub const TOO_OLD: i32 = 76;
+
+/// A pod that is not ready after this time counts as broken. It may be evicted if the other brokers
+/// have in-sync replicas of all its partitions, and an outdated one is replaced although other
+/// replicas are not in sync. A pod whose replicas catch up is not broken.
+pub const BROKEN_AFTER_SECONDS: i64 = 30;
 
 /// Time after its grace period within which kubelet has removed a pod.
 const REMOVED_WITHIN_SECONDS: i64 = 15;
@@ -177,6 +182,10 @@ pub struct Seen {
     pub reports: BTreeMap<String, SecurityReport>,
     /// Services of the cluster.
     pub services: Vec<Service>,
+    /// Nodes that are cordoned; read only while a broker of a large cluster is away.
+    pub cordoned: BTreeSet<String>,
+    /// The pod that the PodDisruptionBudget leaves out.
+    pub exempt: Option<String>,
     /// Why no broker responded.
     pub unreachable: String,
     /// Brokers whose volumes were rolled back to an older state.
@@ -193,9 +202,31 @@ impl Seen {
     pub fn serves(&self, name: &str) -> bool {
         self.pod(name).is_some_and(|pod| pod.ready && !pod.terminating)
     }
+
+    /// Returns for how long a pod has not been ready; 0 while its broker catches up without help.
+    pub fn failing_seconds(&self, pod: &PodSeen, now: Timestamp) -> i64 {
+        let catches_up = || self.snapshot.as_ref().is_some_and(|s| s.catches_up(&pod.name, now));
+        if pod.ready || catches_up() { 0 } else { pod.unready_seconds(now) }
+    }
+
+    /// Returns true if the broker of a pod is not about to serve again.
+    pub fn is_absent(&self, pod: &PodSeen, now: Timestamp) -> bool {
+        if pod.terminating {
+            return pod.is_overdue(now);
+        }
+        self.failing_seconds(pod, now) > BROKEN_AFTER_SECONDS
+    }
 }
 
 impl PodSeen {
+    /// Returns for how many seconds the pod has not been ready; 0 if it is ready.
+    pub fn unready_seconds(&self, now: Timestamp) -> i64 {
+        match self.unready_since {
+            Some(since) if !self.ready => now.as_second() - since.as_second(),
+            _ => 0,
+        }
+    }
+
     /// Returns true if the pod is being deleted, and should have ended by now.
     pub fn is_overdue(&self, now: Timestamp) -> bool {
         self.ends_at.is_some_and(|end| now.as_second() - end.as_second() > REMOVED_WITHIN_SECONDS)

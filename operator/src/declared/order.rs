@@ -99,7 +99,9 @@ pub(crate) async fn admit<K: Declared>(
 fn filled_topic<'a>(snapshot: &'a ClusterSnapshot, name: &str) -> Option<&'a v1::Topic> {
     let topic = snapshot.metadata.topics.iter().find(|topic| topic.name == name)?;
     let status = snapshot.statuses.get(&topic.partitions.first()?.group);
-    status.is_none_or(|status| status.high_watermark > 0).then_some(topic)
+    status
+        .is_none_or(|status| snapshot.has_old_figures || status.high_watermark > 0)
+        .then_some(topic)
 }
 
 struct Check<'a> {

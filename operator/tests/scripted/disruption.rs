@@ -1,7 +1,8 @@
 //! Tests of the PodDisruptionBudget: nodes are drained while the operator reconciles the cluster.
 
+use crate::repairs::edit;
 use crate::sample::sample;
-use crate::world::{CLUSTER, IN_SYNC_AFTER, World};
+use crate::world::{BUDGET, CLUSTER, IN_SYNC_AFTER, World};
 use serde_json::json;
 
 /// Turns in which a drain tries to evict a pod.
@@ -113,4 +114,19 @@ async fn the_spec_can_forbid_evictions_but_cannot_allow_a_second_one() {
         assert_eq!(world.budget(), i64::from(max_unavailable > 0));
         assert_eq!(drain_two(&world).await.len(), evictions);
     }
+}
+
+#[tokio::test]
+async fn a_pause_brings_an_exempt_pod_back_into_the_budget() {
+    let world = World::new().await;
+    world.until_settled(3, &mut |_| 0).await;
+    let selector = || world.server.get(BUDGET).unwrap()["spec"]["selector"].take();
+    let of_all_pods = selector();
+
+    let exemption = json!([{"key": "statefulset.kubernetes.io/pod-name", "operator": "NotIn",
+        "values": ["default-broker-1"]}]);
+    edit(&world, BUDGET, |budget| budget["spec"]["selector"]["matchExpressions"] = exemption);
+    world.server.change_spec(CLUSTER, "paused", json!(true));
+    world.reconcile(0).await.unwrap();
+    assert_eq!(selector(), of_all_pods);
 }

@@ -15,7 +15,8 @@ use weir_proto::v1;
 
 pub(crate) const CLUSTER: &str = "/apis/weir.dev/v1alpha1/namespaces/shop/streamclusters/default";
 pub(crate) const SET: &str = "/apis/apps/v1/namespaces/shop/statefulsets/default-broker";
-const BUDGET: &str = "/apis/policy/v1/namespaces/shop/poddisruptionbudgets/default-broker";
+pub(crate) const BUDGET: &str =
+    "/apis/policy/v1/namespaces/shop/poddisruptionbudgets/default-broker";
 pub(crate) const PODS: &str = "/api/v1/namespaces/shop/pods/default-broker-";
 pub(crate) const CLAIM: &str =
     "/api/v1/namespaces/shop/persistentvolumeclaims/data-default-broker-";

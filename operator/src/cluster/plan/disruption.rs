@@ -1,9 +1,9 @@
 //! Decides how many evictions the PodDisruptionBudget allows.
 
-use super::health::{BROKEN_AFTER_SECONDS, unready_seconds};
 use crate::cluster::names::Names;
+use crate::cluster::outage::{Outage, is_large};
 use crate::cluster::redundancy::fully_replicated_without;
-use crate::cluster::seen::{PodSeen, Seen};
+use crate::cluster::seen::{BROKEN_AFTER_SECONDS, PodSeen, Seen};
 use k8s_openapi::jiff::Timestamp;
 use std::collections::BTreeSet;
 use weir_proto::v1;
@@ -48,7 +48,7 @@ pub(super) fn disruption(
         // a budget of one allows the eviction of this pod, but not of a pod that is ready
         [name] => {
             let is_broken =
-                |p: &PodSeen| p.name == name && unready_seconds(p, now) > BROKEN_AFTER_SECONDS;
+                |p: &PodSeen| p.name == name && p.unready_seconds(now) > BROKEN_AFTER_SECONDS;
             seen.pods.iter().any(is_broken)
                 && snapshot.leaderless(all()) == 0
                 && all().all(|p| fully_replicated_without(snapshot, p, name))
@@ -56,4 +56,19 @@ pub(super) fn disruption(
         _ => false,
     };
     Disruption { pods_max: i32::from(allows && !replaces), unready_may_go: false }
+}
+
+/// Returns the pod that the budget leaves out. An absent broker uses up a budget of one, and a
+/// larger budget would not choose. So the operator chooses one of the pods on cordoned nodes.
+pub(super) fn exemption(seen: &Seen, now: Timestamp) -> Option<String> {
+    if !is_large(seen) || !seen.pods.iter().any(|pod| seen.is_absent(pod, now)) {
+        return None;
+    }
+    let mut outage = Outage::of(seen, now).ok()?;
+
+    let is_cordoned = |pod: &&PodSeen| pod.node.as_ref().is_some_and(|n| seen.cordoned.contains(n));
+    // The exempt pod may be evicted at any moment, so its exemption ends before the next begins.
+    let has_turn = |pod: &&PodSeen| seen.exempt.as_ref().is_none_or(|name| *name == pod.name);
+    let mut candidates = seen.pods.iter().filter(is_cordoned).filter(has_turn);
+    candidates.find(|pod| outage.stop(&pod.name).is_ok()).map(|pod| pod.name.clone())
 }

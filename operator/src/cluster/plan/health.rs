@@ -1,13 +1,7 @@
 //! Sums up the health of a cluster's pods and partitions.
 
 use crate::cluster::names::Names;
-use crate::cluster::seen::{PodSeen, Seen};
-use k8s_openapi::jiff::Timestamp;
-
-/// A pod that is not ready after this time counts as broken. It may be evicted if the other brokers
-/// have in-sync replicas of all its partitions, and an outdated one is replaced although other
-/// replicas are not in sync. A pod whose replicas catch up is not broken.
-pub const BROKEN_AFTER_SECONDS: i64 = 30;
+use crate::cluster::seen::Seen;
 
 pub(super) struct Health {
     pub(super) formed: bool,
@@ -56,13 +50,5 @@ impl Health {
             draining,
             joining: in_phase("expected"),
         }
-    }
-}
-
-/// Returns for how many seconds a pod has not been ready; 0 if it is ready.
-pub(super) fn unready_seconds(pod: &PodSeen, now: Timestamp) -> i64 {
-    match pod.unready_since {
-        Some(since) if !pod.ready => now.as_second() - since.as_second(),
-        _ => 0,
     }
 }

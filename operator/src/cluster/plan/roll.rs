@@ -1,9 +1,13 @@
-//! Decides which outdated pod a rolling update replaces next.
+//! Decides which outdated pods a rolling update replaces next.
 
-use super::health::{BROKEN_AFTER_SECONDS, Health, unready_seconds};
-use super::timeouts::Timeouts;
-use crate::cluster::seen::{PodSeen, Seen};
+use super::health::Health;
+use super::steps::Wanted;
+use super::wave::{is_excused, wave};
+use crate::cluster::names::Names;
+use crate::cluster::outage::is_large;
+use crate::cluster::seen::{BROKEN_AFTER_SECONDS, PodSeen, Seen};
 use k8s_openapi::jiff::Timestamp;
+use weir_crds::StreamCluster;
 
 /// A new pod that is not ready after this time stops a roll, which the status reports.
 pub const STUCK_AFTER_SECONDS: i64 = 300;
@@ -15,68 +19,80 @@ pub(super) enum Roll {
     Stuck { pod: String },
 }
 
-/// Returns the outdated pod to replace now. A pod that serves is replaced only if the cluster is
-/// otherwise complete. A broken pod is replaced at once.
+/// Returns the outdated pods to replace now. Pods that serve are replaced only if the cluster can
+/// do without them. A broken pod is replaced at once.
 pub(super) fn roll(
+    cluster: &StreamCluster,
+    names: &Names,
     seen: &Seen,
     health: &Health,
-    pods: i32,
-    cluster_id: &str,
-    timeouts: &Timeouts,
+    wanted: &Wanted,
     now: Timestamp,
-) -> (Option<PodSeen>, Roll) {
-    // a broker whose replicas catch up becomes ready without help
-    let unready = |p: &PodSeen| match &seen.snapshot {
-        Some(snapshot)
-            if snapshot.catches_up(&p.name)
-                && unready_seconds(p, now) < timeouts.catch_up_seconds =>
-        {
-            0
-        }
-        _ => unready_seconds(p, now),
-    };
-    let may_start = |p: &PodSeen| p.is_starting && unready(p) <= timeouts.startup_seconds;
-    let stuck = |p: &&PodSeen| p.current && unready(p) > STUCK_AFTER_SECONDS && !may_start(p);
+) -> (Vec<PodSeen>, Roll) {
     if !seen.template_observed {
-        return (None, Roll::None);
+        return (Vec::new(), Roll::None);
     }
     let old: Vec<&PodSeen> = seen.pods.iter().filter(|p| !p.current && !p.terminating).collect();
-    let running = |waits_for: String| Roll::Running { left: old.len(), waits_for };
+    let running = |waits_for: &str| Roll::Running { left: old.len(), waits_for: waits_for.into() };
+    let replace = |pod: &PodSeen, waits_for: &str| (vec![pod.clone()], running(waits_for));
+    let wait = |waits_for: &str| (Vec::new(), running(waits_for));
+
+    let absent_before = cluster.status.as_ref().map_or(&[][..], |status| &status.absent_brokers);
+    let counts = |p: &&PodSeen| old.is_empty() || !is_excused(p, absent_before, names, seen, now);
+    let awaited: Vec<&PodSeen> = seen.pods.iter().filter(counts).collect();
+
     // A pod that cannot start serves nobody, and the new pods may need it to become ready. It is
     // kept if the new template fails, too.
     if let Some(pod) = old.iter().find(|p| p.is_pending && p.fault.is_some())
-        && seen.pods.iter().all(|p| !p.current || p.fault.is_none())
+        && awaited.iter().all(|p| !p.current || p.fault.is_none())
     {
-        return (Some((*pod).clone()), running(pod.name.clone()));
+        return replace(pod, &pod.name);
     }
-    if let Some(pod) = seen.pods.iter().find(stuck) {
-        return (None, Roll::Stuck { pod: pod.name.clone() });
+
+    let unready = |p: &PodSeen| seen.failing_seconds(p, now);
+    let probe = cluster.spec.probes.startup_timing();
+    let startup_seconds = i64::from(probe.period_seconds) * i64::from(probe.failure_threshold);
+    let may_start = |p: &PodSeen| p.is_starting && unready(p) <= startup_seconds;
+    let is_stuck = |p: &PodSeen| p.current && unready(p) > STUCK_AFTER_SECONDS && !may_start(p);
+    if let Some(pod) = awaited.iter().find(|p| is_stuck(p)) {
+        return (Vec::new(), Roll::Stuck { pod: pod.name.clone() });
     }
-    if old.is_empty() {
-        return (None, Roll::None);
-    }
+    let Some(highest) = old.last() else { return (Vec::new(), Roll::None) };
+
     // a pod may be unready for a moment because another one is missing; it is not broken
-    let all_there = seen.pods.len() as i32 == pods && seen.pods.iter().all(|p| !p.terminating);
-    let others = |p: &PodSeen| seen.pods.iter().all(|x| x.name == p.name || x.ready || !x.current);
+    let all_there = seen.pods.len() as i32 == wanted.pods && awaited.iter().all(|p| !p.terminating);
+    let new_are_ready = awaited.iter().all(|p| p.ready || !p.current);
     // a broker that is too old cannot recover, so waiting would only keep the cluster degraded
     let is_broken = |p: &PodSeen| p.too_old.is_some() || unready(p) > BROKEN_AFTER_SECONDS;
-    if let Some(broken) = old.iter().find(|p| all_there && is_broken(p) && others(p)) {
-        return (Some((*broken).clone()), running(broken.name.clone()));
+    if let Some(broken) = old.iter().find(|p| all_there && new_are_ready && is_broken(p)) {
+        return replace(broken, &broken.name);
     }
+
     // Without a majority no broker responds. One that has just restarted may be restoring it.
-    let is_useless = |p: &&PodSeen| !p.ready && (cluster_id.is_empty() || is_broken(p));
+    let is_useless = |p: &&PodSeen| !p.ready && (wanted.cluster_id.is_empty() || is_broken(p));
     if !health.formed && old.iter().all(is_useless) {
-        return (old.last().map(|p| (*p).clone()), running("the first cluster".to_owned()));
+        return replace(highest, "the first cluster");
     }
-    if !health.complete || health.ready != pods {
-        let absent = seen.pods.iter().find(|p| !p.ready || p.terminating);
-        let what = absent.map_or("replicas to be in sync again".to_owned(), |p| {
-            format!("{} to be ready", p.name)
-        });
-        return (None, running(what));
+
+    // A broker that has returned leaves the status first, or its next failure would be excused.
+    let has_returned = |p: &PodSeen| absent_before.contains(&p.name);
+    if let Some(pod) = awaited.iter().find(|p| !p.ready || p.terminating || has_returned(p)) {
+        return wait(&format!("{} to be ready", pod.name));
+    }
+    let has_fixed_members = all_there && health.joining.is_empty() && health.draining.is_empty();
+    let is_at_rest = if is_large(seen) { has_fixed_members } else { health.complete };
+    if !is_at_rest {
+        return wait("replicas to be in sync again");
     }
     if let Some(behind) = seen.ahead.clone() {
-        return (None, Roll::Queued { behind });
+        return (Vec::new(), Roll::Queued { behind });
     }
-    (old.last().map(|p| (*p).clone()), running("its replicas to be in sync again".to_owned()))
+
+    if !is_large(seen) {
+        return replace(highest, "its replicas to be in sync again");
+    }
+    match wave(&cluster.spec, seen, &old, now) {
+        Ok(pods) => (pods, running("replicas to be in sync again")),
+        Err(why) => wait(&format!("a pod that can stop; {why}")),
+    }
 }

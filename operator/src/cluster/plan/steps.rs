@@ -26,6 +26,8 @@ pub struct Wanted {
     pub set: SetStep,
     /// Pods that may be evicted when a node is drained.
     pub disruption: Disruption,
+    /// Pod that may be evicted although `disruption` allows none.
+    pub exempt: Option<String>,
 }
 
 /// A call to the brokers.
@@ -50,8 +52,8 @@ pub struct Plan {
     pub calls: Vec<AdminCall>,
     /// Next steps for the volume claims.
     pub claims: Claims,
-    /// Pod to replace now.
-    pub replace: Option<PodSeen>,
+    /// Pods to replace now. Any part of them is as safe as all.
+    pub replace: Vec<PodSeen>,
     /// The feature level of the cluster is to be raised now.
     pub finalizes_upgrade: bool,
     /// New status without the new conditions.

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::brokers::ClusterSnapshot;
+use crate::catch_up;
 use crate::cluster::seen::{ClaimSeen, PodSeen};
 use std::sync::Arc;
 use weir_crds::StreamClusterSpec;
@@ -91,7 +92,7 @@ fn a_new_cluster_starts_a_broker_for_each_retained_volume() {
 #[test]
 fn a_complete_cluster_needs_no_steps() {
     let plan = decide(3, &seen(3, snapshot(3)));
-    assert_eq!((plan.wanted.pods, plan.calls.len(), plan.replace.as_ref()), (3, 0, None));
+    assert_eq!((plan.wanted.pods, plan.calls.len(), plan.replace.first()), (3, 0, None));
     assert_eq!(plan.wanted.cluster_id, "c1");
     assert_eq!((reason(&plan, "Ready"), reason(&plan, "Progressing")), ("Serving", "Settled"));
 }
@@ -204,18 +205,18 @@ fn a_roll_replaces_one_pod_and_waits_until_all_replicas_are_in_sync() {
     let mut s = seen(3, snapshot(3));
     s.pods.iter_mut().for_each(|p| p.current = false);
     let first = decide(3, &s);
-    assert_eq!(first.replace.as_ref().map(|p| p.uid.as_str()), Some("uid-2"));
+    assert_eq!(first.replace.first().map(|p| p.uid.as_str()), Some("uid-2"));
     s.pods[2].current = true;
     s.pods[2].ready = false;
-    assert_eq!(decide(3, &s).replace, None, "its successor is not ready");
+    assert_eq!(decide(3, &s).replace, [], "its successor is not ready");
     s.pods[2].ready = true;
     let mut behind = snapshot(3);
     behind.statuses.get_mut(&7).unwrap().replicas[2].in_sync = false;
     s.snapshot = Some(Arc::new(behind));
     let waiting = decide(3, &s);
-    assert_eq!((waiting.replace.as_ref(), reason(&waiting, "Progressing")), (None, "Rolling"));
+    assert_eq!((waiting.replace.first(), reason(&waiting, "Progressing")), (None, "Rolling"));
     s.snapshot = Some(Arc::new(snapshot(3)));
-    assert_eq!(decide(3, &s).replace.map(|p| p.uid), Some("uid-1".into()));
+    assert_eq!(decide(3, &s).replace.pop().map(|p| p.uid), Some("uid-1".into()));
 }
 
 #[test]
@@ -226,16 +227,17 @@ fn a_roll_stops_at_a_broken_pod_which_a_corrected_template_replaces() {
     s.pods[2].unready_since =
         Some(Timestamp::from_second(10_000 - STUCK_AFTER_SECONDS - 1).unwrap());
     let stuck = decide(3, &s);
-    assert_eq!((stuck.replace.as_ref(), reason(&stuck, "Progressing")), (None, "RollStuck"));
+    assert_eq!((stuck.replace.first(), reason(&stuck, "Progressing")), (None, "RollStuck"));
     s.pods[2].current = false; // the template was corrected
-    assert_eq!(decide(3, &s).replace.map(|p| p.uid), Some("uid-2".into()));
+    assert_eq!(decide(3, &s).replace.pop().map(|p| p.uid), Some("uid-2".into()));
 }
 
 #[test]
 fn a_short_loss_of_the_majority_does_not_make_a_roll_replace_a_second_pod() {
     let mut s = seen(3, snapshot(3));
     let formed = StreamCluster { status: Some(decide(3, &s).status), ..cluster(3) };
-    let replaced = |s: &Seen| plan(&formed, &NAMES(), s, ago(0).unwrap()).replace.map(|p| p.uid);
+    let replaced =
+        |s: &Seen| plan(&formed, &NAMES(), s, ago(0).unwrap()).replace.pop().map(|p| p.uid);
 
     // Broker 0 crashes while broker 1 is being replaced.
     (s.snapshot, s.pods[0].current) = (None, false);
@@ -243,7 +245,7 @@ fn a_short_loss_of_the_majority_does_not_make_a_roll_replace_a_second_pod() {
         (pod.ready, pod.unready_since) = (false, ago(4));
     }
     assert_eq!(replaced(&s), None);
-    assert!(decide(3, &s).replace.is_some(), "a cluster that was never formed has no clients");
+    assert!(decide(3, &s).replace.len() == 1, "a cluster that was never formed has no clients");
 
     s.pods[0].unready_since = ago(BROKEN_AFTER_SECONDS + 1);
     assert_eq!(replaced(&s), Some("uid-0".into()), "the new template may repair it");
@@ -272,11 +274,11 @@ fn an_outdated_pod_that_cannot_start_is_replaced_although_a_new_one_waits_for_it
     s.snapshot = None;
     (s.pods[2].ready, s.pods[2].unready_since) = (false, ago(STUCK_AFTER_SECONDS + 1));
     cannot_start(&mut s.pods[0]);
-    assert_eq!(decide(3, &s).replace, None, "a new pod would be the same");
+    assert_eq!(decide(3, &s).replace, [], "a new pod would be the same");
     s.pods[0].current = false;
-    assert_eq!(decide(3, &s).replace.map(|p| p.uid), Some("uid-0".into()));
+    assert_eq!(decide(3, &s).replace.pop().map(|p| p.uid), Some("uid-0".into()));
     cannot_start(&mut s.pods[2]);
-    assert_eq!(decide(3, &s).replace, None, "the new template is no better");
+    assert_eq!(decide(3, &s).replace, [], "the new template is no better");
 }
 
 #[test]
@@ -287,9 +289,9 @@ fn only_a_broken_pod_is_replaced_while_another_cluster_is_rolled() {
     s.pods.iter_mut().for_each(|p| p.current = false);
     let queued = decide(3, &s);
     assert_eq!((reason(&queued, "Progressing"), queued.is_rolled_out), ("RollQueued", false));
-    assert_eq!(queued.replace, None);
+    assert_eq!(queued.replace, []);
     cannot_start(&mut s.pods[1]);
-    assert_eq!(decide(3, &s).replace.map(|p| p.uid), Some("uid-1".into()));
+    assert_eq!(decide(3, &s).replace.pop().map(|p| p.uid), Some("uid-1".into()));
 }
 
 /// Returns a time before the time of [`decide`].
@@ -324,7 +326,7 @@ fn nothing_may_be_evicted_while_a_replica_is_missing_though_every_pod_is_ready()
     let mut rolling = seen(3, snapshot(3));
     rolling.pods[0].current = false;
     let step = decide(3, &rolling);
-    assert_eq!((step.replace.is_some(), step.wanted.disruption), (true, none), "one at a time");
+    assert_eq!((step.replace.len() == 1, step.wanted.disruption), (true, none), "one at a time");
     let mut joining = seen(4, snapshot(4));
     joining.pods.pop();
     joining.snapshot = Some(Arc::new({
@@ -392,11 +394,12 @@ fn a_pod_whose_replicas_catch_up_is_neither_stuck_nor_broken() {
     (s.pods[2].ready, s.pods[2].unready_since) = (false, ago(STUCK_AFTER_SECONDS + 1));
     assert_eq!(reason(&decide(3, &s), "Progressing"), "RollStuck", "its broker does not respond");
     behind.answered = [10, 12].into();
+    behind.catching_up = catch_up::update(Default::default(), &behind, ago(0).unwrap());
     s.snapshot = Some(Arc::new(behind));
     assert_eq!(reason(&decide(3, &s), "Progressing"), "Settled");
     assert_eq!(reason(&decide(3, &s), "Degraded"), "UnderReplicated");
     s.pods[2].current = false;
-    assert_eq!(decide(3, &s).replace, None, "its replicas would have to start again");
+    assert_eq!(decide(3, &s).replace, [], "its replicas would have to start again");
 }
 
 fn decide_with(spec: &str, seen: &Seen) -> Plan {
@@ -405,26 +408,26 @@ fn decide_with(spec: &str, seen: &Seen) -> Plan {
 }
 
 #[test]
-fn the_time_to_catch_up_grows_with_the_volume_and_with_a_lower_rate() {
-    let mut behind = snapshot(3);
-    behind.statuses.get_mut(&7).unwrap().replicas[2].in_sync = false;
-    behind.answered = [10, 12].into();
-    let mut seen = seen(3, behind);
-    seen.pods[2].ready = false;
-    seen.pods[2].current = false;
+fn a_broker_may_catch_up_for_any_time_while_it_makes_progress() {
+    let is_replaced = |lags: [u64; 3]| {
+        let mut behind = snapshot(3);
+        behind.answered = [10, 12].into();
+        for (lag, seconds) in lags.into_iter().zip([9_000, catch_up::STALLED_AFTER_SECONDS, 60]) {
+            let replica = &mut behind.statuses.get_mut(&7).unwrap().replicas[2];
+            (replica.in_sync, replica.entries_behind) = (false, lag);
+            behind.catching_up =
+                catch_up::update(behind.catching_up.clone(), &behind, ago(seconds).unwrap());
+        }
 
-    for (spec, seconds) in [
-        ("{}", 1_800),
-        ("{storage: {size: 3Ti}}", 65_536),
-        ("{storage: {size: 3Ti}, balancing: {bytesPerSecond: 1Ti}}", 65_536),
-        ("{balancing: {bytesPerSecond: 1Mi}}", 20_480),
-    ] {
-        seen.pods[2].unready_since = ago(seconds - 1);
-        assert_eq!(decide_with(spec, &seen).replace, None, "{spec}");
+        let mut seen = seen(3, behind);
+        (seen.pods[2].ready, seen.pods[2].unready_since) = (false, ago(9_000));
+        seen.pods[2].current = false;
+        !decide(3, &seen).replace.is_empty()
+    };
 
-        seen.pods[2].unready_since = ago(seconds);
-        assert!(decide_with(spec, &seen).replace.is_some(), "{spec}");
-    }
+    assert!(!is_replaced([900, 800, 799]));
+    assert!(is_replaced([900, 800, 800]));
+    assert!(is_replaced([700, 900, 800]), "it has been closer before");
 }
 
 #[test]
@@ -440,7 +443,7 @@ fn a_roll_is_not_stuck_while_the_startup_probe_waits() {
         seen.pods[2].unready_since = ago(seconds);
         let plan = decide_with("probes: {startup: {failureThreshold: 900}}", &seen);
         assert_eq!(reason(&plan, "Progressing"), wanted);
-        assert_eq!(plan.replace, None);
+        assert_eq!(plan.replace, []);
     }
 }
 

@@ -1,0 +1,62 @@
+//! The pod that the PodDisruptionBudget leaves out, so that it can be evicted beside an absent one.
+
+use super::names::Names;
+use super::{ClusterError, kube};
+use crate::context::Context;
+use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
+use kube::api::{ListParams, Patch, PatchParams};
+use kube::{Api, ResourceExt as _};
+use serde_json::json;
+use std::collections::BTreeSet;
+
+const POD_NAME_LABEL: &str = "statefulset.kubernetes.io/pod-name";
+
+/// Returns the selector of the budget.
+pub(super) fn selector(names: &Names, exempt: Option<&str>) -> LabelSelector {
+    let other_than = |pod: &str| LabelSelectorRequirement {
+        key: POD_NAME_LABEL.to_owned(),
+        operator: "NotIn".to_owned(),
+        values: Some(vec![pod.to_owned()]),
+    };
+    let match_expressions = exempt.map(|pod| vec![other_than(pod)]);
+    LabelSelector { match_expressions, ..names.label_selector() }
+}
+
+fn budgets(context: &Context, names: &Names) -> Api<PodDisruptionBudget> {
+    Api::namespaced(context.client.clone(), &names.namespace)
+}
+
+/// Returns the pod that is exempt now.
+pub(super) async fn read(context: &Context, names: &Names) -> Result<Option<String>, ClusterError> {
+    let budget = budgets(context, names).get_opt(&names.config()).await;
+    let budget = budget.map_err(kube("reading the PodDisruptionBudget"))?;
+
+    let Some(found) = budget.and_then(|budget| budget.spec?.selector) else { return Ok(None) };
+    let pod = found.match_expressions.iter().flatten().find_map(|e| e.values.as_ref()?.first());
+    Ok(pod.filter(|pod| found == selector(names, Some(pod))).cloned())
+}
+
+/// Ends the exemption in a cluster whose budget is no longer kept up to date.
+pub(super) async fn withdraw(context: &Context, names: &Names) -> Result<(), ClusterError> {
+    if read(context, names).await?.is_none() {
+        return Ok(());
+    }
+    let patch = Patch::Merge(json!({"spec": {"selector": {"matchExpressions": null}}}));
+    let budgets = budgets(context, names);
+    let patched = budgets.patch(&names.config(), &PatchParams::default(), &patch).await;
+    patched.map(drop).map_err(kube("changing the PodDisruptionBudget"))
+}
+
+/// Returns the cordoned nodes. Without them no pod is exempt, so a failure is only logged.
+pub(super) async fn cordoned_nodes(context: &Context) -> BTreeSet<String> {
+    let nodes: Api<Node> = Api::all(context.client.clone());
+    match nodes.list_metadata(&ListParams::default().fields("spec.unschedulable=true")).await {
+        Ok(list) => list.iter().map(|node| node.name_any()).collect(),
+        Err(error) => {
+            tracing::debug!(%error, "cannot list the cordoned nodes");
+            BTreeSet::new()
+        }
+    }
+}

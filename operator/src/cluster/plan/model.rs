@@ -1,0 +1,369 @@
+//! Rolls of large clusters against a model: random placements, moves, outdated statuses, failures,
+//! evictions, and an operator that ends between any two of its writes.
+
+use super::{Plan, plan};
+use crate::brokers::ClusterSnapshot;
+use crate::cluster::names::Names;
+use crate::cluster::seen::{PodSeen, Seen};
+use k8s_openapi::jiff::Timestamp;
+use proptest::prelude::*;
+use proptest::sample::subsequence;
+use std::collections::{BTreeSet, HashMap};
+use weir_crds::StreamCluster;
+use weir_proto::{levels, v1};
+
+/// Brokers are named by their ordinals here. Their ids are one higher.
+fn ids(ordinals: &[usize]) -> Vec<u64> {
+    ordinals.iter().map(|ordinal| *ordinal as u64 + 1).collect()
+}
+
+fn names() -> Names {
+    Names::new("shop", "a")
+}
+
+#[derive(Default)]
+struct Group {
+    voters: Vec<usize>,
+    /// The other half of a joint configuration, which no status shows.
+    outgoing: Vec<usize>,
+    behind: Option<usize>,
+}
+
+struct Model {
+    cluster: StreamCluster,
+    seen: Seen,
+    /// The metadata is first.
+    groups: Vec<Group>,
+    statuses: HashMap<u64, v1::PartitionStatus>,
+    down: BTreeSet<usize>,
+    /// Brokers that do not start again.
+    dead: BTreeSet<usize>,
+    is_image_bad: bool,
+    /// For each broker, whether its pod was created with a bad image.
+    has_bad_image: Vec<bool>,
+    level: u32,
+    seconds: i64,
+    /// The running brokers that each plan has stopped.
+    waves: Vec<Vec<usize>>,
+}
+
+impl Model {
+    fn new(brokers: usize, zones: usize, partitions: Vec<Vec<usize>>) -> Self {
+        let pod = |at: usize| PodSeen {
+            name: names().broker(at as i32),
+            node: Some(at.to_string()),
+            zone: Some((at % zones).to_string()),
+            ready: true,
+            current: true,
+            ..Default::default()
+        };
+        let seen = Seen {
+            pods_wanted: Some(brokers as i32),
+            template_observed: true,
+            pods: (0..brokers).map(pod).collect(),
+            ..Default::default()
+        };
+        let mut cluster = StreamCluster::new("a", Default::default());
+        cluster.spec.brokers = brokers as i32;
+
+        let metadata = Vec::from_iter(0..if brokers < 5 { 3 } else { 5 });
+        let groups = std::iter::once(metadata).chain(partitions);
+        Self {
+            cluster,
+            seen,
+            groups: groups.map(|voters| Group { voters, ..Default::default() }).collect(),
+            statuses: HashMap::new(),
+            down: BTreeSet::new(),
+            dead: BTreeSet::new(),
+            is_image_bad: false,
+            has_bad_image: vec![false; brokers],
+            level: levels::SAFEGUARDS,
+            seconds: 0,
+            waves: Vec::new(),
+        }
+    }
+
+    /// Three zones, and a partition on each three consecutive brokers.
+    fn in_rows(brokers: usize) -> Self {
+        Self::new(brokers, 3, (0..brokers).step_by(3).map(|at| vec![at, at + 1, at + 2]).collect())
+    }
+
+    fn now(&self) -> Timestamp {
+        Timestamp::from_second(self.seconds).unwrap()
+    }
+
+    fn change_template(&mut self) {
+        self.seen.pods.iter_mut().for_each(|pod| pod.current = false);
+    }
+
+    fn outdated(&self) -> Vec<usize> {
+        (0..self.seen.pods.len()).filter(|at| !self.seen.pods[*at].current).collect()
+    }
+
+    fn is_in_sync(&self, group: &Group, broker: usize) -> bool {
+        !self.down.contains(&broker) && group.behind != Some(broker)
+    }
+
+    fn members(&self, group: usize) -> Vec<usize> {
+        if group == 0 {
+            (0..self.seen.pods.len()).collect()
+        } else {
+            self.groups[group].voters.clone()
+        }
+    }
+
+    /// Until this is called, leaders report stopped brokers as in sync, and earlier members.
+    fn refresh_statuses(&mut self) {
+        for (at, group) in self.groups.iter().enumerate() {
+            let replica = |broker: usize| v1::ReplicaStatus {
+                broker: broker as u64 + 1,
+                in_sync: self.is_in_sync(group, broker),
+                voter: group.voters.contains(&broker),
+                ..Default::default()
+            };
+            let replicas = self.members(at).into_iter().map(replica).collect();
+            self.statuses.insert(at as u64, v1::PartitionStatus { replicas, ..Default::default() });
+        }
+    }
+
+    fn plan(&mut self) -> Plan {
+        let mut partitions = self.groups.iter().enumerate().map(|(at, group)| v1::Partition {
+            group: at as u64,
+            leader: 1,
+            replicas: ids(&self.members(at)),
+            leaving: ids(&group.outgoing),
+            settled: group.outgoing.is_empty(),
+            ..Default::default()
+        });
+        let brokers = self.seen.pods.iter().zip(1..).map(|(pod, id)| v1::Broker {
+            id,
+            name: pod.name.clone(),
+            phase: "active".into(),
+            ..Default::default()
+        });
+        let metadata = v1::GetMetadataResponse {
+            cluster_id: "c".into(),
+            feature_level: self.level,
+            brokers: brokers.collect(),
+            metadata_group: partitions.next(),
+            topics: vec![v1::Topic { partitions: partitions.collect(), ..Default::default() }],
+            ..Default::default()
+        };
+
+        let running =
+            Vec::from_iter((0..self.seen.pods.len()).filter(|at| !self.down.contains(at)));
+        let answered = ids(&running).into_iter().collect();
+        let statuses = self.statuses.clone();
+        let snapshot = ClusterSnapshot { metadata, statuses, answered, ..Default::default() };
+        self.seen.snapshot = Some(snapshot.into());
+        plan(&self.cluster, &names(), &self.seen, self.now())
+    }
+
+    fn set_ready(&mut self, broker: usize, ready: bool) {
+        let now = self.now();
+        let pod = &mut self.seen.pods[broker];
+        pod.ready = ready;
+        pod.ready_since = ready.then_some(now);
+        pod.unready_since = (!ready).then_some(now);
+    }
+
+    /// Deletes a pod, and checks what that leaves. Returns its broker if that was running.
+    fn delete(&mut self, name: &str) -> Option<usize> {
+        let broker = names().ordinal(name).unwrap() as usize;
+        self.set_ready(broker, false);
+        self.seen.pods[broker].current = true;
+        self.seen.pods[broker].node = None;
+        self.has_bad_image[broker] = self.is_image_bad;
+        if !self.down.insert(broker) {
+            return None;
+        }
+
+        for group in &self.groups {
+            for voters in [&group.voters, &group.outgoing] {
+                let in_sync = voters.iter().filter(|at| self.is_in_sync(group, **at)).count();
+                let is_concerned = voters.len() > 2 && voters.contains(&broker);
+                assert!(!is_concerned || 2 * in_sync > voters.len(), "{voters:?} without {broker}");
+            }
+        }
+        assert!(2 * self.down.len() < self.seen.pods.len(), "{:?} are down", self.down);
+        Some(broker)
+    }
+
+    /// Carries out a plan, unless the operator ends after `deletions`.
+    fn reconcile(&mut self, deletions: usize, evicts: bool) {
+        let plan = self.plan();
+        // An eviction may come just before the budget is written, and another just after it.
+        let exempt_before = std::mem::replace(&mut self.seen.exempt, plan.wanted.exempt.clone());
+        if evicts && let Some(name) = &plan.wanted.exempt {
+            assert!(exempt_before.as_ref().is_none_or(|before| before == name));
+            assert_eq!(plan.wanted.disruption.pods_max, 0);
+            self.delete(name);
+        }
+        assert!(plan.replace.is_empty() || exempt_before.or(plan.wanted.exempt).is_none());
+
+        let pods = plan.replace.iter().take(deletions);
+        let wave = Vec::from_iter(pods.filter_map(|pod| self.delete(&pod.name)));
+        if !wave.is_empty() {
+            self.waves.push(wave);
+        }
+        if deletions > plan.replace.len() {
+            self.cluster.status = Some(plan.status);
+        }
+    }
+
+    fn start(&mut self, broker: usize) {
+        let fails = self.dead.contains(&broker) || self.has_bad_image[broker];
+        if !fails && self.down.remove(&broker) {
+            self.set_ready(broker, true);
+        }
+    }
+
+    fn kill(&mut self, broker: usize) {
+        self.dead.insert(broker);
+        self.down.insert(broker);
+        self.set_ready(broker, false);
+        self.run(1);
+    }
+
+    fn run(&mut self, minutes: usize) {
+        for _ in 0..minutes {
+            (0..self.seen.pods.len()).for_each(|broker| self.start(broker));
+            self.seconds += 60;
+            self.refresh_statuses();
+            self.reconcile(usize::MAX, true);
+        }
+    }
+
+    fn wave_sizes(mut self) -> Vec<usize> {
+        self.change_template();
+        self.run(20);
+        self.waves.iter().map(Vec::len).collect()
+    }
+
+    fn step(&mut self, step: u8, choice: usize) {
+        let broker = choice % self.seen.pods.len();
+        let partition = 1 + choice / 20 % (self.groups.len() - 1);
+        let group = &mut self.groups[partition];
+        match step {
+            // The pod stays ready until kubelet notices.
+            0 => self.down.extend([broker]),
+            1 => self.down.clone().into_iter().for_each(|broker| self.set_ready(broker, false)),
+            2 | 3 if group.outgoing.is_empty() && !group.voters.contains(&broker) => {
+                group.outgoing = group.voters.clone();
+                group.voters[0] = broker;
+            }
+            2..=4 => group.outgoing.clear(),
+            5 => {
+                group.behind = group.voters.get(choice % 5).copied();
+                self.refresh_statuses();
+            }
+            6 => self.seen.cordoned = [broker.to_string(), (broker / 2).to_string()].into(),
+            7 if choice < 200 => self.change_template(),
+            7 | 8 => self.refresh_statuses(),
+            9 => self.start(broker),
+            10..=12 => self.down.clone().into_iter().for_each(|broker| self.start(broker)),
+            13..=15 => self.seconds += choice as i64 % 60,
+            _ => self.reconcile(choice % 7, choice < 500),
+        }
+    }
+}
+
+fn placements() -> impl Strategy<Value = (usize, Vec<Vec<usize>>)> {
+    (4..20_usize).prop_flat_map(|brokers| {
+        let replicas = subsequence(Vec::from_iter(0..brokers), 1..=brokers.min(5));
+        (Just(brokers), prop::collection::vec(replicas, 1..12))
+    })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(200))]
+
+    #[test]
+    fn no_stop_takes_a_majority_and_every_roll_ends(
+        (brokers, partitions) in placements(),
+        zones in 1..4_usize,
+        bound in 1..10_i32,
+        absent in 0..30_usize,
+        steps in prop::collection::vec((0..22_u8, 0..1_000_usize), 150),
+    ) {
+        let mut model = Model::new(brokers, zones, partitions);
+        model.cluster.spec.rolling_update.max_unavailable = Some(bound);
+        if absent < brokers {
+            model.kill(absent);
+        }
+        model.change_template();
+        steps.into_iter().for_each(|(step, choice)| model.step(step, choice));
+
+        model.dead.clear();
+        for group in &mut model.groups {
+            group.outgoing.clear();
+            group.behind = None;
+        }
+        model.run(brokers + 2);
+        prop_assert!(model.outdated().is_empty());
+        prop_assert!(model.waves.iter().all(|wave| wave.len() <= bound as usize));
+    }
+}
+
+#[test]
+fn waves_grow_from_one_pod_to_a_zone() {
+    assert_eq!(Model::in_rows(30).wave_sizes(), [1, 2, 6, 9, 8, 4]);
+}
+
+#[test]
+fn three_brokers_older_brokers_and_fewer_than_three_zones_are_rolled_one_at_a_time() {
+    let mut three = Model::in_rows(3);
+    three.cluster.spec.rolling_update.max_unavailable = Some(3);
+    assert_eq!(three.wave_sizes(), [1; 3]);
+
+    assert_eq!(Model { level: levels::QUEUES, ..Model::in_rows(9) }.wave_sizes(), [1; 9]);
+    assert_eq!(Model::new(9, 2, Vec::new()).wave_sizes(), [1; 9]);
+}
+
+#[test]
+fn bad_images_stop_one_serving_pod_in_all_and_a_good_image_repairs_it() {
+    for absent in [None, Some(7)] {
+        let mut model = Model::in_rows(30);
+        if let Some(broker) = absent {
+            model.kill(broker);
+        }
+
+        model.is_image_bad = true;
+        for _ in 0..3 {
+            model.change_template();
+            model.run(10);
+        }
+        assert_eq!(model.waves, [[29]]);
+
+        model.is_image_bad = false;
+        model.change_template();
+        model.run(15);
+        assert_eq!(model.down, model.dead);
+    }
+}
+
+#[test]
+fn an_absent_broker_holds_back_the_roll_only_of_those_that_share_a_partition_with_it() {
+    let mut model = Model::in_rows(12);
+    model.kill(1);
+    model.change_template();
+    model.run(15);
+    assert_eq!(model.outdated(), [0, 2]);
+}
+
+#[test]
+fn an_absent_broker_holds_back_only_the_restarts_and_evictions_that_concern_it() {
+    for (broker, may_stop) in [(2_usize, false), (3, true), (11, true)] {
+        let mut model = Model::in_rows(12);
+        model.kill(1);
+        assert_eq!(model.plan().wanted.exempt, None);
+
+        model.seen.cordoned.insert(broker.to_string());
+        assert_eq!(model.plan().wanted.exempt, may_stop.then(|| names().broker(broker as i32)));
+        model.cluster.spec.disruption_budget.max_unavailable = Some(0);
+        assert_eq!(model.plan().wanted.exempt, None);
+
+        model.seen.pods[broker].asks_restart = true;
+        assert_eq!(model.plan().replace.len(), usize::from(may_stop));
+    }
+}

@@ -20,6 +20,8 @@ use std::collections::BTreeMap;
 use weir_proto::{limits, log_filter};
 use weir_security::settings::is_default;
 
+/// Limit of `spec.brokers`.
+pub const BROKERS_MAX: i32 = 1_000;
 /// Annotation of a broker's pod that asks to replace the broker. Its value is the broker's id.
 pub const REPLACE_ANNOTATION: &str = "weir.dev/replace";
 /// Annotation of a broker's pod that asks for a restart.
@@ -67,8 +69,9 @@ pub const RESTART_ANNOTATION: &str = "weir.dev/restart";
 #[x_kube(validation = Rule::new("!has(self.topicDefaults) || !has(self.topicDefaults.replicas) || self.topicDefaults.replicas <= self.brokers").message("topicDefaults.replicas cannot be more than brokers"))]
 pub struct StreamClusterSpec {
     /// Number of brokers, each a pod with its own volume. Three brokers tolerate the loss of one.
+    /// Up to six are tested on Kubernetes; large clusters are only simulated.
     #[serde(default = "three")]
-    #[schemars(range(min = 1, max = 99))]
+    #[schemars(range(min = 1, max = BROKERS_MAX))]
     pub brokers: i32,
     /// Image of the brokers. Default: the image that the operator was installed with.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -242,7 +245,7 @@ pub struct AcceptDataLoss {
     /// Brokers whose pods cannot start, such as `default-broker-2`. The others do not wait for
     /// them, and their data is never used again. Brokers with empty volumes need not be listed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 100), inner(length(max = 63), regex(pattern = LABEL_PATTERN)))]
+    #[schemars(length(max = BROKERS_MAX), inner(length(max = 63), regex(pattern = LABEL_PATTERN)))]
     pub absent_brokers: Vec<String>,
 }
 

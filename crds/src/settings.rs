@@ -3,7 +3,7 @@
 use crate::cluster::access::{self, Quota, Rate};
 use crate::cluster::balancing::Balancing;
 use crate::cluster::listeners::{self, ExposureKind, Listener, ORDINAL, Rotation};
-use crate::cluster::{Kafka, Storage, StreamClusterSpec, TopicDefaults};
+use crate::cluster::{BROKERS_MAX, Kafka, Storage, StreamClusterSpec, TopicDefaults};
 use crate::wire::{Invalid, bytes, check_replicas, invalid, millis};
 use crate::{duration, quantity};
 use std::collections::BTreeSet;
@@ -58,6 +58,7 @@ impl StreamClusterSpec {
         self.finalize_after_ms()?;
         self.storage.replace_lost_after_ms()?;
         self.settings(names::NAMESPACE_DEFAULT)?;
+        self.validate_last_addresses().map_err(at("spec.listeners"))?;
         self.validate_metadata()?;
         self.probes.validate()?;
         let is_safe = matches!(self.disruption_budget.max_unavailable, None | Some(0 | 1));
@@ -69,6 +70,26 @@ impl StreamClusterSpec {
         self.outage_grace_ms()?;
         self.validate_issuers()?;
         log_filter::check(&self.log_level).map_err(|e| invalid("spec.logLevel", e))
+    }
+
+    /// The rules of a listener alone leave room for 100 brokers.
+    fn validate_last_addresses(&self) -> Result<(), String> {
+        let last = self.brokers.clamp(1, BROKERS_MAX) - 1;
+        for listener in &self.listeners {
+            let Some(exposure) = &listener.exposure else { continue };
+            let name = &listener.name;
+
+            let port = exposure.port_of(listener, last);
+            if port > i32::from(u16::MAX) {
+                return Err(format!(
+                    "{name}: broker {last} would have port {port}; lower the port"
+                ));
+            }
+            for host in exposure.hosts.iter().map(|host| host.replace(ORDINAL, &last.to_string())) {
+                require(is_host(&host), &format!("{name}: '{host}' is not a DNS name"))?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns `finalizeAfter` in ms.
@@ -460,6 +481,10 @@ mod tests {
             (
                 "{probes: {liveness: {failureThreshold: 1}}}",
                 "spec.probes.liveness: failureThreshold must be 3 to 100000, not 1",
+            ),
+            (
+                "{brokers: 200, listeners: [{name: a, exposure: {type: PortForward, hosts: [localhost], port: 65400}}]}",
+                "spec.listeners: a: broker 199 would have port 65599; lower the port",
             ),
             (
                 "{disruptionBudget: {maxUnavailable: 2}}",

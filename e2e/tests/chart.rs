@@ -426,7 +426,7 @@ fn a_wrong_value_is_refused_with_its_path() {
         ("cluster.spec.storage.sizee=1Gi", "cluster.spec.storage.sizee: the field is unknown"),
         ("cluster.spec.storage.size=lots", "cluster.spec.storage.size: \"lots\" has the wrong"),
         ("cluster.spec.brokers=0", "cluster.spec.brokers: 0 is too small"),
-        ("cluster.spec.brokers=100", "cluster.spec.brokers: 100 is too large"),
+        ("cluster.spec.brokers=1001", "cluster.spec.brokers: 1001 is too large"),
         ("cluster.spec.paused=yes", "cluster.spec.paused: \"yes\" is of type string"),
         ("cluster.spec.deletionPolicy=Keep", "cluster.spec.deletionPolicy: \"Keep\" is unknown"),
         ("cluster.disruptionBudget.maxUnavailable=2", "maxUnavailable: 2 is too large"),

@@ -21,10 +21,11 @@ pub(super) fn exposed_names() -> Rule {
     on_creation(
         "!has(self.spec.listeners) || self.spec.listeners.all(l, !has(l.exposure) || \
          l.exposure.type == 'PortForward' || size(self.metadata.name) + size(l.name) <= \
-         (self.spec.brokers > 10 || has(l.exposure.bootstrapHost) ? 52 : 53))",
+         (self.spec.brokers > 100 ? 51 : \
+         self.spec.brokers > 10 || has(l.exposure.bootstrapHost) ? 52 : 53))",
     )
     .message(
         "the names of the Services of an exposed listener would be too long: use at most 52 \
-         characters for metadata.name and the name of the listener together",
+         characters for metadata.name and the name of the listener together, or 51 above 100 brokers",
     )
 }

@@ -7,8 +7,20 @@ use crate::brokers::ClusterSnapshot;
 use crate::conditions::{ConditionUpdate, last_known};
 use crate::reason::Reason;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use std::collections::HashMap;
 use weir_crds::cluster::{Member, Moves};
 use weir_proto::v1;
+
+/// Limit of the brokers that a message names. An event holds 1 KiB.
+const NAMED_MAX: usize = 10;
+
+/// Lists the names of brokers for a message.
+pub(super) fn listed(brokers: &[String]) -> String {
+    match brokers.len().saturating_sub(NAMED_MAX) {
+        0 => brokers.join(", "),
+        more => format!("{} and {more} more", brokers[..NAMED_MAX].join(", ")),
+    }
+}
 
 pub(super) fn moves(snapshot: &ClusterSnapshot, names: &Names) -> Moves {
     let draining: Vec<u64> = snapshot
@@ -50,13 +62,22 @@ pub fn human_bytes(bytes: u64) -> String {
 }
 
 pub(super) fn members(snapshot: &ClusterSnapshot) -> Vec<Member> {
+    let mut leads: HashMap<u64, i32> = HashMap::new();
+    let mut replicas: HashMap<u64, i32> = HashMap::new();
+    for partition in snapshot.partitions() {
+        *leads.entry(partition.leader).or_default() += 1;
+        for broker in &partition.replicas {
+            *replicas.entry(*broker).or_default() += 1;
+        }
+    }
+
     let member = |b: &v1::Broker| Member {
         id: b.id as i64,
         name: b.name.clone(),
         phase: b.phase.clone(),
         zone: b.rack.clone(),
-        leads: snapshot.partitions().filter(|p| p.leader == b.id).count() as i32,
-        replicas: snapshot.partitions().filter(|p| p.replicas.contains(&b.id)).count() as i32,
+        leads: leads.get(&b.id).copied().unwrap_or_default(),
+        replicas: replicas.get(&b.id).copied().unwrap_or_default(),
     };
     snapshot.metadata.brokers.iter().map(member).collect()
 }
@@ -86,7 +107,7 @@ pub(super) fn rolled_back(seen: &Seen, before: &[Condition]) -> Option<Condition
     let text = format!(
         "the volumes of {} were rolled back to an older state; these brokers neither vote nor \
          append, see the runbook",
-        seen.rolled_back.join(", ")
+        listed(&seen.rolled_back)
     );
     Some(ConditionUpdate::new(KIND, true, Reason::OlderThanKnown, text))
 }

@@ -3,6 +3,7 @@
 use super::health::Health;
 use super::roll::{Roll, STUCK_AFTER_SECONDS};
 use crate::cluster::seen::Seen;
+use crate::cluster::status::listed;
 use crate::conditions::ConditionUpdate;
 use crate::reason::{Blocked, Reason};
 use weir_crds::cluster::Moves;
@@ -46,7 +47,7 @@ pub(super) fn conditions(
         Roll::None if !health.draining.is_empty() => {
             let text = format!(
                 "draining {}; {} replicas are still to be moved",
-                health.draining.join(", "),
+                listed(&health.draining),
                 moving.planned
             );
             ConditionUpdate::new("Progressing", true, Reason::Draining, text)
@@ -55,7 +56,7 @@ pub(super) fn conditions(
             "Progressing",
             true,
             Reason::Joining,
-            format!("waiting for {}", health.joining.join(", ")),
+            format!("waiting for {}", listed(&health.joining)),
         ),
         Roll::None if moving.running > 0 => {
             let text = format!("replicas of {} partitions are being moved", moving.running);

@@ -498,3 +498,14 @@ fn a_broker_that_replaces_one_of_the_same_name_is_reported_once_with_the_cause()
     assert_eq!(at(&known, &seen(3, state)).rebuilt.len(), 0);
     assert_eq!(at(&known, &seen(5, snapshot(5))).rebuilt.len(), 0, "these brokers are new");
 }
+
+#[test]
+fn the_status_of_the_largest_cluster_is_far_below_the_limit_of_an_object() {
+    let brokers = weir_crds::cluster::BROKERS_MAX;
+    let mut state = snapshot(brokers);
+    state.metadata.brokers[3..].iter_mut().for_each(|broker| broker.phase = "draining".into());
+
+    let plan = decide(3, &seen(brokers, state));
+    assert!(serde_json::to_vec(&plan.status).unwrap().len() < 256 << 10);
+    assert!(plan.conditions.iter().all(|condition| condition.message.len() < 1 << 10));
+}

@@ -3,6 +3,7 @@
 use super::authority::Phase;
 use super::plan::{Input, Plan};
 use crate::cluster::seen::PodSeen;
+use crate::cluster::status::listed;
 use crate::conditions::ConditionUpdate;
 use crate::reason::Reason;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -67,7 +68,7 @@ fn listener(all: &[&LoadedListener]) -> ListenerStatus {
 fn rotations(plan: &Plan, input: &Input<'_>, lacking: &[String]) -> Vec<RotationStatus> {
     let entry = |ca: String, phase: Phase, since_ms: u64| {
         let waits_for = match phase {
-            _ if !lacking.is_empty() => format!("{} to load the files", lacking.join(", ")),
+            _ if !lacking.is_empty() => format!("{} to load the files", listed(lacking)),
             Phase::Announce if ca != "internal" => {
                 format!("clients to load the CA, until {}", time(input.overlap_end_ms(since_ms)))
             }

@@ -244,3 +244,26 @@ fn invalid_labels_hold_back_no_change_of_security() {
     let in_force = state.accept(&spec("two words", "Required"), "shop").unwrap();
     assert_eq!(in_force, spec("shop", "Required"));
 }
+
+#[test]
+fn the_keys_of_the_largest_cluster_fit_into_a_secret_if_it_has_the_default_name() {
+    let mut stored = Stored::default();
+    let spec = stored.state.accept(&Default::default(), "weir").unwrap();
+    let mut cluster = StreamCluster::new("default", spec);
+    cluster.metadata.namespace = Some("weir".into());
+    cluster.metadata.uid = Some("0".repeat(36));
+    let input = Input {
+        cluster: &cluster,
+        names: &Names::of(&cluster),
+        domain: "cluster.local",
+        pods: weir_crds::cluster::BROKERS_MAX,
+        reports: &BTreeMap::new(),
+        sources: BTreeMap::new(),
+        feature_level: Some(levels::SAFEGUARDS),
+        now_ms: 20_000 * DAY_MS,
+    };
+
+    let bytes: usize = plan::plan(&stored, &input).unwrap().files.values().map(String::len).sum();
+    println!("{bytes} bytes");
+    assert!(bytes < 1 << 20);
+}

@@ -3,10 +3,12 @@
 
 use crate::entry::{EntryContext, EntryKind};
 use crate::features::Unsupported;
-use crate::ids::{BrokerId, Incarnation, RaftGroupId, ReplicaId};
+use crate::ids::{BrokerId, Incarnation, METADATA_GROUP, RaftGroupId, ReplicaId};
 use crate::machine::MachineKind;
+use crate::machine::metadata::state::MetadataState;
 use bytes::Bytes;
 use raft::eraftpb::{ConfState, Entry};
+use std::sync::Arc;
 use thiserror::Error;
 
 /// A failed read or write.
@@ -148,6 +150,22 @@ impl Checkpoint {
     }
 }
 
+/// A checkpoint of the metadata that is not encoded yet. Encoding visits every object of the
+/// cluster, so the core leaves it to the thread that writes.
+#[derive(Clone, Debug)]
+pub struct MetadataCheckpoint {
+    /// All fields but the state.
+    pub(crate) header: Checkpoint,
+    pub(crate) state: Arc<MetadataState>,
+}
+
+impl MetadataCheckpoint {
+    /// The checkpoint as it is stored.
+    pub fn encode(&self) -> Checkpoint {
+        Checkpoint { state: self.state.encode_to_vec().into(), ..self.header.clone() }
+    }
+}
+
 /// One change to the store. A round is a list of changes, which are applied atomically and in
 /// order.
 #[derive(Clone, Debug)]
@@ -163,6 +181,8 @@ pub enum WriteOp {
     SetHardState { group: RaftGroupId, hard: HardState },
     /// Adds a checkpoint.
     PutCheckpoint { group: RaftGroupId, checkpoint: Checkpoint },
+    /// Adds a checkpoint of the metadata group. Its round is synced, and so never written inline.
+    PutMetadata(MetadataCheckpoint),
     /// Removes one checkpoint, so that fewer are kept.
     DropCheckpoint { group: RaftGroupId, index: u64 },
     /// Removes entries up to and including `index`, the offset index below `offset`, and older
@@ -194,6 +214,7 @@ impl WriteOp {
             | Self::Install { group, .. }
             | Self::Quarantine { group, .. }
             | Self::Destroy { group, .. } => Some(*group),
+            Self::PutMetadata(_) => Some(METADATA_GROUP),
             Self::Incarnation { .. } => None,
         }
     }

@@ -4,7 +4,9 @@ use crate::features::FeatureLevel;
 use crate::ids::RaftGroupId;
 use crate::machine::Machine;
 use crate::machine::partition::LogTotals;
-use crate::storage::{Checkpoint, Cleaned, StoreError};
+use crate::replica::log::CheckpointInfo;
+use crate::storage::{Checkpoint, Cleaned, MetadataCheckpoint, StoreError, WriteOp};
+use bytes::Bytes;
 use raft::eraftpb::ConfState;
 
 /// The result of all applied entries, as a checkpoint records it.
@@ -45,15 +47,25 @@ impl AppliedState {
         })
     }
 
-    /// The checkpoint of this state. `term` is the term of the last applied entry.
-    pub(super) fn to_checkpoint(&self, term: u64) -> Checkpoint {
+    /// The write that stores this state. `term` is the term of the last applied entry.
+    pub(super) fn to_write(&self, group: RaftGroupId, term: u64) -> (CheckpointInfo, WriteOp) {
+        if let Some(state) = self.machine.metadata().cloned() {
+            let header = self.to_checkpoint(term, Bytes::new());
+            return ((&header).into(), WriteOp::PutMetadata(MetadataCheckpoint { header, state }));
+        }
+
+        let checkpoint = self.to_checkpoint(term, self.machine.encode());
+        ((&checkpoint).into(), WriteOp::PutCheckpoint { group, checkpoint })
+    }
+
+    fn to_checkpoint(&self, term: u64, state: Bytes) -> Checkpoint {
         let mut checkpoint = Checkpoint {
             index: self.index,
             term,
             next_offset: self.machine.next_offset(),
             log_bytes: self.log_totals.bytes,
             append_time_ms: self.log_totals.append_time_ms,
-            state: self.machine.encode(),
+            state,
             kind: self.machine.kind().stored(),
             cleaned: self.cleaned.clone(),
             ..Default::default()

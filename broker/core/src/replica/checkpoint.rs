@@ -70,9 +70,10 @@ impl Replica {
         };
         assert!(newest.log_bytes <= self.applied.log_totals.bytes);
         let Ok(term) = self.log().term(applied) else { return };
-        let checkpoint = self.applied.to_checkpoint(term);
-        self.raft.mut_store().add_checkpoint(&checkpoint);
-        ops.push(WriteOp::PutCheckpoint { group: self.id, checkpoint });
+        let (info, write) = self.applied.to_write(self.id, term);
+        self.raft.mut_store().add_checkpoint(info);
+        ops.push(write);
+
         while self.log().checkpoints().len() > self.limits.checkpoints_max
             && let Some(index) = self.raft.mut_store().thin_checkpoints()
         {

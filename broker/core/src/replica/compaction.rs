@@ -128,8 +128,8 @@ impl Replica {
         if self.log().checkpoints().back().is_some_and(|newest| newest.index < index) {
             self.checkpoint(ops);
         } else if let Ok(term) = raft::Storage::term(self.log(), index) {
-            let checkpoint = self.applied.to_checkpoint(term);
-            ops.push(WriteOp::PutCheckpoint { group: self.id, checkpoint });
+            let (_, write) = self.applied.to_write(self.id, term);
+            ops.push(write);
         }
     }
 }

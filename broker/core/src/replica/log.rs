@@ -22,7 +22,7 @@ pub struct CheckpointInfo {
     pub log_bytes: u64,
     /// Append time of the last entry up to that index, ms since the epoch.
     pub append_time_ms: u64,
-    /// Size of the encoded state.
+    /// Size of the encoded state; 0 if the store has encoded it, until it is read back.
     pub state_bytes: u64,
 }
 
@@ -251,8 +251,8 @@ impl GroupLog {
     }
 
     /// Adds a new checkpoint.
-    pub fn add_checkpoint(&mut self, checkpoint: &Checkpoint) {
-        self.checkpoints.push_back(checkpoint.into());
+    pub fn add_checkpoint(&mut self, checkpoint: CheckpointInfo) {
+        self.checkpoints.push_back(checkpoint);
     }
 
     /// Forgets the checkpoint between the oldest and the newest that leaves the smallest gap, and
@@ -288,10 +288,21 @@ impl GroupLog {
     }
 
     /// Moves the truncation point to the checkpoint at `index`; `None` if the store does not hold
-    /// it yet.
-    pub fn truncate(&mut self, index: u64) -> Result<Option<CheckpointInfo>, StoreError> {
+    /// it yet, or if its state turns out to exceed `state_bytes_max`.
+    pub fn truncate(
+        &mut self,
+        index: u64,
+        state_bytes_max: u64,
+    ) -> Result<Option<CheckpointInfo>, StoreError> {
         let Some(checkpoint) = self.store.checkpoint(self.group, index)? else { return Ok(None) };
         let info = CheckpointInfo::from(&checkpoint);
+        if info.state_bytes > state_bytes_max {
+            if let Some(known) = self.checkpoints.iter_mut().find(|c| c.index == index) {
+                *known = info; // so that it is not read again
+            }
+            return Ok(None);
+        }
+
         self.checkpoints.retain(|c| c.index >= index);
         self.oldest = Some(checkpoint);
         self.tail.evict(index, 0);
@@ -351,7 +362,8 @@ impl Storage for GroupLog {
             None if index == 0 => Ok(0),
             _ if index > self.last_index => Err(raft::Error::Store(StorageError::Unavailable)),
             _ => {
-                if let Some(term) = self.fetching.borrow().term(index) {
+                let fetched = self.fetching.borrow().term(index);
+                if let Some(term) = self.tail.evicted_term(index).or(fetched) {
                     return Ok(term);
                 }
                 match self.store.fingerprint(self.group, index) {

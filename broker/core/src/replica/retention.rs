@@ -54,7 +54,12 @@ impl Replica {
     pub(crate) fn remove_cut(&mut self, ops: &mut Vec<WriteOp>) -> Result<(), StoreError> {
         let Some(index) = self.cut_point() else { return Ok(()) };
         let kept = self.kept_bytes();
-        if let Some(info) = self.raft.mut_store().truncate(index)? {
+        let state_bytes_max = if self.profile().has_readers {
+            u64::MAX
+        } else {
+            self.limits.truncation_state_bytes_max
+        };
+        if let Some(info) = self.raft.mut_store().truncate(index, state_bytes_max)? {
             self.deleted_bytes += kept.saturating_sub(self.kept_bytes());
             ops.push(WriteOp::Truncate {
                 group: self.id,

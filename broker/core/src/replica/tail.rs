@@ -17,6 +17,9 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+/// Terms that are remembered of evicted entries. A follower that returns is rarely further behind.
+const EVICTED_TERMS_MAX: usize = 8;
+
 /// Load of an entry beside its bytes, since small entries cost more than their size.
 const ENTRY_LOAD: u64 = 256;
 
@@ -85,8 +88,8 @@ struct TailEntry {
 struct Inner {
     /// Index of the first entry, or of the next one if none is held.
     first: u64,
-    /// Term of the entry before the first one, if that was evicted. Raft reads it at each append.
-    term_before: Option<u64>,
+    /// First known index and term of the last terms before `first`, without gaps.
+    evicted_terms: Vec<(u64, u64)>,
     held: VecDeque<TailEntry>,
     end_offset: u64,
     bytes: u64,
@@ -126,7 +129,8 @@ impl Tail {
 
     /// Sets the term of the entry before the first one.
     pub(crate) fn set_term_before(&self, term: Option<u64>) {
-        self.write().term_before = term;
+        let mut inner = self.write();
+        inner.evicted_terms = Vec::from_iter(term.map(|term| (inner.first - 1, term)));
     }
 
     /// Returns true unless the repair of this entry, or of an earlier one, has failed.
@@ -280,7 +284,14 @@ impl Tail {
             let Some(old) = inner.held.pop_front() else { return };
             inner.bytes -= entry_bytes(&old.entry);
             inner.first += 1;
-            inner.term_before = Some(old.entry.term);
+
+            let terms = &mut inner.evicted_terms;
+            if terms.last().is_none_or(|(_, term)| *term != old.entry.term) {
+                if terms.len() == EVICTED_TERMS_MAX {
+                    terms.remove(0);
+                }
+                terms.push((old.entry.index, old.entry.term));
+            }
         }
     }
 
@@ -309,10 +320,17 @@ impl Tail {
     pub fn term(&self, index: u64) -> Option<u64> {
         let inner = self.read();
         if index + 1 == inner.first {
-            return inner.term_before;
+            return inner.evicted_terms.last().map(|(_, term)| *term);
         }
         let at = usize::try_from(index.checked_sub(inner.first)?).ok()?;
         inner.held.get(at).map(|h| h.entry.term)
+    }
+
+    /// Term of an evicted entry, if it is remembered. Such entries are committed, and never change.
+    pub(super) fn evicted_term(&self, index: u64) -> Option<u64> {
+        let inner = self.read();
+        let (_, term) = inner.evicted_terms.iter().rfind(|(first, _)| *first <= index)?;
+        (index < inner.first).then_some(*term)
     }
 
     /// Index of the entry that contains `offset`, if that is held, committed or not.
@@ -504,6 +522,24 @@ mod tests {
         let context =
             EntryContext { kind: EntryKind::Batch, base_offset, count, append_time_ms: 5 }.encode();
         Entry { index, term: 1, context, data: Bytes::from(vec![0; 10]), ..Default::default() }
+    }
+
+    #[test]
+    fn the_last_terms_of_evicted_entries_are_remembered_until_the_log_is_replaced() {
+        let tail = Tail::default();
+        tail.reset(4, 0);
+        tail.set_term_before(Some(1));
+        assert_eq!([2, 3, 4].map(|index| tail.evicted_term(index)), [None, Some(1), None]);
+
+        let entries = (4..40).map(|index| Entry { index, term: index / 3, ..Default::default() });
+        tail.append(&Vec::from_iter(entries));
+        tail.evict(31, 0);
+        for index in 0..40 {
+            assert_eq!(tail.evicted_term(index), (9..=31).contains(&index).then_some(index / 3));
+        }
+
+        tail.reset(50, 0);
+        assert_eq!(tail.evicted_term(31), None);
     }
 
     #[test]

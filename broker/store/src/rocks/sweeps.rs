@@ -35,6 +35,7 @@ impl Sweeps {
             }
             WriteOp::SetHardState { .. }
             | WriteOp::PutCheckpoint { .. }
+            | WriteOp::PutMetadata(_)
             | WriteOp::DropCheckpoint { .. }
             | WriteOp::Quarantine { .. }
             | WriteOp::Incarnation { .. } => return None,

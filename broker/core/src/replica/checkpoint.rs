@@ -10,6 +10,11 @@ use bytes::Bytes;
 use prost::Message as _;
 use raft::{ProgressState, SnapshotStatus, Storage as _};
 
+/// A long log keeps one of this many checkpoints, which is one for 2 GiB with the default limits.
+const LONG_LOG_SPACING: u64 = 128;
+/// Limit of the checkpoints of a long log. The check of a backlog quota visits them all.
+const LONG_LOG_CHECKPOINTS_MAX: u64 = 512;
+
 impl Replica {
     /// Replaces the log and the applied state by a checkpoint from the leader.
     pub(super) fn install(
@@ -74,11 +79,22 @@ impl Replica {
         self.raft.mut_store().add_checkpoint(info);
         ops.push(write);
 
-        while self.log().checkpoints().len() > self.limits.checkpoints_max
+        while self.log().checkpoints().len() > self.checkpoints_max()
             && let Some(index) = self.raft.mut_store().thin_checkpoints()
         {
             ops.push(WriteOp::DropCheckpoint { group: self.id, index });
         }
+    }
+
+    /// Number of checkpoints to keep. A long log has more, so that retention cuts it in smaller
+    /// steps. That excludes compacted logs, whose sizes cost the square of this number.
+    fn checkpoints_max(&self) -> usize {
+        if !self.profile().has_readers || self.applied.cleaned.is_some() {
+            return self.limits.checkpoints_max;
+        }
+
+        let by_size = self.kept_bytes() / LONG_LOG_SPACING / self.limits.checkpoint_bytes.max(1);
+        self.limits.checkpoints_max.max(by_size.min(LONG_LOG_CHECKPOINTS_MAX) as usize)
     }
 
     /// Lets Raft send a checkpoint again that was not answered in time.

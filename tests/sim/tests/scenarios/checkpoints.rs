@@ -135,3 +135,31 @@ fn a_start_after_a_crash_does_not_hold_a_last_batch_that_had_left_the_memory() {
     let tail = node.replica().log().tail();
     assert_eq!((tail.bytes(), tail.high_watermark()), (0, 1));
 }
+
+/// As 256 GiB with the default distance of checkpoints.
+#[test]
+fn a_very_long_log_keeps_more_checkpoints_for_retention() {
+    let mut log = Log::new(TopicSpec::default(), 200);
+    while log.node.replica().kept_bytes() < 16_400 * log.batch_bytes {
+        log.publish(1);
+    }
+    assert_eq!(log.node.replica().log().checkpoints().len(), 128);
+}
+
+/// The core's own thread writes small rounds that need no sync.
+#[test]
+fn the_metadata_is_encoded_by_the_disk_thread_as_it_was_at_the_checkpoint() {
+    let mut node = alone(false);
+    let before = node.metadata().encode_to_vec();
+    let index = node.group(METADATA_GROUP).unwrap().applied();
+    node.checkpoint_all();
+    let round = node.take_effects().round.unwrap();
+    assert!(round.sync && round.ops.iter().any(|op| matches!(op, WriteOp::PutMetadata(_))));
+
+    node.command(Ticket(1), &CommandKind::AllocateProducers(1).into());
+    node.settle();
+    assert_ne!(node.metadata().encode_to_vec(), before);
+
+    node.store.write(&round.ops).unwrap();
+    assert_eq!(node.store.checkpoint(METADATA_GROUP, index).unwrap().unwrap().state, before);
+}

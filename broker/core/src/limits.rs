@@ -1,6 +1,7 @@
 //! Named bounds of the core.
 
 use crate::features::{FeatureLevel, LEVEL_MAX};
+use crate::machine::metadata::neighbours::FULL_MESH_BROKERS_MAX;
 pub use weir_limits as fields;
 
 /// Default of [`Limits::behind_bytes_min`].
@@ -16,9 +17,13 @@ pub struct Limits {
     pub tick_ms: u64,
     /// Ticks between heartbeats.
     pub heartbeat_ticks: usize,
+    /// Number of brokers up to which all of them exchange every heartbeat.
+    pub full_mesh_brokers_max: usize,
+    /// In a larger cluster, ticks between the heartbeats of brokers that share no partition.
+    pub distant_pulse_ticks: u32,
     /// Shortest election timeout, ticks; the longest is twice that.
     pub election_ticks: usize,
-    /// How often the election timeout doubles while elections fail.
+    /// How often the election timeout doubles while a group cannot keep a leader.
     pub election_doublings_max: u32,
     /// Entries sent to a peer in one message, bytes.
     pub message_bytes_max: u64,
@@ -35,7 +40,7 @@ pub struct Limits {
     /// Size of the metadata from which new objects are refused, bytes. The rest up to
     /// `truncation_state_bytes_max` is for changes, and for commands that are not applied yet.
     pub metadata_bytes_max: u64,
-    /// Checkpoints kept of each group.
+    /// Checkpoints kept of each group, unless its log is very long.
     pub checkpoints_max: usize,
     /// Recent entries of all groups kept in memory, bytes.
     pub tail_bytes_max: u64,
@@ -158,8 +163,10 @@ impl Default for Limits {
         Self {
             tick_ms: 50,
             heartbeat_ticks: 2,
+            full_mesh_brokers_max: FULL_MESH_BROKERS_MAX,
+            distant_pulse_ticks: 100,
             election_ticks: 8,
-            election_doublings_max: 3,
+            election_doublings_max: 4,
             message_bytes_max: 1 << 20,
             uncommitted_bytes_max: 64 << 20,
             checkpoint_bytes: 16 << 20,

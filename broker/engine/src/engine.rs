@@ -206,7 +206,10 @@ pub(crate) async fn check_range(
         let _ = timeout(CUT_OFF_MAX, seen).await;
         // A follower can apply committed records before a leader whose disk is slow.
         let unapplied = partition.tail.high_watermark() + 1..=partition.tail.end_offset();
-        if partition.serving().is_none() || unapplied.contains(&offset) {
+        // With a lengthened election timeout, a replaced leader outlasts the wait.
+        let may_be_replaced =
+            partition.tail.gate().has_long_timeout() && offset > partition.tail.high_watermark();
+        if partition.serving().is_none() || unapplied.contains(&offset) || may_be_replaced {
             return Err(engine.view.not_leader(partition.group));
         }
     }

@@ -5,6 +5,7 @@ use crate::effects::Asleep;
 use crate::hash::mix;
 use crate::ids::{BrokerId, RaftGroupId};
 use crate::limits::Limits;
+use crate::node::leaders::ANNOUNCE_TICKS;
 use crate::replica::Replica;
 use crate::replica::timers::Sleep;
 use crate::storage::WriteOp;
@@ -13,7 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Replicas that start in one tick after their creation, or after that of the process. The
 /// elections of thousands of groups at one time would delay all heartbeats, and so cause further
 /// elections.
-const STARTS_MAX: usize = 64;
+const STARTS_MIN: usize = 64;
+/// That number doubles up to this one while the elections of each tick end before the next.
+const STARTS_MAX: usize = 512;
 
 /// Bytes of recent entries from which an awake replica counts when the memory is divided.
 const BUSY_BYTES: u64 = 64 << 10;
@@ -49,6 +52,9 @@ pub(super) struct Quiescence {
     starts: BTreeSet<(bool, RaftGroupId)>,
     /// Number of them that may still start in this tick.
     starts_left: usize,
+    starts_per_tick: usize,
+    /// The replica that took the last start which this tick allowed.
+    last_start: Option<RaftGroupId>,
     /// Bytes of recent entries of quiescent replicas, as of [`Self::wake_forgotten`].
     asleep_bytes: u64,
     /// Limit of the recent entries of all replicas, bytes.
@@ -64,7 +70,9 @@ impl Quiescence {
             awake: BTreeMap::new(),
             ticked_max,
             starts: BTreeSet::new(),
-            starts_left: STARTS_MAX,
+            starts_left: STARTS_MIN,
+            starts_per_tick: STARTS_MIN,
+            last_start: None,
             asleep_bytes: 0,
             tail_bytes_max,
             idle_ticks,
@@ -80,7 +88,18 @@ impl Quiescence {
 
     /// Allows as many starts as one tick may have.
     pub(super) fn allow_starts(&mut self) {
-        self.starts_left = STARTS_MAX;
+        self.starts_left = self.starts_per_tick;
+    }
+
+    /// Sets the pace of starts by the outcome of the last ones. A node that is late has two ticks
+    /// without a start between them, and so returns to the lowest pace.
+    fn adjust_starts(&mut self, replicas: &Replicas) {
+        let last = self.last_start.take().and_then(|id| replicas.get(&id));
+        self.starts_per_tick = if last.is_some_and(Replica::serves) {
+            (2 * self.starts_per_tick).min(STARTS_MAX)
+        } else {
+            STARTS_MIN
+        };
     }
 
     /// A replica that must start now, and whether it is the preferred leader. Those that a
@@ -90,6 +109,7 @@ impl Quiescence {
             let (is_other, id) = self.starts.pop_first()?;
             if replicas.get(&id).is_some_and(|r| r.is_asleep() && r.leader().is_none()) {
                 self.starts_left -= 1;
+                self.last_start = (self.starts_left == 0).then_some(id);
                 return Some((id, !is_other));
             }
         }
@@ -109,6 +129,8 @@ impl Quiescence {
         now_ms: u64,
         mut run: impl FnMut(&mut Replica),
     ) {
+        self.adjust_starts(replicas);
+
         let turns = self.turns();
         for (id, visits) in &mut self.awake {
             if !visits.is_due(*id, turns, tick) {
@@ -179,11 +201,12 @@ impl Quiescence {
     }
 
     /// Wakes followers whose leader has not named them since tick `since`, and counts the memory of
-    /// quiescent replicas.
+    /// quiescent replicas. Must be called every [`ANNOUNCE_TICKS`].
     pub(super) fn wake_forgotten(&mut self, replicas: &mut Replicas, since: u64) {
         self.asleep_bytes = 0;
         for replica in replicas.values_mut().filter(|r| r.is_asleep()) {
             self.asleep_bytes += replica.log().tail().bytes();
+            replica.add_calm(ANNOUNCE_TICKS as u32); // a late broker would have woken it
             if !replica.is_leader() && replica.sleep.named < since {
                 self.wake(replica, 0);
             }

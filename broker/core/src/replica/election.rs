@@ -6,16 +6,16 @@ use crate::effects::ElectionCause;
 use crate::hash::mix;
 use crate::ids::BrokerId;
 use crate::replica::Replica;
+use crate::replica::backoff::LATE_TICKS;
 use raft::StateRole;
+use raft::eraftpb::{Message, MessageType};
+use std::cmp::Reverse;
 
 /// Ticks by which a replica that should not lead postpones an election in favour of the others.
 const POSTPONED_TICKS_MAX: u32 = 40;
 
 /// Ticks between the election timeouts of two followers that replace a lost leader.
 const FAST_ELECTION_TICKS: usize = 3;
-
-/// Terms without a leader that have the ordinary timeout. The first may end in a split vote.
-const PROMPT_TERMS: u32 = 2;
 
 impl Replica {
     /// Starts an election at once. A group with a single replica need not wait for the timeout.
@@ -43,33 +43,117 @@ impl Replica {
         kept > 0 && self.raft.raft.raft_log.term(self.last_index()).unwrap_or(0) < kept
     }
 
-    /// Returns true if a tick counts for Raft's timeouts. Each further term without a leader
-    /// doubles them. An election needs a sync at the candidate and then one at a voter; if these
-    /// take longer than a fixed timeout, every candidate gives up before its votes arrive.
-    pub(super) fn counts_tick(&mut self) -> bool {
+    /// Advances Raft's timers. The back-off slows its timeouts, but not its heartbeats.
+    pub(super) fn tick_raft(&mut self, holds_back: bool) {
         if self.lacks_kept_entries() {
             self.raft.raft.election_elapsed += 1; // it votes once a silent leader's lease has ended
-            return false;
+            return;
         }
         self.election.kept_term = 0;
 
-        let term = self.term();
-        let has_leader = self.leader().is_some();
-        let election = &mut self.election;
-        let is_new_term = std::mem::replace(&mut election.term, term) != term;
-        if has_leader {
-            election.leaderless_terms = 0;
+        if self.is_calm() {
+            self.add_calm(1);
+        } else {
+            self.election.backoff.end_calm();
+        }
+
+        if self.election.backoff.tick() || self.election.is_fast {
+            if holds_back {
+                self.postpone_election();
+            }
+            if self.may_campaign() {
+                self.raft.tick();
+            }
+        } else if self.is_leader() {
+            let elapsed = std::mem::take(&mut self.raft.raft.election_elapsed);
+            self.raft.tick();
+            self.raft.raft.election_elapsed = elapsed;
+        }
+    }
+
+    /// Returns true if the group has a leader, and a lengthened timeout is longer than necessary.
+    fn is_calm(&mut self) -> bool {
+        if self.leader().is_none() {
+            return false;
+        }
+        if self.election.backoff.factor() == 1 {
             return true;
         }
-        election.leaderless_terms = election.leaderless_terms.saturating_add(is_new_term.into());
-        let doublings = election.leaderless_terms.saturating_sub(PROMPT_TERMS);
-        let factor = 1 << doublings.min(self.limits.election_doublings_max);
-        election.skipped_ticks = (election.skipped_ticks + 1) % factor;
-        election.skipped_ticks == 0
+
+        let is_in_contact = if self.is_leader() {
+            let voters = &self.conf().voters;
+            let prompt = voters.iter().filter(|id| self.has_answered(**id, LATE_TICKS));
+            2 * prompt.count() > voters.len()
+        } else {
+            (self.raft.raft.election_elapsed as u64) < LATE_TICKS
+        };
+        let committed = self.committed();
+        let last_index = self.last_index();
+        !self.election.backoff.is_commit_late(committed, last_index) && is_in_contact
+    }
+
+    /// Records ticks without a late message, which shorten a lengthened timeout.
+    pub(crate) fn add_calm(&mut self, ticks: u32) {
+        let factor = self.election.backoff.factor();
+        self.election.backoff.add_calm(ticks);
+        if factor != self.election.backoff.factor() {
+            self.publish_backoff();
+        }
+    }
+
+    fn publish_backoff(&self) {
+        self.log().tail().gate().set_long_timeout(self.election.backoff.factor() > 1);
+    }
+
+    /// Passes a message to Raft, and counts the term that it may begin.
+    pub(super) fn step_raft(&mut self, message: Message) {
+        let term = self.term();
+        let is_expected = self.election.has_lost_leader || is_of_transfer(&message);
+        if message.msg_type == MessageType::MsgRequestPreVote && message.term == term + 1 {
+            self.compare_with_rival(&message);
+        }
+
+        // A message that Raft rejects is dropped, as the network might have dropped it.
+        let _ = self.raft.step(message);
+        if self.term() == term {
+            return;
+        }
+
+        self.election.has_lost_leader = false;
+        self.election.has_withdrawn = false;
+        if !is_expected {
+            self.election.backoff.add_term(self.limits.election_doublings_max);
+            self.publish_backoff();
+        }
+    }
+
+    /// Decides whether this replica stands, now that another one asks for a pre-vote. Raft alone
+    /// decides about the answer.
+    fn compare_with_rival(&mut self, request: &Message) {
+        let raft = &mut self.raft.raft;
+        let own_log = (raft.raft_log.last_term(), raft.raft_log.last_index());
+        let rival_log = (request.log_term, request.index);
+        let is_rival_better = (rival_log, Reverse(request.from)) > (own_log, Reverse(raft.id));
+
+        // Two pre-candidates would grant each other's requests, and then split the vote. One
+        // withdraws, but only once in a term, because its rival may be unable to win.
+        if raft.state == StateRole::PreCandidate && is_rival_better && !self.election.has_withdrawn
+        {
+            self.election.has_withdrawn = true;
+            let term = raft.term;
+            raft.become_follower(term, raft::INVALID_ID);
+            return;
+        }
+
+        // Of two survivors, only the one with the longer log can win.
+        let is_only_successor = own_log > rival_log && self.applied.conf.voters.len() == 3;
+        if self.election.has_lost_leader && is_only_successor && raft.promotable() {
+            self.campaign();
+        }
     }
 
     /// Postpones an election that is due. Votes for other replicas are granted as usual.
-    pub(super) fn postpone_election(&mut self) {
+    fn postpone_election(&mut self) {
         let raft = &mut self.raft.raft;
         let postponed = &mut self.election.postponed_ticks;
         if raft.state == StateRole::Leader || raft.election_elapsed < self.limits.election_ticks {
@@ -77,7 +161,7 @@ impl Replica {
         } else if raft.election_elapsed + 1 >= raft.randomized_election_timeout()
             && *postponed < POSTPONED_TICKS_MAX
         {
-            *postponed += 1;
+            *postponed += if self.election.is_fast { 1 } else { self.election.backoff.factor() };
             raft.election_elapsed -= 1;
         }
     }
@@ -87,6 +171,8 @@ impl Replica {
         let shortest = self.limits.election_ticks;
         // Raft resets the elapsed time when the leader is active again and when an election starts.
         self.election.is_fast &= self.raft.raft.election_elapsed >= shortest;
+        self.election.has_lost_leader &= self.election.is_fast || self.leader().is_none();
+
         let ticks = if self.election.is_fast {
             (shortest + self.election_rank() * FAST_ELECTION_TICKS).min(2 * shortest - 1)
         } else {
@@ -99,20 +185,22 @@ impl Replica {
     /// Handles a broken connection from a broker, which usually means that its process has ended.
     /// If the group's leader was there, its lease no longer binds this replica, and the first
     /// follower in order starts an election at the next tick. If the leader is alive after all, the
-    /// other replicas still follow it and reject the pre-vote. `now_ms` is the time since the epoch.
-    pub fn lost_contact(&mut self, broker: BrokerId, salt: u64, now_ms: u64) {
+    /// other replicas still follow it and reject the pre-vote.
+    pub fn lost_contact(&mut self, broker: BrokerId, salt: u64, _now_ms: u64) {
+        if let Some(lead) = &mut self.lead {
+            lead.answered_at.retain(|id, _| self.brokers.get(id) != Some(&broker));
+        }
+
         let leader = self.leader().filter(|l| *l != self.replica);
         if leader.is_some_and(|l| self.brokers.get(&l.0) == Some(&broker)) {
             self.raft.raft.election_elapsed =
                 self.raft.raft.election_elapsed.max(self.limits.election_ticks);
             self.election.is_fast = true;
+            self.election.has_lost_leader = true;
             self.history.election = Some(ElectionCause::ConnectionLost);
 
-            // With their random timeouts, two followers may both stand at the next tick. A split vote
-            // costs seconds if they take turns.
-            if self.is_unused(now_ms) {
-                self.choose_election_timeout(salt);
-            }
+            // With their random timeouts, two followers might both stand at the next tick.
+            self.choose_election_timeout(salt);
         }
     }
 
@@ -120,9 +208,17 @@ impl Replica {
     /// group to group. Two replicas that started elections at the same time would both lose.
     fn election_rank(&self) -> usize {
         let leader = self.leader().map_or(0, |l| l.0);
-        let followers: Vec<u64> =
-            self.conf().voters.iter().copied().filter(|id| *id != leader).collect();
-        let place = followers.iter().position(|id| *id == self.replica.0).unwrap_or(0);
-        (place + self.id.0 as usize) % followers.len().max(1)
+        let followers = || self.conf().voters.iter().filter(|id| **id != leader);
+        let place = followers().filter(|id| **id < self.replica.0).count();
+        (place + self.id.0 as usize) % followers().count().max(1)
+    }
+}
+
+/// Returns true for the messages with which a transfer of leadership begins a term.
+fn is_of_transfer(message: &Message) -> bool {
+    match message.msg_type {
+        MessageType::MsgTimeoutNow => true,
+        MessageType::MsgRequestVote => message.context == raft::CAMPAIGN_TRANSFER,
+        _ => false,
     }
 }

@@ -11,8 +11,8 @@ use crate::replica::Replica;
 use crate::replica::leader_state::{LeaderState, Waiter};
 use crate::storage::StoreError;
 use bytes::Bytes;
-use raft::Progress;
-use raft::eraftpb::Entry;
+use raft::eraftpb::{Entry, Message, MessageType};
+use std::collections::BTreeMap;
 
 /// Limit of the batches of one turn that share a message to a follower, in bytes.
 const SHARED_BYTES_MAX: u64 = 64 << 10;
@@ -39,9 +39,27 @@ impl Replica {
     /// Returns true if a replica has nearly all of the leader's log and was active recently.
     pub fn caught_up(&self, replica: u64) -> bool {
         let last = self.last_index();
-        let is_active = |p: &Progress| p.recent_active || self.is_asleep();
+        let is_active =
+            self.is_asleep() || self.has_answered(replica, self.limits.election_ticks as u64);
         let progress = self.raft.raft.prs().get(replica);
-        progress.is_some_and(|p| is_active(p) && p.matched + 64 > last && p.matched > 0)
+        is_active && progress.is_some_and(|p| p.matched + 64 > last && p.matched > 0)
+    }
+
+    /// Returns true for this leader, and for a follower that has answered it within the last counted
+    /// `ticks`. Raft's `recent_active` is false for every follower after each quorum check.
+    pub(super) fn has_answered(&self, replica: u64, ticks: u64) -> bool {
+        let Some(lead) = self.current_lead() else { return false };
+        let is_recent = |tick: &u64| self.election.backoff.now() - tick < ticks;
+        replica == self.replica.0 || lead.answered_at.get(&replica).is_some_and(is_recent)
+    }
+
+    /// Records the time of a message if it is a follower's answer to this leader.
+    pub(super) fn note_answer(&mut self, message: &Message) {
+        if let MessageType::MsgHeartbeatResponse | MessageType::MsgAppendResponse = message.msg_type
+            && let Some(lead) = self.lead.as_mut().filter(|lead| lead.term == message.term)
+        {
+            lead.answered_at.insert(message.from, self.election.backoff.now());
+        }
     }
 
     /// Number of entries that a replica lacks, as far as the leader knows.
@@ -112,6 +130,7 @@ impl Replica {
             serves: false,
             membership_barrier: 0,
             unsent_bytes: 0,
+            answered_at: BTreeMap::new(),
             partition: self.build_partition_leader(&pending)?,
             coordinator: None,
         })

@@ -7,7 +7,7 @@
 //! | `partition.rs`, `coordinator.rs` | what only the leader of such a machine knows |
 //! | `participant.rs` | the steps of transactions at the leader of a partition |
 //! | `deliveries.rs` | what the leader of a queue has delivered |
-//! | `election.rs` | election timeouts |
+//! | `election.rs`, `backoff.rs` | who stands for election, and when |
 //! | `events.rs` | changes of leadership and membership, for the broker's log |
 //! | `applied.rs`, `checkpoint.rs` | the applied state and its checkpoints |
 //! | `log.rs`, `tail.rs` | the log, and its recent entries in memory |
@@ -20,6 +20,7 @@
 
 mod applied;
 mod backlog;
+mod backoff;
 mod checkpoint;
 mod compaction;
 mod conf_change;
@@ -235,6 +236,11 @@ impl Replica {
         self.id
     }
 
+    /// Gives a new replica the state of its first checkpoint, which was not decoded.
+    pub(crate) fn set_first_state(&mut self, machine: Machine) {
+        self.applied.machine = machine;
+    }
+
     /// Id of this replica within the group.
     pub fn replica(&self) -> ReplicaId {
         self.replica
@@ -368,13 +374,7 @@ impl Replica {
         self.forget_outdated_causes();
         self.tick_follower_reads();
         self.count_idle(); // before Raft's tick, which may produce heartbeats
-        let counts = self.counts_tick();
-        if counts && holds_back {
-            self.postpone_election();
-        }
-        if counts && self.may_campaign() {
-            self.raft.tick();
-        }
+        self.tick_raft(holds_back);
         self.choose_election_timeout(salt);
         if self.is_leader() {
             self.repeat_lost_checkpoints();
@@ -437,8 +437,8 @@ impl Replica {
             self.wake(0);
         }
         self.take_read_state(&mut message);
-        // A message that Raft rejects is dropped, as the network might have dropped it.
-        let _ = self.raft.step(message);
+        self.note_answer(&message);
+        self.step_raft(message);
         self.choose_election_timeout(salt);
         Ok(())
     }

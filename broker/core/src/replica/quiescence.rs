@@ -57,13 +57,17 @@ impl Replica {
             let leader = self.leader().and_then(|l| self.brokers.get(&l.0).copied());
             self.sleep.announced = leader.map(|broker| (broker, asleep));
         }
-        self.raft.raft.election_elapsed = if leads { 0 } else { elapsed };
+        let counted = elapsed / self.election.backoff.factor() as usize;
+        self.raft.raft.election_elapsed = if leads { 0 } else { counted };
         if leads && elapsed == 0 {
             // The brokers of all followers were active during quiescence.
             let members: Vec<u64> = self.raft.raft.prs().iter().map(|(id, _)| *id).collect();
             for id in members {
                 if let Some(progress) = self.raft.raft.mut_prs().get_mut(id) {
                     progress.recent_active = true;
+                }
+                if let Some(lead) = &mut self.lead {
+                    lead.answered_at.insert(id, self.election.backoff.now());
                 }
             }
         }

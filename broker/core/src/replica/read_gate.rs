@@ -1,4 +1,4 @@
-//! What a replica and the threads that read its log tell each other about reads at followers.
+//! What a replica and the threads that read its log tell each other about who may answer readers.
 
 use crate::ids::BrokerId;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,6 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 pub struct ReadGate {
     is_open: AtomicBool,
     was_read: AtomicBool,
+    has_long_timeout: AtomicBool,
     peers: Mutex<Peers>,
 }
 
@@ -38,6 +39,16 @@ impl ReadGate {
     /// At a leader, the brokers of the followers that offer to be read.
     pub fn followers_in_sync(&self) -> Vec<BrokerId> {
         self.peers().in_sync.clone()
+    }
+
+    /// Returns true while the election timeout is lengthened. A leader may then have been replaced
+    /// many seconds before it steps down.
+    pub fn has_long_timeout(&self) -> bool {
+        self.has_long_timeout.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn set_long_timeout(&self, is_long: bool) {
+        self.has_long_timeout.store(is_long, Ordering::SeqCst);
     }
 
     pub(super) fn set_open(&self, is_open: bool) {

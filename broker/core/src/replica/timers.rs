@@ -2,6 +2,7 @@
 
 use crate::effects::{Asleep, ElectionCause, TransferCause};
 use crate::ids::{BrokerId, ReplicaId};
+use crate::replica::backoff::Backoff;
 use std::collections::BTreeMap;
 
 /// Ticks after which an unanswered checkpoint is sent again: either it or its answer was lost with
@@ -18,12 +19,11 @@ pub(super) struct Election {
     pub(super) is_fast: bool,
     /// Ticks by which the election that is due was postponed.
     pub(super) postponed_ticks: u32,
-    /// Raft term at the last tick.
-    pub(super) term: u64,
-    /// Terms that have begun since this replica last knew a leader.
-    pub(super) leaderless_terms: u32,
-    /// Ticks since the last one that counted for the election timeout.
-    pub(super) skipped_ticks: u32,
+    /// The connection to the leader of this term has ended, and it has sent nothing since.
+    pub(super) has_lost_leader: bool,
+    /// Whether this replica has given way to another pre-candidate in this term.
+    pub(super) has_withdrawn: bool,
+    pub(super) backoff: Backoff,
     /// The log must reach this term before the replica may lead; 0 once it has.
     pub(super) kept_term: u64,
 }

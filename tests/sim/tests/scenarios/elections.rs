@@ -320,6 +320,89 @@ fn a_replica_starts_no_election_until_the_checkpoint_that_it_received_is_on_disk
     assert_eq!(node.replica().leader(), None, "it is a candidate");
 }
 
+#[test]
+fn more_partitions_start_in_each_tick_while_their_elections_keep_up() {
+    let mut world = healthy(0, 3_000);
+    world.make_topic("default/new", 3_000);
+    let begun = world.wall_ms();
+    while world.led_and_asleep().0 < 3_003 {
+        world.run(10, Faults::None);
+        // At the lowest pace, the 1,000 elections of each broker need 16 ticks.
+        assert!(world.wall_ms() - begun < 700, "{:?}", world.led_and_asleep());
+    }
+}
+
+#[test]
+fn a_pre_candidate_withdraws_for_a_better_one_but_only_once_in_a_term() {
+    let mut node = third(false);
+    let ids = replica_ids(&node);
+    let request = raft(MessageType::MsgRequestPreVote, ids[1], ids[2], 2);
+    for (from_ms, term) in [(50, 1), (1_050, 2)] {
+        node.pass_time(from_ms, 1_000);
+        node.receive(2, node.partition, Message { index: 1, log_term: 1, ..request.clone() });
+        let grant = raft(MessageType::MsgRequestPreVoteResponse, ids[1], ids[2], 2);
+        node.receive(2, node.partition, grant);
+        assert_eq!(node.replica().term(), term);
+    }
+}
+
+#[test]
+fn the_survivor_with_the_longer_log_stands_as_soon_as_the_other_one_asks() {
+    for has_lost_leader in [false, true] {
+        let mut node = third(false);
+        let group = node.partition;
+        let ids = replica_ids(&node);
+        node.receive(1, group, first_append(ids[0], ids[2], entry(2, 2), 1));
+        node.settle();
+        if has_lost_leader {
+            node.lost_contact(BrokerId(1));
+        }
+
+        let request = raft(MessageType::MsgRequestPreVote, ids[1], ids[2], 3);
+        node.receive(2, group, Message { index: 1, log_term: 1, ..request });
+        let stands = node.drain().sent.iter().any(|m| m.msg_type == MessageType::MsgRequestPreVote);
+        assert_eq!(stands, has_lost_leader);
+    }
+}
+
+#[test]
+fn only_terms_without_a_transfer_or_a_broken_connection_lengthen_the_timeout() {
+    for cause in
+        [ElectionCause::Transfer, ElectionCause::ConnectionLost, ElectionCause::LeaderSilent]
+    {
+        let mut node = third(false);
+        let group = node.partition;
+        let ids = replica_ids(&node);
+        for term in 2..8 {
+            if cause == ElectionCause::Transfer {
+                let request = raft(MessageType::MsgRequestVote, ids[0], ids[2], term);
+                node.receive(1, group, Message { context: "CampaignTransfer".into(), ..request });
+            } else if cause == ElectionCause::ConnectionLost {
+                node.lost_contact(BrokerId(1));
+            }
+            node.receive(1, group, raft(MessageType::MsgHeartbeat, ids[0], ids[2], term));
+            node.settle();
+        }
+
+        let is_long = node.replica().log().tail().gate().has_long_timeout();
+        assert_eq!(is_long, cause == ElectionCause::LeaderSilent, "{cause:?}");
+    }
+}
+
+#[test]
+fn a_follower_stays_in_sync_across_quorum_checks_until_it_is_silent_or_disconnected() {
+    let mut first = First::leading(Limits { idle_ticks: u32::MAX, ..Default::default() });
+    for tick in 1..30 {
+        first.node.tick(at(1 + 50 * tick));
+        assert!(first.replica().caught_up(first.ids[1]), "tick {tick}");
+        assert_eq!(first.replica().caught_up(first.ids[2]), tick < 8, "tick {tick}");
+        first.react_to(1, MessageType::MsgHeartbeatResponse, 0);
+    }
+
+    first.node.lost_contact(BrokerId(2));
+    assert!(!first.replica().caught_up(first.ids[1]));
+}
+
 /// Passes a message of term 3 from another replica to the third; returns the replies that follow.
 fn respond(node: &mut Single, from: usize, kind: MessageType, index: u64) -> Vec<(Ticket, Reply)> {
     let ids = replica_ids(node);

@@ -2,6 +2,7 @@
 //! [`Effects`], which state when each output may take effect.
 
 use crate::balance::report::ReportMessage;
+use crate::balance::reporter::Sample;
 use crate::features::Unsupported;
 use crate::ids::{BrokerId, Incarnation, RaftGroupId, ReplicaId, Ticket};
 use crate::machine::channel::ChannelMessage;
@@ -9,6 +10,7 @@ use crate::machine::coordinator::eviction::Eviction;
 use crate::machine::coordinator::requests::GroupOutcome;
 use crate::machine::coordinator::transactions::requests::{TransactionEvent, TransactionOutcome};
 use crate::machine::metadata::command::{Answer, MetadataError};
+use crate::machine::metadata::index::Metadata;
 use crate::machine::metadata::outages::Outages;
 use crate::machine::metadata::state::MetadataState;
 use crate::machine::partition::producer::SequenceError;
@@ -94,6 +96,21 @@ pub struct Pulse {
     pub is_damaged: bool,
 }
 
+/// A pulse for one receiver in a large cluster, see `node/neighbours.rs`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PacedPulse {
+    /// Status of the sender.
+    pub pulse: Pulse,
+    /// See [`PeerMessage::LeadersHash`].
+    pub leaders_hash: Option<u64>,
+    /// See [`PeerMessage::DiskFull`].
+    pub is_disk_full: bool,
+    /// Ticks for which the receiver may get no further pulse; 0 if it gets every one.
+    pub pause_ticks: u32,
+    /// Whether the sender misses the receiver's pulse, and asks for one.
+    pub wants_reply: bool,
+}
+
 /// Asks which incarnation of the sender the receiver knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IncarnationQuery {
@@ -116,6 +133,8 @@ pub struct IncarnationAnswer {
     pub version: u64,
     /// Brokers of the cluster.
     pub members: Vec<BrokerId>,
+    /// In a large cluster, the brokers that store every incarnation of the asking one.
+    pub witnesses: Vec<BrokerId>,
     /// Whether the other brokers hold all data without the asking one, according to the metadata
     /// leader. The asking broker may then start without its data.
     pub rebuild: bool,
@@ -152,6 +171,8 @@ pub enum PeerMessage {
     Alive,
     /// The sender runs, with its status.
     Pulse(Pulse),
+    /// The same in a large cluster; feature level 11.
+    PacedPulse(PacedPulse),
     /// Incarnation of the sender's data; the first message of a stream.
     Incarnation(Incarnation),
     /// The sender does not take part yet; see [`IncarnationQuery`].
@@ -375,6 +396,47 @@ pub enum TransferCause {
     StoreDamaged,
 }
 
+/// Message between the shards of one broker, for `Node::take_handoff`.
+#[derive(Debug)]
+pub struct Handoff(pub(crate) HandoffKind);
+
+#[derive(Clone, Debug)]
+pub(crate) enum HandoffKind {
+    /// A shard has further effects, and asks for another turn.
+    Turn,
+    Summary(Arc<Summary>),
+    /// The disk has confirmed the first shard's rounds up to this one.
+    Confirmed(u64),
+    /// A shard's [`Effects::announce`].
+    Announce(Vec<LeaderAnnouncement>),
+    /// A shard's [`Effects::damaged_replicas`].
+    Damaged(Vec<DamagedReplica>),
+    /// A shard needs the list of a broker's leaders.
+    LeaderQuery(BrokerId),
+    /// A message to send to a group's leader, which the group's shard knows best.
+    SendChannel(Box<ChannelMessage>),
+    /// A message that has arrived from another broker.
+    TakeChannel(Box<ChannelMessage>),
+    /// The first shard needs samples for a report.
+    SampleQuery,
+    Samples(Vec<Sample>),
+}
+
+/// What the first shard decides for all shards.
+#[derive(Debug)]
+pub(crate) struct Summary {
+    pub(crate) meta: Arc<Metadata>,
+    /// The groups whose subscriptions have changed since the last summary.
+    pub(crate) with_other_readers: BTreeSet<RaftGroupId>,
+    /// The first shard's round that writes this metadata.
+    pub(crate) metadata_round: u64,
+    pub(crate) startup: Startup,
+    pub(crate) incarnation: Incarnation,
+    pub(crate) is_outdated: bool,
+    pub(crate) has_caught_up: bool,
+    pub(crate) holds_memory_topics: bool,
+}
+
 /// Everything that the node requests.
 #[derive(Default)]
 pub struct Effects {
@@ -383,6 +445,9 @@ pub struct Effects {
     pub fatal: Option<Box<Unsupported>>,
     /// Round to write.
     pub round: Option<Round>,
+    /// Messages to shards of this broker, which may include the sender. They must arrive in order,
+    /// and before any request that has seen `metadata` or `replies`.
+    pub handoffs: Vec<(usize, Handoff)>,
     /// Raft messages to send now.
     pub messages: Vec<(BrokerId, Envelope)>,
     /// Reads to start. Nothing else waits for them.

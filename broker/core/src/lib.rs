@@ -1,4 +1,4 @@
-//! The pure core of a Weir broker: no clock, no randomness, no I/O, no async. Inputs are messages,
+//! The pure core of a Weir broker: no clock, no randomness, no I/O, no runtime. Inputs are messages,
 //! requests and time; outputs are [`effects::Effects`]. The broker runs it on a thread, the
 //! simulation runs many of them in one.
 
@@ -22,6 +22,7 @@ pub mod replica;
 pub mod schedule;
 pub mod storage;
 
+pub use node::shards;
 pub use raft::eraftpb;
 
 pub use weir_pattern as pattern;

@@ -96,6 +96,9 @@ impl Group {
             WriteOp::PutCheckpoint { checkpoint, .. } => {
                 self.checkpoints.insert(checkpoint.index, checkpoint.clone());
             }
+            WriteOp::PutMetadata(checkpoint) => {
+                self.checkpoints.insert(checkpoint.header.index, checkpoint.encode());
+            }
             WriteOp::DropCheckpoint { index, .. } => drop(self.checkpoints.remove(index)),
             WriteOp::Truncate { index, .. } => {
                 let kept = self.entries.split_off(&(index + 1));
@@ -145,6 +148,11 @@ impl MemoryStore {
         self.contents().bytes
     }
 
+    /// The groups that it holds.
+    pub(crate) fn groups(&self) -> Vec<RaftGroupId> {
+        self.contents().groups.keys().copied().collect()
+    }
+
     /// Size of the entries of one group, in bytes.
     pub(crate) fn bytes_of(&self, group: RaftGroupId) -> u64 {
         self.contents().groups.get(&group).map_or(0, |held| held.bytes)
@@ -172,7 +180,8 @@ impl MemoryStore {
         let contents = &mut *self.contents_mut();
         match op {
             WriteOp::Incarnation { broker, incarnation } => {
-                contents.incarnations.insert(*broker, *incarnation);
+                let newest = contents.incarnations.entry(*broker).or_default();
+                *newest = (*newest).max(*incarnation);
             }
             WriteOp::Create { group, .. } | WriteOp::Destroy { group, .. } => {
                 contents.groups.entry(*group).or_default();

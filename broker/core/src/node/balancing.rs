@@ -7,7 +7,7 @@ use crate::balance::reporter::{Reporter, Role, Sample};
 use crate::balance::situation::Situation;
 use crate::balance::status::{BalanceSettings, BalanceStatus, ManualMove, MoveRefusal};
 use crate::balance::{manual, progress};
-use crate::effects::{Now, PeerMessage};
+use crate::effects::{HandoffKind, Now, PeerMessage};
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, Ticket};
 use crate::machine::metadata::command::Command;
 use crate::machine::metadata::state::Assignment;
@@ -22,7 +22,17 @@ pub(super) struct Balancing {
     /// Brokers that have been silent for longer than the settings allow.
     pub(super) overdue: BTreeSet<BrokerId>,
     reporter: Reporter,
+    pending: Option<PendingReport>,
     control: Option<Box<Control>>,
+}
+
+/// A report that waits for the samples of all shards.
+struct PendingReport {
+    controller: BrokerId,
+    known_id: u64,
+    /// Version of the metadata that every shard has when it takes its samples.
+    version: u64,
+    samples: Vec<Vec<Sample>>,
 }
 
 /// What the controller of one term knows.
@@ -46,7 +56,8 @@ impl Node {
     /// Changes the settings of balancing.
     pub fn set_balancing(&mut self, settings: BalanceSettings) {
         let rate = settings.bytes_per_second.unwrap_or(self.limits.catch_up_bytes_per_second);
-        self.catch_up.set_rate(rate, &self.limits, self.now.mono_ms);
+        let portion = rate.div_ceil(self.board.others.catching_up + 1);
+        self.catch_up.set_rate(portion, &self.limits, self.now.mono_ms);
         self.balancing.settings = settings;
     }
 
@@ -162,8 +173,7 @@ impl Node {
 
     pub(super) fn take_report(&mut self, from: BrokerId, message: ReportMessage) {
         let Some(report) = message.report else {
-            let report = Some(Box::new(self.own_report(message.known_id)));
-            return self.send_report(from, ReportMessage { known_id: 0, report });
+            return self.begin_report(from, message.known_id);
         };
         if let Some(control) = &mut self.balancing.control
             && !self.meta.is_lost(from.0)
@@ -173,13 +183,42 @@ impl Node {
         }
     }
 
-    fn own_report(&mut self, known_id: u64) -> Report {
+    fn begin_report(&mut self, controller: BrokerId, known_id: u64) {
+        if let Some(pending) = &mut self.balancing.pending {
+            pending.controller = controller;
+            pending.known_id = known_id;
+            return;
+        }
+
+        let version = self.meta.version;
+        self.balancing.pending =
+            Some(PendingReport { controller, known_id, version, samples: Vec::new() });
+        self.hand_to_further_shards(&HandoffKind::SampleQuery);
+        self.take_samples(self.samples());
+    }
+
+    pub(super) fn samples(&self) -> Vec<Sample> {
         let partitions = self.groups.values().filter(|replica| replica.id() != METADATA_GROUP);
-        let samples = partitions
-            .filter_map(|replica| Some(sample(replica, self.meta.assignment(replica.id())?)));
-        let reporter = &mut self.balancing.reporter;
+        partitions
+            .filter_map(|replica| Some(sample(replica, self.meta.assignment(replica.id())?)))
+            .collect()
+    }
+
+    /// Adds the samples of one shard, and sends the report after the last shard's.
+    pub(super) fn take_samples(&mut self, samples: Vec<Sample>) {
+        let Balancing { pending, reporter, .. } = &mut self.balancing;
+        if let Some(pending) = pending {
+            pending.samples.push(samples);
+        }
+        let complete = pending.take_if(|pending| pending.samples.len() == self.shards.count());
+        let Some(PendingReport { controller, known_id, version, samples }) = complete else {
+            return;
+        };
+
+        let samples = samples.into_iter().flatten();
         let report = reporter.report(known_id, samples, self.now.mono_ms, &self.limits.balance);
-        Report { version: self.meta.version, ..report }
+        let report = Some(Box::new(Report { version, ..report }));
+        self.send_report(controller, ReportMessage { known_id: 0, report });
     }
 }
 

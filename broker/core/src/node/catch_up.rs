@@ -35,6 +35,8 @@ pub(super) struct CatchUp {
     waiting: VecDeque<Fetch>,
     /// Bytes that may be read.
     budget: Bucket,
+    /// Whether a read has begun since [`Self::take_activity`].
+    has_read: bool,
     /// Paces of the groups led here that have a replica far behind.
     paces: BTreeMap<RaftGroupId, Pace>,
     /// Set while publishers are slowed, which means that the disks cannot serve everybody. If all
@@ -43,7 +45,7 @@ pub(super) struct CatchUp {
 }
 
 /// The budget of two ticks, in case one is late.
-fn burst(rate: u64, limits: &Limits) -> u64 {
+pub(super) fn burst(rate: u64, limits: &Limits) -> u64 {
     rate.saturating_mul(2 * limits.tick_ms) / 1_000
 }
 
@@ -51,7 +53,13 @@ impl CatchUp {
     pub(super) fn new(limits: &Limits, now_ms: u64) -> Self {
         let rate = limits.catch_up_bytes_per_second;
         let budget = Bucket::new(rate, burst(rate, limits), now_ms);
-        Self { waiting: VecDeque::new(), budget, paces: BTreeMap::new(), first: None }
+        Self {
+            waiting: VecDeque::new(),
+            budget,
+            has_read: false,
+            paces: BTreeMap::new(),
+            first: None,
+        }
     }
 
     /// Changes the bytes that may be read each second.
@@ -69,6 +77,11 @@ impl CatchUp {
         !self.waiting.is_empty()
     }
 
+    /// Returns true if the budget was needed since the last call.
+    pub(super) fn take_activity(&mut self) -> bool {
+        std::mem::take(&mut self.has_read) || self.is_waiting()
+    }
+
     /// Returns the next read that the budget allows. It counts with its limit until
     /// [`Self::finished`].
     pub(super) fn next_read(&mut self, now_ms: u64) -> Option<Fetch> {
@@ -82,6 +95,7 @@ impl CatchUp {
         let at = self.waiting.iter().position(may_read)?;
         let fetch = self.waiting.remove(at)?;
         self.budget.take(fetch.bytes_max);
+        self.has_read = true;
         Some(fetch)
     }
 

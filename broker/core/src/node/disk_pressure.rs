@@ -7,15 +7,46 @@ use crate::entry::{Control, EntryContext, EntryKind, disk_bytes};
 use crate::ids::BrokerId;
 use raft::eraftpb::{Entry, Message, MessageType};
 use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// See the module.
-pub(super) struct DiskPressure {
-    me: BrokerId,
+/// Bytes of entries that one shard has accepted since the start.
+#[derive(Clone, Copy, Default)]
+struct DiskUse {
+    stored: u64,
+    unwritten: u64,
+}
+
+/// The free space, from which all shards take. With fixed shares, one busy shard would find the
+/// disk full too early.
+struct Ledger {
     space: DiskSpace,
     /// Bytes of batches that may be written before the free space is measured again.
     writable: u64,
     /// Further bytes that only compaction and repairs may write until then.
-    pub(super) rewritable: u64,
+    rewritable: u64,
+    by_shard: Vec<DiskUse>,
+}
+
+impl Ledger {
+    fn raise_if_exceeded(&mut self, bytes: u64, space: DiskSpace) {
+        if bytes > self.writable {
+            self.space = self.space.max(space);
+        }
+    }
+
+    fn subtract(&mut self, shard: usize, bytes: u64) {
+        self.writable = self.writable.saturating_sub(bytes);
+        self.by_shard[shard].unwritten += bytes;
+    }
+}
+
+/// One shard's knowledge of the disks.
+pub(super) struct DiskPressure {
+    me: BrokerId,
+    shard: usize,
+    ledger: Arc<Mutex<Ledger>>,
+    /// The ledger's value when this shard last updated the ledger.
+    space: DiskSpace,
     /// The value of [`Self::is_low`] that [`Self::take_change`] returned last.
     reported_low: bool,
     /// Other brokers that reported a low disk.
@@ -23,21 +54,55 @@ pub(super) struct DiskPressure {
 }
 
 impl DiskPressure {
-    pub(super) fn new(me: BrokerId) -> Self {
-        Self {
-            me,
-            space: DiskSpace::Available,
-            writable: u64::MAX,
-            rewritable: 0,
-            reported_low: false,
-            low_others: BTreeSet::new(),
-        }
+    pub(super) fn new(me: BrokerId, shard_count: usize) -> Self {
+        let space = DiskSpace::Available;
+        let by_shard = vec![DiskUse::default(); shard_count];
+        let ledger = Ledger { space, writable: u64::MAX, rewritable: 0, by_shard };
+        let ledger = Arc::new(Mutex::new(ledger));
+        Self { me, shard: 0, ledger, space, reported_low: false, low_others: BTreeSet::new() }
     }
 
-    /// Records a measurement: `writable` bytes of batches may be written before the next one.
-    pub(super) fn measured(&mut self, space: DiskSpace, writable: u64) {
-        self.space = space;
-        self.writable = writable;
+    /// The same disk for another shard.
+    pub(super) fn for_shard(&self, shard: usize) -> Self {
+        Self { shard, ledger: self.ledger.clone(), low_others: BTreeSet::new(), ..*self }
+    }
+
+    fn ledger(&self) -> MutexGuard<'_, Ledger> {
+        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn update(&mut self, change: impl FnOnce(&mut Ledger)) {
+        self.space = {
+            let mut ledger = self.ledger();
+            change(&mut ledger);
+            ledger.space
+        };
+    }
+
+    /// Records the bytes of entries that this shard has stored, and those that it has yet to write.
+    pub(super) fn post_use(&mut self, stored: u64, unwritten: u64) {
+        let shard = self.shard;
+        self.update(|ledger| ledger.by_shard[shard] = DiskUse { stored, unwritten });
+    }
+
+    pub(super) fn stored_by_other_shards(&self) -> u64 {
+        let ledger = self.ledger();
+        let all: u64 = ledger.by_shard.iter().map(|used| used.stored).sum();
+        all - ledger.by_shard[self.shard].stored
+    }
+
+    /// Records a measurement: `writable` bytes of batches may follow the first `stored_before`.
+    pub(super) fn measured(&mut self, space: DiskSpace, writable: u64, stored_before: u64) {
+        self.update(|ledger| {
+            let accepted: u64 =
+                ledger.by_shard.iter().map(|used| used.stored + used.unwritten).sum();
+            ledger.space = space;
+            ledger.writable = writable.saturating_sub(accepted - stored_before);
+        });
+    }
+
+    pub(super) fn set_rewritable(&mut self, bytes: u64) {
+        self.ledger().rewritable = bytes;
     }
 
     /// Returns true if publishers' batches are refused here.
@@ -88,12 +153,12 @@ impl DiskPressure {
 
     /// Counts the disk as low if a new batch of `bytes` exceeds `writable`.
     pub(super) fn expect_batch(&mut self, bytes: u64) {
-        self.raise_if_exceeded(bytes, DiskSpace::Low);
+        self.update(|ledger| ledger.raise_if_exceeded(bytes, DiskSpace::Low));
     }
 
     /// Subtracts a batch that was appended from `writable`.
     pub(super) fn appended_batch(&mut self, bytes: u64) {
-        self.writable = self.writable.saturating_sub(bytes);
+        self.ledger().subtract(self.shard, bytes);
     }
 
     /// Returns true if the disk has space for a message of a partition's leader, and subtracts it
@@ -109,7 +174,8 @@ impl DiskPressure {
     /// Returns true if entries may be written again. Compaction writes before it frees, so it has
     /// space that batches cannot take.
     pub(super) fn may_rewrite(&self, bytes: u64) -> bool {
-        !self.is_full() && bytes <= self.writable || bytes <= self.rewritable
+        let ledger = self.ledger();
+        ledger.space < DiskSpace::Full && bytes <= ledger.writable || bytes <= ledger.rewritable
     }
 
     /// Returns true if the disk has space for entries that replace others, and subtracts them.
@@ -117,28 +183,25 @@ impl DiskPressure {
         if self.admit_bytes(bytes) {
             return true;
         }
-        self.rewritable.checked_sub(bytes).map(|rest| self.rewritable = rest).is_some()
+        let mut ledger = self.ledger();
+        ledger.rewritable.checked_sub(bytes).map(|rest| ledger.rewritable = rest).is_some()
     }
 
     /// Returns true if the disk is not full with further batches, and subtracts them from `writable`.
     pub(super) fn admit_bytes(&mut self, bytes: u64) -> bool {
-        self.raise_if_exceeded(bytes, DiskSpace::Full);
-        if self.is_full() {
-            return false;
-        }
-        self.writable -= bytes;
-        true
+        let shard = self.shard;
+        self.update(|ledger| {
+            ledger.raise_if_exceeded(bytes, DiskSpace::Full);
+            if ledger.space < DiskSpace::Full {
+                ledger.subtract(shard, bytes);
+            }
+        });
+        !self.is_full()
     }
 
     /// Returns true if only small records are accepted.
     pub(super) fn is_full(&self) -> bool {
         self.space >= DiskSpace::Full
-    }
-
-    fn raise_if_exceeded(&mut self, bytes: u64, space: DiskSpace) {
-        if bytes > self.writable {
-            self.space = self.space.max(space);
-        }
     }
 }
 

@@ -45,8 +45,10 @@ impl Node {
         let tick = self.ticks;
         if is_due(self.limits.heartbeat_ticks as u64, tick) {
             self.out.pulse = Some(self.pulse());
-            self.ask_about_incarnation();
-            self.guard.write_overdue(tick, &mut self.ops);
+            if self.is_first_shard() {
+                self.ask_about_incarnation();
+                self.guard.write_overdue(tick, &mut self.ops);
+            }
         }
         self.run_coordinators();
         self.run_repairs();
@@ -64,7 +66,9 @@ impl Node {
         if is_due(ANNOUNCE_TICKS, tick) {
             self.review_known_leaders();
             self.review_claims();
-            self.out.disk_full = Some(self.disk.is_low());
+            if !self.neighbours.is_large() {
+                self.out.disk_full = Some(self.disk.is_low()); // otherwise each pulse says it
+            }
             // A group may have become quiescent while no follower was fit to take it over.
             self.recheck_all |= self.disk.is_low() || self.holds_back();
         }
@@ -87,11 +91,12 @@ impl Node {
 
     /// What this broker reports of itself with each heartbeat.
     pub(super) fn pulse(&self) -> Pulse {
+        let sync_ms = self.syncs.median_ms(self.now.mono_ms).max(self.board.others.sync_ms);
         Pulse {
             incarnation: if self.takes_part() { self.incarnation() } else { Default::default() },
             log_ms: self.now.log_ms,
-            sync_ms: self.syncs.median_ms(self.now.mono_ms).map_or(0, |ms| ms.max(1)),
-            slow: self.syncs.is_slow(),
+            sync_ms: sync_ms.map_or(0, |ms| ms.max(1)),
+            slow: self.is_slow(),
             is_damaged: self.has_damaged_store(self.broker),
         }
     }
@@ -101,7 +106,9 @@ impl Node {
         let before = self.holds_back();
         self.syncs.round_waiting_ms = self.rounds.waiting_ms(self.now.mono_ms);
         self.syncs.compare(self.now.mono_ms);
-        self.find_skew();
+        if self.neighbours.is_survey_due(self.ticks) {
+            self.find_skew();
+        }
         self.recheck_all |= before != self.holds_back();
     }
 
@@ -116,6 +123,7 @@ impl Node {
         let Some(query) = self.guard.query() else { return };
         self.guard.decide(&self.meta, self.ticks, &mut self.ops, &mut self.out);
         let known = members(&self.meta).chain(self.liveness.known_brokers());
+        let known = known.filter(|b| self.guard.asks(*b, self.ticks));
         let others: BTreeSet<BrokerId> = known.filter(|b| *b != self.broker).collect();
         let queries = others.into_iter().map(|to| (to, PeerMessage::IncarnationQuery(query)));
         self.out.direct.extend(queries);
@@ -205,7 +213,7 @@ impl Node {
     /// Returns true if this broker should lead only groups that no other broker can lead: its disk
     /// is slow, its clock is wrong, or its store is damaged.
     pub(super) fn holds_back(&self) -> bool {
-        self.syncs.is_slow() || self.clocks.is_skewed() || self.has_damaged_store(self.broker)
+        self.is_slow() || self.clocks.is_skewed() || self.has_damaged_store(self.broker)
     }
 
     /// Returns true if leadership must not be transferred to a broker.

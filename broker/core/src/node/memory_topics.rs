@@ -70,10 +70,10 @@ impl Node {
         self.meta.topic_of(id).map_or("", |topic| namespace(&topic.name))
     }
 
-    /// Memory of the selected replicas by their namespace, bytes.
+    /// Memory of the selected replicas of all shards by their namespace, bytes.
     fn usage(&self, selects: impl Fn(RaftGroupId) -> bool) -> BTreeMap<&str, u64> {
         let mut usage = BTreeMap::new();
-        for id in self.volatile.groups.iter().copied().filter(|id| selects(*id)) {
+        for id in self.volatile.store.groups().into_iter().filter(|id| selects(*id)) {
             *usage.entry(self.namespace_of(id)).or_default() += self.volatile.store.bytes_of(id);
         }
         usage
@@ -209,6 +209,7 @@ impl Node {
     /// namespace that has most of them. It is emptied if its last batch is more than that half.
     pub(super) fn relieve_memory(&mut self) {
         let limit = self.limits.memory_topics_bytes_max;
+        let was_scarce = std::mem::take(&mut self.volatile.was_scarce);
         if self.volatile.groups.is_empty() || self.memory_topics_bytes() < limit - limit / 8 {
             return;
         }
@@ -217,14 +218,25 @@ impl Node {
             return;
         }
 
-        let yielding = self.volatile.groups.iter().filter(|id| !self.refuses_when_full(**id));
+        // The other shards free their acknowledged records before any topic loses others.
+        self.volatile.was_scarce = true;
+        if self.is_sharded() && !was_scarce {
+            return;
+        }
+
+        let groups = self.volatile.store.groups();
+        let yielding = groups.iter().filter(|id| !self.refuses_when_full(**id));
         let usage = self.usage(|id| !self.refuses_when_full(id));
-        let size = |id: &RaftGroupId| (usage[self.namespace_of(*id)], self.held_bytes(*id), *id);
+        // All shards must choose the same topic, which only its owner cuts.
+        let bytes = |id| {
+            if self.is_sharded() { self.volatile.store.bytes_of(id) } else { self.held_bytes(id) }
+        };
+        let size = |id: &RaftGroupId| (usage.get(self.namespace_of(*id)).copied(), bytes(*id), *id);
         let sizes = Vec::from_iter(yielding.map(size));
         // Otherwise topics that refuse publishes hold the memory, and their publishers must wait.
         let is_worth_it = sizes.iter().map(|(_, bytes, _)| bytes).sum::<u64>() >= limit / 4;
-        if let Some((_, bytes, id)) = sizes.into_iter().max().filter(|_| is_worth_it)
-            && !self.free_memory(id, bytes / 2)
+        if let Some((_, _, id)) = sizes.into_iter().max().filter(|_| is_worth_it)
+            && !self.free_memory(id, self.held_bytes(id) / 2)
         {
             self.free_memory(id, 0);
         }

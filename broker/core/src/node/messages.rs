@@ -18,6 +18,7 @@ impl Node {
         match message {
             PeerMessage::Alive => {}
             PeerMessage::Pulse(pulse) => self.take_pulse(from, &pulse),
+            PeerMessage::PacedPulse(paced) => self.take_paced_pulse(from, &paced),
             PeerMessage::Incarnation(incarnation) => self.take_incarnation(from, incarnation),
             PeerMessage::IncarnationQuery(query) => self.answer_query(from, query),
             PeerMessage::IncarnationAnswer(answer) => self.take_answer(from, answer),
@@ -51,15 +52,16 @@ impl Node {
 
     /// Handles the end of the connection from a broker, whose process may have ended.
     pub fn lost_contact(&mut self, with: BrokerId) {
+        self.liveness.end_pause(with, self.ticks);
         self.disk.peer_reported(with, false); // it reports again once it is connected
         self.quiescence.wake_with(&mut self.groups, with, 0);
 
         let salt = self.salt();
-        let now_ms = self.clocks.stamp_ms(self.now.log_ms);
-        self.groups.values_mut().for_each(|g| g.lost_contact(with, salt, now_ms));
+        self.groups.values_mut().for_each(|g| g.lost_contact(with, salt));
     }
 
-    fn take_pulse(&mut self, from: BrokerId, pulse: &Pulse) {
+    pub(super) fn take_pulse(&mut self, from: BrokerId, pulse: &Pulse) {
+        self.liveness.end_pause(from, self.ticks);
         self.take_incarnation(from, pulse.incarnation);
         self.compare_clocks(from, pulse.log_ms);
         if pulse.slow && !self.syncs.is_slow_at(from) {
@@ -71,6 +73,7 @@ impl Node {
     }
 
     fn take_incarnation(&mut self, from: BrokerId, incarnation: Incarnation) {
+        self.place_mark(from, incarnation);
         if incarnation != Incarnation::default()
             && self.guard.learn(from, incarnation, &mut self.out)
         {
@@ -84,7 +87,7 @@ impl Node {
         let is_new = self.clocks.offset_ms(with).is_none();
         self.clocks.add_sample(with, log_ms, self.now.log_ms);
         // Known clocks are compared on a timer, because a comparison visits all brokers.
-        if is_new {
+        if is_new && self.clocks.has_grown_notably() {
             self.find_skew();
         }
     }
@@ -92,7 +95,8 @@ impl Node {
     fn answer_query(&mut self, from: BrokerId, query: IncarnationQuery) {
         let rebuild = self.may_rebuild(from);
         let answer = self.guard.answer(from, query, &self.meta, &mut self.out);
-        let answer = IncarnationAnswer { rebuild, log_ms: self.now.log_ms, ..answer };
+        let witnesses = self.witnesses_of(from);
+        let answer = IncarnationAnswer { rebuild, witnesses, log_ms: self.now.log_ms, ..answer };
         self.out.direct.push((from, PeerMessage::IncarnationAnswer(answer)));
     }
 
@@ -112,6 +116,10 @@ impl Node {
             return;
         }
         self.compare_clocks(from, answer.log_ms);
+        if !self.is_first_shard() {
+            return;
+        }
+
         let rebuild = answer.rebuild;
         self.guard.add_answer(from, answer, &mut self.out);
         self.check_metadata_age();

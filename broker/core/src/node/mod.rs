@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `rounds.rs`, `progress.rs` | group commit, and groups that commit nothing |
 //! | `liveness.rs`, `clocks.rs`, `sync_times.rs` | the other brokers: contact, clocks, disks |
+//! | `neighbours.rs`, `pulses.rs` | which brokers of a large cluster get a pulse when |
 //! | `leaders.rs`, `announcements.rs` | what each broker says that it leads |
 //! | `quiescence.rs` | which replicas take part in ticks |
 //! | `disk_pressure.rs` | free space |
@@ -20,6 +21,7 @@
 //! | `transactions.rs` | requests about transactions, and the messages of their channels |
 //! | `volatile.rs`, `memory_topics.rs` | the replicas of memory topics, and their memory |
 //! | `incarnation.rs` | the guard against rolled-back volumes |
+//! | `shards.rs`, `handoffs.rs`, `vitals.rs`, `held_rounds.rs` | several nodes as one broker |
 //!
 //! The other files route inputs: `messages.rs` those of other brokers, `requests.rs` those of
 //! clients. `replicas.rs` opens and removes replicas, `maintenance.rs` runs what is due as time
@@ -35,15 +37,19 @@ mod compaction;
 mod controller;
 mod coordinators;
 mod disk_pressure;
+mod handoffs;
+mod held_rounds;
 pub mod incarnation;
 mod leaders;
 mod liveness;
 mod maintenance;
 mod memory_topics;
 mod messages;
+mod neighbours;
 mod outages;
 mod pace;
 mod progress;
+mod pulses;
 mod quiescence;
 mod repair;
 mod repair_state;
@@ -52,14 +58,16 @@ mod requests;
 mod restore;
 mod rounds;
 mod seals;
+pub mod shards;
 pub mod status;
 mod sync_times;
 mod transactions;
+mod vitals;
 mod volatile;
 
 use crate::effects::{Effects, Envelope, Fetch, Now};
 use crate::entry::entry_bytes;
-use crate::hash::mix;
+use crate::hash::{avalanche, mix};
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
 use crate::limits::Limits;
 use crate::machine::metadata::index::Metadata;
@@ -70,14 +78,18 @@ use crate::node::cleaner::Cleaner;
 use crate::node::clocks::Clocks;
 use crate::node::controller::Controller;
 use crate::node::disk_pressure::DiskPressure;
+use crate::node::handoffs::{FirstShard, FurtherShard};
 use crate::node::incarnation::Guard;
 use crate::node::leaders::{Claims, KnownLeaders};
 use crate::node::liveness::Liveness;
+use crate::node::neighbours::Neighbours;
 use crate::node::progress::Progress;
 use crate::node::quiescence::Quiescence;
 use crate::node::repair_state::Repairs;
 use crate::node::rounds::Rounds;
+use crate::node::shards::{FIRST_SHARD, Shards};
 use crate::node::sync_times::Syncs;
+use crate::node::vitals::Board;
 use crate::node::volatile::Volatile;
 use crate::replica::{PendingPersist, Replica};
 use crate::storage::{Store, StoreError, WriteOp};
@@ -88,12 +100,18 @@ use std::sync::Arc;
 /// Limit of the ticks that are made up for at one time.
 const TICKS_AT_ONCE_MAX: u64 = 4;
 
-/// A broker's core.
+/// A broker's core, or one of its shards.
 pub struct Node {
     broker: BrokerId,
     store: Arc<dyn Store>,
     limits: Limits,
     seed: u64,
+
+    shard: usize,
+    shards: Shards,
+    board: Board,
+    first: FirstShard,
+    further: FurtherShard,
 
     now: Now,
     /// Number of the last tick.
@@ -148,6 +166,7 @@ pub struct Node {
     claims: Claims,
     known_leaders: KnownLeaders,
     liveness: Liveness,
+    neighbours: Neighbours,
     progress: Progress,
     quiescence: Quiescence,
     repairs: Repairs,
@@ -173,18 +192,47 @@ impl Node {
         seed: u64,
         now: Now,
     ) -> Result<Self, StoreError> {
+        Ok(Self::open_shards(broker, store, limits, seed, now, Shards::ONE)?.remove(FIRST_SHARD))
+    }
+
+    /// As [`Self::open`], with a node for each shard. `limits` are those of the whole broker.
+    ///
+    /// # Errors
+    /// Those of [`Self::open`].
+    pub fn open_shards(
+        broker: BrokerId,
+        store: Arc<dyn Store>,
+        mut limits: Limits,
+        seed: u64,
+        now: Now,
+        shards: Shards,
+    ) -> Result<Vec<Self>, StoreError> {
         let stored = store.load_for_start()?;
-        let guard = Guard::open(broker, &store.incarnations()?, stored.is_empty(), seed);
-        let mut node = Self::without_replicas(broker, store, limits, seed, now, guard);
+        let incarnations = store.incarnations()?;
         let held = stored.iter().filter(|stored| !stored.destroyed).count();
-        let tail_bytes_max = node.limits.tail_bytes_max / held.max(1) as u64;
+        let tail_bytes_max = limits.tail_bytes_max / held.max(1) as u64;
+        limits.tail_bytes_max /= shards.count() as u64;
+
+        let empty_shard = |shard: usize| {
+            let guard = Guard::open(broker, &incarnations, stored.is_empty(), seed);
+            let seed = seed ^ avalanche(shard as u64);
+            Self::without_replicas(broker, store.clone(), limits.clone(), seed, now, guard, shards)
+        };
+        let mut nodes = vec![empty_shard(FIRST_SHARD)];
+        for shard in 1..shards.count() {
+            nodes.push(empty_shard(shard).beside(&nodes[FIRST_SHARD], shard));
+        }
+
         for stored in stored {
+            let node = &mut nodes[shards.of(stored.group)];
             if stored.destroyed {
                 node.tombstones.insert(stored.group, stored.replica);
             } else {
                 node.open_group(&stored, tail_bytes_max);
             }
         }
+
+        let node = &mut nodes[FIRST_SHARD];
         if let Some(meta) = node.stored_metadata() {
             node.set_metadata(meta);
         }
@@ -194,10 +242,23 @@ impl Node {
             node.guard.decide(&node.meta, node.ticks, &mut node.ops, &mut node.out);
             node.ask_about_incarnation();
         }
-        match node.out.fatal.take() {
+
+        let summary = node.summarize();
+        nodes[1..].iter_mut().for_each(|node| node.take_summary(&summary));
+        match nodes.iter_mut().find_map(|node| node.out.fatal.take()) {
             Some(unsupported) => Err((*unsupported).into()),
-            None => Ok(node),
+            None => Ok(nodes),
         }
+    }
+
+    /// Makes this a further shard, which shares the first one's budgets.
+    fn beside(mut self, first: &Self, shard: usize) -> Self {
+        self.shard = shard;
+        self.board = first.board.clone();
+        self.disk = first.disk.for_shard(shard);
+        self.syncs = first.syncs.for_shard();
+        self.volatile.store = first.volatile.store.clone();
+        self
     }
 
     fn without_replicas(
@@ -207,11 +268,17 @@ impl Node {
         seed: u64,
         now: Now,
         guard: Guard,
+        shards: Shards,
     ) -> Self {
         Self {
             broker,
             store,
             seed,
+            shard: FIRST_SHARD,
+            shards,
+            board: Board::new(shards.count()),
+            first: FirstShard::default(),
+            further: FurtherShard::default(),
             now,
             ticks: 0,
             last_tick_ms: now.mono_ms,
@@ -238,11 +305,12 @@ impl Node {
             controller: Controller::default(),
             outages: Outages::default(),
             known_since: BTreeMap::new(),
-            disk: DiskPressure::new(broker),
+            disk: DiskPressure::new(broker, shards.count()),
             guard,
             claims: Claims::default(),
             known_leaders: KnownLeaders::default(),
             liveness: Liveness::new(&limits),
+            neighbours: Neighbours::new(broker),
             progress: Progress::default(),
             quiescence: Quiescence::new(&limits),
             repairs: Repairs::new(&limits, seed, now.mono_ms),
@@ -286,6 +354,9 @@ impl Node {
         self.has_ticked = true;
         for _ in 0..due.min(TICKS_AT_ONCE_MAX) {
             self.ticks += 1;
+            if self.is_sharded() {
+                self.exchange_vitals();
+            }
             self.tick_replicas();
             self.react_to_silence();
             // Each tick has its maintenance: intervals are multiples of ticks.
@@ -396,6 +467,14 @@ impl Node {
     /// them either, because another broker should lead.
     pub fn take_effects(&mut self) -> Effects {
         let may_write = self.rounds.len() < self.limits.rounds_max;
+        if self.is_sharded() {
+            self.take_shard_effects(may_write)
+        } else {
+            self.collect_effects(may_write)
+        }
+    }
+
+    fn collect_effects(&mut self, may_write: bool) -> Effects {
         let parts = self.process_replicas(may_write);
         if may_write {
             self.begin_round(parts);
@@ -411,6 +490,7 @@ impl Node {
         }
         if self.out.pulse.is_some() || !self.out.announce.is_empty() {
             self.hash_announcements();
+            self.pace_pulse();
         }
         if may_write && self.out.fatal.is_none() {
             return std::mem::take(&mut self.out); // without a second copy of the large value
@@ -487,7 +567,12 @@ impl Node {
             return;
         }
         let mut round = self.rounds.begin(ops, parts, self.now.mono_ms);
-        self.guard.mark_round(&mut round, self.now.mono_ms);
+        if self.is_first_shard() {
+            self.guard.mark_round(&mut round, self.now.mono_ms);
+        } else if round.sync && self.takes_part() {
+            // An acknowledgement of this shard does not wait for a round of the first one.
+            self.guard.write_others(&mut round.ops);
+        }
         if round.sync {
             self.syncs.begun(round.id, self.now.mono_ms);
         }

@@ -3,6 +3,7 @@
 use crate::hash::mix;
 use crate::ids::{BrokerId, RaftGroupId, ReplicaId};
 use crate::limits::Limits;
+use crate::node::catch_up::burst;
 use crate::rate::Bucket;
 use crate::repair::choice::Wanted;
 use crate::repair::worklist::Worklist;
@@ -50,12 +51,18 @@ impl Repairs {
             to_replace: BTreeMap::new(),
             verified: BTreeMap::new(),
             damaged_stores: BTreeSet::new(),
-            budget: Bucket::new(rate, rate * 2 * limits.tick_ms / 1_000, now_ms),
+            budget: Bucket::new(rate, burst(rate, limits), now_ms),
             unsynced: VecDeque::new(),
             lending: 0,
             last_group: RaftGroupId(0),
             last_attempt: mix(seed) >> 1,
         }
+    }
+
+    /// Limits the budget to an equal portion for each of the shards that repair.
+    pub(super) fn share_budget(&mut self, shard_count: u64, limits: &Limits, now_ms: u64) {
+        let rate = limits.repair_bytes_per_second.div_ceil(shard_count);
+        self.budget.set_rate(rate, burst(rate, limits), now_ms);
     }
 
     /// Forgets a replica that is removed or quarantined.

@@ -5,12 +5,14 @@ use crate::effects::Damage;
 use crate::features::LEVEL_SAFEGUARDS;
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId, TopicId};
 use crate::machine::Machine;
+use crate::machine::metadata::index::Metadata;
 use crate::machine::metadata::state::{Assignment, MetadataState};
 use crate::node::Node;
 use crate::node::volatile::Volatile;
 use crate::replica::Replica;
 use crate::storage::{Checkpoint, HardState, StoreError, StoredGroup, WriteOp};
 use bytes::Bytes;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl Node {
@@ -24,6 +26,36 @@ impl Node {
         self.create_group(METADATA_GROUP, replica, checkpoint);
         if let Some(state) = formed {
             self.set_metadata(Arc::new(state.clone()));
+        }
+    }
+
+    /// As [`Self::create_metadata_replica`], for a simulation that has no room for a copy of the
+    /// metadata in each broker. `encoded` is the encoding of `formed`.
+    pub fn share_first_metadata(
+        &mut self,
+        replica: ReplicaId,
+        formed: Arc<Metadata>,
+        encoded: Bytes,
+    ) {
+        let group = METADATA_GROUP;
+        let assignment = formed.assignment(group).expect("formed with one");
+        self.create_group(group, replica, Some(initial_checkpoint(assignment, Bytes::new())));
+
+        let checkpoint = initial_checkpoint(assignment, encoded);
+        self.ops.push(WriteOp::PutCheckpoint { group, checkpoint });
+        let machine = Machine::Metadata(formed.state().clone());
+        self.groups.get_mut(&group).expect("just created").set_first_state(machine);
+
+        self.meta = formed.clone();
+        self.out.metadata = Some(formed.state().clone());
+        self.configure(group);
+        for id in formed.groups_at(self.broker) {
+            if self.owns(id)
+                && let Some(assignment) = formed.assignment(id)
+                && let Some(own) = assignment.replica_on(self.broker)
+            {
+                self.ensure_replica(id, ReplicaId(own.id), assignment);
+            }
         }
     }
 
@@ -184,7 +216,7 @@ impl Node {
         self.out.opened.push(group);
     }
 
-    /// Applies new metadata: creates, replaces and removes replicas.
+    /// Applies new metadata in the first shard.
     pub(super) fn set_metadata(&mut self, meta: Arc<MetadataState>) {
         if meta.version < self.meta.version {
             // A replica that is being rebuilt begins with an old checkpoint.
@@ -193,18 +225,34 @@ impl Node {
         }
         let (after, with_other_readers) = self.meta.after(meta.clone());
         let before = std::mem::replace(&mut self.meta, Arc::new(after));
-        self.guard.forget_removed(&meta, &mut self.out);
         self.out.metadata = Some(meta.clone());
         self.check_metadata_age();
+        self.volatile.may_create |= self.guard.is_start_recorded(&meta);
+
+        self.follow_metadata(&before, &with_other_readers);
+        if self.is_sharded() {
+            self.first.with_other_readers.extend(with_other_readers);
+        }
+    }
+
+    /// Creates, replaces and removes this shard's replicas after the metadata has changed.
+    pub(super) fn follow_metadata(
+        &mut self,
+        before: &Metadata,
+        with_other_readers: &BTreeSet<RaftGroupId>,
+    ) {
+        let meta = self.meta.state().clone();
+        self.guard.forget_removed(&meta, &mut self.out);
         self.controller.forget_recorded(&meta);
-        let mut changed = meta.changed_groups(&before);
-        for ids in meta.changed_ranges(&before) {
+
+        let mut changed = meta.changed_groups(before);
+        changed.retain(|id| self.owns(*id));
+        for ids in meta.changed_ranges(before) {
             changed.extend(self.groups.range(ids.clone()).map(|(id, _)| id));
             changed.extend(self.damaged.range(ids).map(|(id, _)| id));
         }
-        self.volatile.may_create |= self.guard.is_start_recorded(&meta);
         self.recheck_all |= meta.restores != before.restores;
-        self.rechecks.extend(changed.iter().chain(&with_other_readers));
+        self.rechecks.extend(changed.iter().chain(with_other_readers));
         for id in &changed {
             if let Some(assignment) = meta.assignment(*id) {
                 // An initial replica is needed even if it is leaving: the group may wait for it.
@@ -218,7 +266,7 @@ impl Node {
         }
         self.start_replicas();
         // subscriptions of memory queues get their positions without waiting for a tick
-        for id in with_other_readers {
+        for &id in with_other_readers {
             if self.volatile.groups.contains(&id) {
                 self.start_queue(id);
             }
@@ -267,8 +315,14 @@ impl Node {
         let is_rebuilt =
             self.held_replica(METADATA_GROUP).is_some_and(|held| held.0 > self.meta.last_id);
         let is_outdated = is_rebuilt || self.meta.version < self.guard.version_at_start;
-        if std::mem::replace(&mut self.is_outdated, is_outdated) != is_outdated {
+        if self.is_outdated != is_outdated {
             self.out.metadata = Some(self.meta.state().clone());
+        }
+        self.set_outdated(is_outdated);
+    }
+
+    pub(super) fn set_outdated(&mut self, is_outdated: bool) {
+        if std::mem::replace(&mut self.is_outdated, is_outdated) != is_outdated {
             let all: Vec<RaftGroupId> = self.groups.keys().copied().collect();
             all.into_iter().for_each(|id| self.configure(id));
         }

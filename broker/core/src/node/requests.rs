@@ -17,14 +17,18 @@ impl Node {
     /// exceeded. The measurement does not contain later writes, nor entries that are not written
     /// yet: `stored_before` is [`Self::stored_bytes`] from before the disk was measured.
     pub fn set_disk(&mut self, space: DiskSpace, writable: u64, stored_before: u64) {
-        let since = self.stored_bytes() - stored_before;
-        self.disk.measured(space, writable.saturating_sub(since + self.unwritten_bytes()));
+        self.post_disk_use();
+        self.disk.measured(space, writable, stored_before);
         self.react_to_disk();
     }
 
     /// Sets the bytes that compaction and repairs may write beyond the limit of [`Self::set_disk`].
     pub fn set_rewrite_space(&mut self, bytes: u64) {
-        self.disk.rewritable = bytes;
+        self.disk.set_rewritable(bytes);
+    }
+
+    pub(super) fn post_disk_use(&mut self) {
+        self.disk.post_use(self.rounds.stored_bytes(), self.unwritten_bytes());
     }
 
     /// Bytes of entries that were accepted and are not on disk yet.

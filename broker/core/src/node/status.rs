@@ -150,15 +150,16 @@ impl Node {
 impl Node {
     /// Bytes of entries that were written since this broker started.
     pub fn stored_bytes(&self) -> u64 {
-        self.rounds.stored_bytes()
+        self.rounds.stored_bytes() + self.disk.stored_by_other_shards()
     }
 
     /// The longest time for which something that this broker attempts has not succeeded, ms: a
-    /// write or sync of its disk, or a commit in a group that it leads. Returns 0 if nothing is
-    /// pending.
+    /// write or sync of its disk, a commit in a group that it leads, or a tick of another shard.
+    /// Returns 0 if nothing is pending.
     pub fn stalled_for_ms(&self) -> u64 {
         let now = self.now.mono_ms;
-        self.rounds.waiting_ms(now).max(self.progress.stalled_ms(now))
+        let shard_ms = self.board.stalled_ticks * self.limits.tick_ms;
+        self.rounds.waiting_ms(now).max(self.progress.stalled_ms(now)).max(shard_ms)
     }
 
     pub(super) fn has_recent_contact(&self, broker: BrokerId) -> bool {
@@ -238,12 +239,12 @@ impl Node {
 
     /// Offsets of other brokers' clocks from this one, ms, of those that have sent messages lately.
     pub fn clock_offsets(&self) -> Vec<(BrokerId, i64)> {
-        self.clocks.offsets().filter(|(b, _)| self.has_recent_contact(*b)).collect()
+        self.clocks.offsets().filter(|(b, _)| self.liveness.is_punctual(*b, self.ticks)).collect()
     }
 
     /// Returns true if this broker's syncs are an order of magnitude slower than the others'.
     pub fn is_slow(&self) -> bool {
-        self.syncs.is_slow()
+        self.syncs.is_slow() || self.board.others.is_slow
     }
 
     /// Number of replicas that are quiescent.
@@ -253,21 +254,26 @@ impl Node {
 
     /// Returns true if the data of the broker with this name can be rebuilt from the others.
     pub fn can_replace(&self, name: &str) -> bool {
-        let runs = |b: BrokerId| b == self.broker || !self.is_silent(b, SILENCE_MS);
+        // Data is discarded on this answer, and a distant broker may have ended within its pause.
+        let is_recent = |at_ms| self.now.mono_ms - at_ms < SILENCE_MS;
+        let runs = |b: BrokerId| b == self.broker || self.last_contact_ms(b).is_some_and(is_recent);
         let broker = self.meta.broker_named(name).map(|b| BrokerId(b.id));
         broker.is_some_and(|broker| self.can_spare(broker, runs))
     }
 
     pub(super) fn can_spare(&self, broker: BrokerId, runs: impl Fn(BrokerId) -> bool) -> bool {
         let is_away = self.rolled_back().contains(&broker) || self.is_silent(broker, AWAY_MS);
-        let is_led_without = |id| is_away && self.leader_of(id).is_some_and(|(_, at)| at != broker);
+        let leader = |id| {
+            let is_claimed = !self.owns(id) && self.claims.contains(id);
+            if is_claimed { Some(self.broker) } else { self.leader_of(id).map(|(_, at)| at) }
+        };
+        let is_led_without = |id| is_away && leader(id).is_some_and(|at| at != broker);
         is_complete_without(&self.meta, broker, runs, is_led_without)
     }
 
-    /// Returns true if a broker has sent nothing for `silence_ms`.
+    /// Returns true if a broker has sent nothing for `silence_ms` beyond its announced pause.
     pub fn is_silent(&self, broker: BrokerId, silence_ms: u64) -> bool {
-        let last = self.liveness.last_contact_ms(broker);
-        last.is_none_or(|at| self.now.mono_ms - at >= silence_ms)
+        self.liveness.silence_ms(broker, self.now.mono_ms).is_none_or(|ms| ms >= silence_ms)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Requests about transactions, and the [channels](crate::machine::channel) between the leaders of their
 //! coordinators and participants.
 
-use crate::effects::{PeerMessage, Refusal, ReplicaEvent};
+use crate::effects::{HandoffKind, PeerMessage, Refusal, ReplicaEvent};
 use crate::entry::ENTRY_BYTES_MORE;
 use crate::features::{LEVEL_SAFEGUARDS, LEVEL_TRANSACTIONS};
 use crate::ids::{RaftGroupId, Ticket};
@@ -11,6 +11,7 @@ use crate::machine::coordinator::transactions::requests::{
     TransactionCall, TransactionCounts, TransactionSummary,
 };
 use crate::node::Node;
+use crate::node::shards::receiving_participant;
 use crate::replica::Outbox;
 
 /// Limit of the ranges in a report of acknowledged messages.
@@ -111,26 +112,36 @@ impl Node {
                 };
                 message.source = source as u32;
             }
-            match self.receiver_of(&message).and_then(|id| self.leader_of(id)) {
-                Some((_, leader)) if leader == self.broker => self.take_channel(message),
-                Some((_, leader)) => self.out.direct.push((leader, PeerMessage::Channel(message))),
-                None => {}
-            }
+            self.send_channel(message);
+        }
+    }
+
+    pub(super) fn send_channel(&mut self, message: ChannelMessage) {
+        let Some(id) = self.receiver_of(&message) else { return };
+        if !self.owns(id) {
+            return self.hand(self.shards.of(id), HandoffKind::SendChannel(Box::new(message)));
+        }
+
+        match self.leader_of(id) {
+            Some((_, leader)) if leader == self.broker => self.take_channel(message),
+            Some((_, leader)) => self.out.direct.push((leader, PeerMessage::Channel(message))),
+            None => {}
         }
     }
 
     fn receiver_of(&self, message: &ChannelMessage) -> Option<RaftGroupId> {
-        match message.content.as_ref()? {
-            Content::Steps(_) | Content::Settled(_) | Content::Emptied(_) => {
-                Some(RaftGroupId(message.target))
-            }
-            _ => self.meta.coordinators().nth(message.source as usize),
-        }
+        message.content.as_ref()?;
+        receiving_participant(message)
+            .or_else(|| self.meta.coordinators().nth(message.source as usize))
     }
 
     /// Handles a message for a group that is led here, and drops any other.
     pub(super) fn take_channel(&mut self, message: ChannelMessage) {
         let Some(id) = self.receiver_of(&message).filter(|_| self.takes_part()) else { return };
+        if !self.owns(id) {
+            return self.hand(self.shards.of(id), HandoffKind::TakeChannel(Box::new(message)));
+        }
+
         let ChannelMessage { source, target, content } = message;
         let now = self.stamped_now();
         let seed = self.seed;

@@ -14,6 +14,7 @@ const CHECKPOINT_BYTES: u64 = 256 << 10;
 /// See the module.
 #[derive(Default)]
 pub(super) struct Volatile {
+    /// All shards share it, because its limit and the shares of namespaces are the broker's.
     pub(super) store: Arc<MemoryStore>,
     pub(super) groups: BTreeSet<RaftGroupId>,
     /// Temporary queues that must be deleted, because they are full.
@@ -21,6 +22,8 @@ pub(super) struct Volatile {
     /// Whether the metadata records the start of this process. Older metadata names the groups of
     /// an earlier process, which must not begin again.
     pub(super) may_create: bool,
+    /// Whether the last check found the memory nearly full.
+    pub(super) was_scarce: bool,
 }
 
 impl Volatile {

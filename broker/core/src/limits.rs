@@ -23,7 +23,8 @@ pub struct Limits {
     pub distant_pulse_ticks: u32,
     /// Shortest election timeout, ticks; the longest is twice that.
     pub election_ticks: usize,
-    /// How often the election timeout doubles while a group cannot keep a leader.
+    /// How often the election timeout doubles while a group cannot keep a leader. A cut-off
+    /// leader must step down, and withdraw its announcement, within `AWAY_MS` of `node/status.rs`.
     pub election_doublings_max: u32,
     /// Entries sent to a peer in one message, bytes.
     pub message_bytes_max: u64,
@@ -166,7 +167,7 @@ impl Default for Limits {
             full_mesh_brokers_max: FULL_MESH_BROKERS_MAX,
             distant_pulse_ticks: 100,
             election_ticks: 8,
-            election_doublings_max: 4,
+            election_doublings_max: 3,
             message_bytes_max: 1 << 20,
             uncommitted_bytes_max: 64 << 20,
             checkpoint_bytes: 16 << 20,

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// elections of thousands of groups at one time would delay all heartbeats, and so cause further
 /// elections.
 const STARTS_MIN: usize = 64;
-/// That number doubles up to this one while the elections of each tick end before the next.
+/// That number doubles up to this one while the elections of each tick end within two ticks.
 const STARTS_MAX: usize = 512;
 
 /// Bytes of recent entries from which an awake replica counts when the memory is divided.
@@ -55,6 +55,8 @@ pub(super) struct Quiescence {
     starts_per_tick: usize,
     /// The replica that took the last start which this tick allowed.
     last_start: Option<RaftGroupId>,
+    /// The same of the tick before.
+    earlier_start: Option<RaftGroupId>,
     /// Bytes of recent entries of quiescent replicas, as of [`Self::wake_forgotten`].
     asleep_bytes: u64,
     /// Limit of the recent entries of all replicas, bytes.
@@ -73,6 +75,7 @@ impl Quiescence {
             starts_left: STARTS_MIN,
             starts_per_tick: STARTS_MIN,
             last_start: None,
+            earlier_start: None,
             asleep_bytes: 0,
             tail_bytes_max,
             idle_ticks,
@@ -94,8 +97,10 @@ impl Quiescence {
     /// Sets the pace of starts by the outcome of the last ones. A node that is late has two ticks
     /// without a start between them, and so returns to the lowest pace.
     fn adjust_starts(&mut self, replicas: &Replicas) {
-        let last = self.last_start.take().and_then(|id| replicas.get(&id));
-        self.starts_per_tick = if last.is_some_and(Replica::serves) {
+        let last = self.last_start.take();
+        let earlier = std::mem::replace(&mut self.earlier_start, last);
+        let has_ended = earlier.and_then(|id| replicas.get(&id)).is_some_and(Replica::serves);
+        self.starts_per_tick = if has_ended && last.is_some() {
             (2 * self.starts_per_tick).min(STARTS_MAX)
         } else {
             STARTS_MIN
@@ -140,6 +145,7 @@ impl Quiescence {
 
             let takes_turns = turns > 1 && replica.is_unused(now_ms);
             if !takes_turns || has_turn(*id, turns, tick) {
+                replica.sleep.turns = if takes_turns { turns as u32 } else { 1 };
                 run(replica);
             }
 

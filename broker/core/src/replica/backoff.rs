@@ -9,7 +9,7 @@ const PROMPT_TERMS: u32 = 2;
 /// Ticks without a late message after which one unexpected term is forgotten.
 const CALM_TICKS: u32 = 100;
 
-/// Counted ticks after which a heartbeat, an answer or a commit is late: it would come close to a
+/// Ticks, times the factor, after which a heartbeat, an answer or a commit is late: it would come close to a
 /// timeout of half the length.
 pub(super) const LATE_TICKS: u64 = 3;
 
@@ -20,10 +20,10 @@ pub(super) struct Backoff {
     calm_ticks: u32,
     /// Ticks since the last one that counted.
     skipped_ticks: u32,
-    counted_ticks: u64,
+    ticks: u64,
     /// The entry whose commit is being timed.
     probe_index: u64,
-    /// The counted tick at which that entry was the last one.
+    /// The tick at which that entry was the last one.
     probe_tick: u64,
 }
 
@@ -33,17 +33,24 @@ impl Backoff {
         1 << self.unexpected_terms.saturating_sub(PROMPT_TERMS)
     }
 
-    /// Number of the ticks that have counted.
+    /// Number of all ticks so far.
     pub(super) fn now(&self) -> u64 {
-        self.counted_ticks
+        self.ticks
     }
 
-    /// Advances by one tick, and returns true if it counts.
-    pub(super) fn tick(&mut self) -> bool {
-        self.skipped_ticks = (self.skipped_ticks + 1) % self.factor();
-        let counts = self.skipped_ticks == 0;
-        self.counted_ticks += u64::from(counts);
-        counts
+    /// A number of ticks, lengthened like the timeout.
+    pub(super) fn lengthen(&self, ticks: u64) -> u64 {
+        ticks * u64::from(self.factor())
+    }
+
+    /// Advances by one tick, and returns true if it counts. It weighs as much as `weight` ticks.
+    pub(super) fn tick(&mut self, weight: u32) -> bool {
+        self.ticks += 1;
+        self.skipped_ticks += weight;
+        if self.skipped_ticks >= self.factor() {
+            self.skipped_ticks = 0;
+        }
+        self.skipped_ticks == 0
     }
 
     /// Records a term that neither a transfer nor a broken connection explains.
@@ -70,9 +77,9 @@ impl Backoff {
     pub(super) fn is_commit_late(&mut self, committed: u64, last_index: u64) -> bool {
         if committed >= self.probe_index.min(last_index) {
             self.probe_index = last_index;
-            self.probe_tick = self.counted_ticks;
+            self.probe_tick = self.ticks;
         }
-        self.counted_ticks - self.probe_tick >= LATE_TICKS
+        self.ticks - self.probe_tick >= self.lengthen(LATE_TICKS)
     }
 }
 
@@ -85,13 +92,14 @@ mod tests {
         let mut backoff = Backoff::default();
         for factor in [1, 1, 2, 4, 8, 8] {
             backoff.add_term(3);
-            assert_eq!((0..80).filter(|_| backoff.tick()).count(), 80 / factor);
+            assert_eq!((0..80).filter(|_| backoff.tick(1)).count(), 80 / factor);
         }
 
         backoff.add_calm(CALM_TICKS - 1);
         backoff.end_calm();
         backoff.add_calm(CALM_TICKS - 1);
         assert_eq!(backoff.factor(), 8);
+        assert_eq!([4, 4, 10].map(|weight| backoff.tick(weight)), [false, true, true]);
 
         for factor in [4, 2, 1, 1] {
             backoff.add_calm(CALM_TICKS);
@@ -105,7 +113,7 @@ mod tests {
             let mut backoff = Backoff::default();
             for _ in 0..LATE_TICKS {
                 assert!(!backoff.is_commit_late(5, 9));
-                backoff.tick();
+                backoff.tick(1);
             }
             assert!(backoff.is_commit_late(8, 12));
             assert!(!backoff.is_commit_late(committed, last_index));

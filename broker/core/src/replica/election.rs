@@ -57,7 +57,9 @@ impl Replica {
             self.election.backoff.end_calm();
         }
 
-        if self.election.backoff.tick() || self.election.is_fast {
+        // Turns have slowed a leader's quorum check already, and that check must stay bounded.
+        let weight = if self.is_leader() { self.sleep.turns.max(1) } else { 1 };
+        if self.election.backoff.tick(weight) || self.election.is_fast {
             if holds_back {
                 self.postpone_election();
             }
@@ -80,16 +82,31 @@ impl Replica {
             return true;
         }
 
-        let is_in_contact = if self.is_leader() {
-            let voters = &self.conf().voters;
-            let prompt = voters.iter().filter(|id| self.has_answered(**id, LATE_TICKS));
-            2 * prompt.count() > voters.len()
-        } else {
-            (self.raft.raft.election_elapsed as u64) < LATE_TICKS
-        };
+        let is_in_contact = self.had_contact(self.election.backoff.lengthen(LATE_TICKS));
         let committed = self.committed();
         let last_index = self.last_index();
         !self.election.backoff.is_commit_late(committed, last_index) && is_in_contact
+    }
+
+    /// Returns true if this leader has heard a majority, or this follower its leader, in the last
+    /// `ticks`.
+    fn had_contact(&self, ticks: u64) -> bool {
+        if !self.is_leader() {
+            let silence = self.election.backoff.now() - self.election.leader_heard_at;
+            return self.leader().is_some() && silence < ticks;
+        }
+
+        [&self.conf().voters, &self.conf().voters_outgoing].iter().all(|voters| {
+            let answered = voters.iter().filter(|id| self.has_answered(**id, ticks));
+            voters.is_empty() || 2 * answered.count() > voters.len()
+        })
+    }
+
+    /// Returns true if the timeout is lengthened, and an ordinary one would have left this replica
+    /// without a leader. Whatever relies on a replaced leader to step down soon must then wait.
+    pub fn doubts_leader(&self) -> bool {
+        self.election.backoff.factor() > 1
+            && !self.had_contact(2 * self.limits.election_ticks as u64)
     }
 
     /// Records ticks without a late message, which shorten a lengthened timeout.
@@ -108,6 +125,9 @@ impl Replica {
     /// Passes a message to Raft, and counts the term that it may begin.
     pub(super) fn step_raft(&mut self, message: Message) {
         let term = self.term();
+        let sender = message.from;
+        let is_of_leader =
+            matches!(message.msg_type, MessageType::MsgHeartbeat | MessageType::MsgAppend);
         let is_expected = self.election.has_lost_leader || is_of_transfer(&message);
         if message.msg_type == MessageType::MsgRequestPreVote && message.term == term + 1 {
             self.compare_with_rival(&message);
@@ -115,6 +135,9 @@ impl Replica {
 
         // A message that Raft rejects is dropped, as the network might have dropped it.
         let _ = self.raft.step(message);
+        if is_of_leader && sender == self.raft.raft.leader_id {
+            self.election.leader_heard_at = self.election.backoff.now();
+        }
         if self.term() == term {
             return;
         }
@@ -186,7 +209,7 @@ impl Replica {
     /// If the group's leader was there, its lease no longer binds this replica, and the first
     /// follower in order starts an election at the next tick. If the leader is alive after all, the
     /// other replicas still follow it and reject the pre-vote.
-    pub fn lost_contact(&mut self, broker: BrokerId, salt: u64, _now_ms: u64) {
+    pub fn lost_contact(&mut self, broker: BrokerId, salt: u64) {
         if let Some(lead) = &mut self.lead {
             lead.answered_at.retain(|id, _| self.brokers.get(id) != Some(&broker));
         }
@@ -208,9 +231,10 @@ impl Replica {
     /// group to group. Two replicas that started elections at the same time would both lose.
     fn election_rank(&self) -> usize {
         let leader = self.leader().map_or(0, |l| l.0);
-        let followers = || self.conf().voters.iter().filter(|id| **id != leader);
-        let place = followers().filter(|id| **id < self.replica.0).count();
-        (place + self.id.0 as usize) % followers().count().max(1)
+        let followers: Vec<u64> =
+            self.conf().voters.iter().copied().filter(|id| *id != leader).collect();
+        let place = followers.iter().position(|id| *id == self.replica.0).unwrap_or(0);
+        (place + self.id.0 as usize) % followers.len().max(1)
     }
 }
 

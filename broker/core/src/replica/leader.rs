@@ -39,13 +39,13 @@ impl Replica {
     /// Returns true if a replica has nearly all of the leader's log and was active recently.
     pub fn caught_up(&self, replica: u64) -> bool {
         let last = self.last_index();
-        let is_active =
-            self.is_asleep() || self.has_answered(replica, self.limits.election_ticks as u64);
+        let timeout = self.election.backoff.lengthen(self.limits.election_ticks as u64);
+        let is_active = self.is_asleep() || self.has_answered(replica, timeout);
         let progress = self.raft.raft.prs().get(replica);
         is_active && progress.is_some_and(|p| p.matched + 64 > last && p.matched > 0)
     }
 
-    /// Returns true for this leader, and for a follower that has answered it within the last counted
+    /// Returns true for this leader, and for a follower that has answered it within the last
     /// `ticks`. Raft's `recent_active` is false for every follower after each quorum check.
     pub(super) fn has_answered(&self, replica: u64, ticks: u64) -> bool {
         let Some(lead) = self.current_lead() else { return false };

@@ -24,7 +24,7 @@ pub(super) struct LeaderState {
     pub(super) membership_barrier: u64,
     /// Bytes of the batches that are in the log, and wait for a shared message to the followers.
     pub(super) unsent_bytes: u64,
-    /// Counted tick of the last answer of each follower.
+    /// Tick of the last answer of each follower.
     pub(super) answered_at: BTreeMap<u64, u64>,
     /// `None` if the group is not a partition.
     pub(super) partition: Option<PartitionLeader>,

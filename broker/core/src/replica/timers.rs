@@ -24,6 +24,8 @@ pub(super) struct Election {
     /// Whether this replica has given way to another pre-candidate in this term.
     pub(super) has_withdrawn: bool,
     pub(super) backoff: Backoff,
+    /// Tick of the leader's last heartbeat or append, by the clock of `backoff`.
+    pub(super) leader_heard_at: u64,
     /// The log must reach this term before the replica may lead; 0 once it has.
     pub(super) kept_term: u64,
 }
@@ -46,6 +48,8 @@ pub(crate) struct Sleep {
     pub(crate) asleep: bool,
     /// Ticks for which a leader's group has been idle.
     pub(crate) idle: u32,
+    /// Ticks of the node for each tick of this replica, while it is awake.
+    pub(crate) turns: u32,
     /// Tick in which the leader's broker last confirmed that it leads the group.
     pub(crate) named: u64,
     /// The newest announcement that a follower has not acted on yet, and the broker that sent it.

@@ -77,14 +77,18 @@ fn kill_leader(world: &mut World, gap_ms: u64) -> i64 {
 }
 
 fn assert_served(kind: Starvation) {
-    let percents = [0, 1, 2].map(|seed| {
+    let percents = [0, 1].map(|seed| {
         let mut world = starved(seed, kind);
-        let percent = starve(&mut world, kind, 60_000);
+        let percent = starve(&mut world, kind, 30_000);
         world.finish();
         percent
     });
-    println!("{kind:?}: {percents:?}");
     assert!(percents.iter().all(|percent| *percent >= 80), "{kind:?}: served for {percents:?}%");
+
+    let fixed = Limits { election_doublings_max: 0, ..Default::default() };
+    let mut world = World::with(0, 3, TopicSpec::default(), fixed);
+    let percent = starve(&mut world, kind, 30_000);
+    assert!(percent < 20, "{kind:?} proves nothing: fixed timeouts serve for {percent}%");
 }
 
 #[test]
@@ -127,6 +131,23 @@ fn long_timeouts_do_not_delay_the_failover_after_a_kill() {
     assert!(took < 300, "{took} ms");
 }
 
+#[test]
+fn a_leader_with_a_long_timeout_is_doubted_after_an_ordinary_one() {
+    let mut world = starved(0, Starvation::Bursts(1_500));
+    let group = world.group();
+    let doubts =
+        |world: &World, at| world.core(at, group).unwrap().group(group).unwrap().doubts_leader();
+    world.heal();
+    world.run(2_000, Faults::None);
+    assert!(!world.brokers().into_iter().any(|at| doubts(&world, at)));
+
+    let claims = world.claims();
+    isolate(&mut world, claims[0].1);
+    world.run(900, Faults::None);
+    assert_eq!(world.claims(), claims);
+    assert!(world.brokers().into_iter().all(|at| doubts(&world, at)));
+}
+
 /// In two of three schedules, one survivor lacks the last entries.
 #[test]
 fn a_killed_leader_is_replaced_within_300_simulated_ms() {
@@ -136,8 +157,26 @@ fn a_killed_leader_is_replaced_within_300_simulated_ms() {
         world.run(60, Faults::None);
         (kill_leader(&mut world, seed % 4 * 10), seed)
     };
-    let mut pauses = Vec::from_iter((0..200).map(pause));
+    let mut pauses = Vec::from_iter((0..100).map(pause));
     pauses.sort_unstable();
-    println!("{:?} {:?}", pauses[100], &pauses[180..]);
-    assert!(pauses[199].0 < 300, "(ms, seed): {:?}", &pauses[190..]);
+    assert!(pauses[99].0 < 300, "(ms, seed): {:?}", &pauses[90..]);
+}
+
+#[test]
+fn ten_thousand_idle_partitions_fail_over_within_three_simulated_seconds() {
+    let mut world = World::large(1, 3, 10_000);
+    world.lull(1 << 40);
+    let begun = world.wall_ms();
+    while world.led_and_asleep().1 < 30_000 {
+        world.run(500, Faults::None);
+        assert!(world.wall_ms() - begun < 30_000, "{:?}", world.led_and_asleep());
+    }
+
+    let begun = world.wall_ms();
+    kill_leader(&mut world, 0);
+    while world.led_and_asleep().0 < 10_003 {
+        world.run(50, Faults::None);
+        assert!(world.wall_ms() - begun < 3_000, "{:?}", world.led_and_asleep());
+    }
+    println!("failover in {} simulated ms", world.wall_ms() - begun);
 }

@@ -73,6 +73,12 @@ pub const LEVEL_BALANCING: FeatureLevel = FeatureLevel(11);
 /// Brokers announce only the changes of what they lead, and its hash.
 pub const LEVEL_LEADER_HASHES: FeatureLevel = FeatureLevel(11);
 
+/// Several streams to each peer, each of which announces the incarnation of its sender.
+pub const LEVEL_DATA_STREAMS: FeatureLevel = FeatureLevel(11);
+
+/// In a large cluster, brokers that share nothing exchange few heartbeats and reports of demand.
+pub const LEVEL_NEIGHBOURS: FeatureLevel = FeatureLevel(11);
+
 /// The highest level that this program supports.
 pub const LEVEL_MAX: FeatureLevel = FeatureLevel(11);
 

@@ -1372,6 +1372,9 @@ pub struct DescribeRequest {
     /// Token from the previous page; empty for the first page.
     #[prost(string, tag = "2")]
     pub page_token: ::prost::alloc::string::String,
+    /// Leaves out the partitions whose replicas all vote and are in sync. Older brokers ignore it.
+    #[prost(bool, tag = "3")]
+    pub only_unhealthy: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DescribeResponse {
@@ -1386,6 +1389,10 @@ pub struct DescribeResponse {
     /// Empty on the last page.
     #[prost(string, tag = "3")]
     pub next_page_token: ::prost::alloc::string::String,
+    /// Digest of the groups, terms and replicas of the partitions that `only_unhealthy` has left out
+    /// of this page (`weir_proto::digests`). Absent if the broker has not applied that field.
+    #[prost(fixed64, optional, tag = "4")]
+    pub healthy_digest: ::core::option::Option<u64>,
 }
 /// Status of a partition, as its leader reports it.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1528,6 +1535,12 @@ pub struct GetMetadataRequest {
     /// Token from the previous page; empty for the first page.
     #[prost(string, tag = "2")]
     pub page_token: ::prost::alloc::string::String,
+    /// Version of an earlier answer to the same request, which the caller still has.
+    #[prost(uint64, optional, tag = "3")]
+    pub known_version: ::core::option::Option<u64>,
+    /// Digest of what can change in that answer within a version (`weir_proto::digests`).
+    #[prost(fixed64, tag = "4")]
+    pub known_digest: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetMetadataResponse {
@@ -1573,6 +1586,9 @@ pub struct GetMetadataResponse {
     /// Ids of running brokers whose stores are damaged, and cannot be rebuilt from the others yet.
     #[prost(uint64, repeated, tag = "14")]
     pub damaged_brokers: ::prost::alloc::vec::Vec<u64>,
+    /// True if topics and subscriptions are left out, because those of `known_version` are current.
+    #[prost(bool, tag = "15")]
+    pub unchanged: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Broker {
@@ -1648,6 +1664,9 @@ pub struct Partition {
     /// group, the one with the higher epoch is newer.
     #[prost(uint64, tag = "6")]
     pub leader_epoch: u64,
+    /// Broker ids of earlier replicas that may still vote, until the partition is settled.
+    #[prost(uint64, repeated, tag = "7")]
+    pub leaving: ::prost::alloc::vec::Vec<u64>,
 }
 /// Specification of a topic. A number outside its bounds is refused with INVALID_ARGUMENT and a
 /// message that names the bounds.
@@ -2818,6 +2837,34 @@ pub struct PeerFrame {
     /// The answer. It takes effect before `leaders`.
     #[prost(message, optional, tag = "42")]
     pub leader_list: ::core::option::Option<LeaderList>,
+    /// Replaces `pulse` in a large cluster; feature level 11.
+    #[prost(message, optional, tag = "43")]
+    pub paced_pulse: ::core::option::Option<PacedPulse>,
+    /// Incarnation of the sender's data, if it has changed since the last frame of this stream.
+    #[prost(uint64, tag = "44")]
+    pub incarnation: u64,
+    /// With the hello: a random number that all streams of the sender's process share; 0 if it has
+    /// only one stream to each peer.
+    #[prost(uint64, tag = "45")]
+    pub process: u64,
+}
+/// A pulse for one receiver, which says when the next one is due.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PacedPulse {
+    #[prost(message, optional, tag = "1")]
+    pub pulse: ::core::option::Option<BrokerPulse>,
+    /// As in `PeerFrame`.
+    #[prost(fixed64, optional, tag = "2")]
+    pub leaders_hash: ::core::option::Option<u64>,
+    /// True if the sender's disk is too full for publishers' batches.
+    #[prost(bool, tag = "3")]
+    pub is_disk_full: bool,
+    /// Ticks for which the receiver may get no further pulse; 0 if it gets every one.
+    #[prost(uint32, tag = "4")]
+    pub pause_ticks: u32,
+    /// True if the sender misses the receiver's pulse, and asks for one.
+    #[prost(bool, tag = "5")]
+    pub wants_reply: bool,
 }
 /// States that a replica has durably removed all records that are superseded by one before `offset`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2885,6 +2932,9 @@ pub struct IncarnationAnswer {
     /// Log time of the sender, ms since the epoch.
     #[prost(uint64, tag = "8")]
     pub log_ms: u64,
+    /// In a large cluster, ids of the brokers that store every incarnation of the querying broker.
+    #[prost(uint64, repeated, tag = "9")]
+    pub witnesses: ::prost::alloc::vec::Vec<u64>,
 }
 /// A group that becomes quiescent. All its replicas have the whole log.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

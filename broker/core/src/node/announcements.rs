@@ -12,7 +12,7 @@ const FORGOTTEN_TICKS: u64 = 4 * ANNOUNCE_TICKS;
 
 /// As a sender.
 impl Node {
-    fn announces_changes(&self) -> bool {
+    pub(super) fn announces_changes(&self) -> bool {
         self.meta.feature_level() >= LEVEL_LEADER_HASHES
     }
 
@@ -42,8 +42,11 @@ impl Node {
 
         // The delay lets a successor announce itself first, so that clients always find a leader.
         for end in self.claims.ends_before(self.ticks.saturating_sub(ANNOUNCE_TICKS)) {
+            if !self.owns(end.group) {
+                continue;
+            }
             self.claims.record(&end, self.ticks);
-            if !repeats_all {
+            if !repeats_all || !self.is_first_shard() {
                 self.out.announce.push(end);
             }
         }

@@ -3,6 +3,7 @@
 //! schedules would depend on it.
 
 use crate::ids::BrokerId;
+use crate::machine::metadata::neighbours::FULL_MESH_BROKERS_MAX;
 use std::collections::{BTreeMap, VecDeque};
 
 /// Samples kept of each broker. A delayed message makes the sender's clock appear late, so the
@@ -42,6 +43,12 @@ impl Clocks {
     /// Offset of a broker's clock from this one, ms.
     pub(super) fn offset_ms(&self, broker: BrokerId) -> Option<i64> {
         self.samples.get(&broker)?.iter().copied().max()
+    }
+
+    /// Returns true if the clock that was just added is worth a comparison before the next timer.
+    /// One for each of many brokers would make the work of a start quadratic.
+    pub(super) fn has_grown_notably(&self) -> bool {
+        self.samples.len() <= FULL_MESH_BROKERS_MAX || self.samples.len().is_power_of_two()
     }
 
     /// All known offsets, ms.

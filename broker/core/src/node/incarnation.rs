@@ -22,6 +22,7 @@ use crate::hash::mix;
 use crate::ids::BrokerId;
 pub use crate::ids::Incarnation;
 use crate::machine::metadata::command::{Command, CommandKind, SetIncarnation};
+use crate::machine::metadata::neighbours::FULL_MESH_BROKERS_MAX;
 use crate::machine::metadata::state::{MetadataState, Phase};
 use crate::storage::WriteOp;
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,6 +45,9 @@ enum Judgement {
 /// majority of members that take part, or after a while (`waited`) any majority. The wait matters
 /// if a whole cluster starts: then each member may be the only one that knows the newest
 /// incarnation.
+///
+/// In a large cluster, most members know only the starts of `me`. Its witnesses must then have
+/// answered as well, or after a while one of them. The loss of a zone may leave no majority of them.
 fn judge(
     me: BrokerId,
     own: Incarnation,
@@ -60,6 +64,15 @@ fn judge(
     let newer = answers.values().filter(|a| a.version > version).max_by_key(|a| a.version);
     let members = newer.map_or(members, |a| &a.members[..]);
     let others: BTreeSet<BrokerId> = members.iter().copied().filter(|b| *b != me).collect();
+
+    let latest = answers.values().max_by_key(|a| a.version);
+    let witnesses = || latest.iter().flat_map(|a| &a.witnesses).filter(|b| others.contains(b));
+    let answered = witnesses().filter(|b| answers.contains_key(b)).count();
+    let is_witnessed = answered == witnesses().count() || waited && answered > 0;
+    if !is_witnessed {
+        return Judgement::Wait;
+    }
+
     let majority = others.len().div_ceil(2);
     let from = |counts: fn(&IncarnationAnswer) -> bool| {
         others.iter().filter(|b| answers.get(b).is_some_and(counts)).count()
@@ -74,6 +87,8 @@ fn judge(
 
 /// Ticks after which any majority of answers is enough: 5 s.
 const WAIT_TICKS: u64 = 100;
+/// Ticks after which a large cluster's brokers are asked again although they have answered.
+const ASK_AGAIN_TICKS: u64 = 20;
 /// Least time between two marks, ms. A mark is added only to a round that is synced anyway.
 const MARK_EVERY_MS: u64 = 1_000;
 /// Ticks after which the incarnations of other brokers are written even if no round was synced: 10
@@ -101,6 +116,10 @@ pub(super) struct Guard {
     newest: BTreeMap<BrokerId, Incarnation>,
     /// Brokers whose newest incarnation is not on this disk yet.
     unwritten: BTreeSet<BrokerId>,
+    /// Brokers whose newest mark is not meant for this disk, because others are their witnesses.
+    in_memory: BTreeSet<BrokerId>,
+    /// Tick in which the answers were last judged.
+    judged_tick: u64,
     /// Brokers that started with data older than is known here.
     rolled_back: BTreeSet<BrokerId>,
 }
@@ -159,6 +178,18 @@ impl Guard {
         self.is_asking().then_some(IncarnationQuery { incarnation: self.own, nonce: self.nonce })
     }
 
+    /// Each answer lists all members, so many of them are neither requested nor judged as often.
+    fn has_many_answers(&self) -> bool {
+        self.answers.len() > FULL_MESH_BROKERS_MAX
+    }
+
+    /// Returns true if a broker gets the query in this tick.
+    pub(super) fn asks(&self, broker: BrokerId, tick: u64) -> bool {
+        !self.has_many_answers()
+            || !self.answers.contains_key(&broker)
+            || tick.is_multiple_of(ASK_AGAIN_TICKS)
+    }
+
     /// Returns true for an answer to a query of this process that is still of use.
     pub(super) fn awaits(&self, answer: &IncarnationAnswer) -> bool {
         self.is_asking() && answer.nonce == self.nonce
@@ -186,9 +217,11 @@ impl Guard {
         ops: &mut Vec<WriteOp>,
         out: &mut Effects,
     ) {
-        if self.startup != Startup::Asking {
+        if self.startup != Startup::Asking || self.has_many_answers() && self.judged_tick == tick {
             return;
         }
+        self.judged_tick = tick;
+
         let waited = tick >= WAIT_TICKS;
         let members: Vec<BrokerId> = members(meta).collect();
         match judge(self.me, self.own, meta.version, &members, &self.answers, waited) {
@@ -206,13 +239,31 @@ impl Guard {
         out.startup = Some(self.startup);
     }
 
+    /// Makes this the copy of the guard of the first shard, which alone asks, decides and marks.
+    pub(super) fn follow(&mut self, startup: Startup, own: Incarnation) {
+        self.startup = startup;
+        self.own = own;
+    }
+
+    /// Adds a mark to the writes for the rounds of other shards. Returns false if it is too early.
+    pub(super) fn try_mark(&mut self, now_ms: u64, ops: &mut Vec<WriteOp>) -> bool {
+        let is_due = self.takes_part()
+            && self.writing.is_none()
+            && now_ms >= self.marked_ms.saturating_add(MARK_EVERY_MS);
+        if is_due {
+            let incarnation = self.own.next_mark();
+            ops.push(WriteOp::Incarnation { broker: self.me, incarnation });
+            self.writing = Some((0, incarnation));
+        }
+        is_due
+    }
+
     /// Adds incarnations to a round: a new mark of this broker's own, and the newest ones of
     /// others. Only a round that is synced anyway gets more than the start of this broker.
     pub(super) fn mark_round(&mut self, round: &mut Round, now_ms: u64) {
         if let Some((number, _)) = self.writing.as_mut().filter(|(number, _)| *number == 0) {
             *number = round.id;
             self.marked_ms = now_ms;
-            return;
         }
         if !round.sync || !self.takes_part() {
             return;
@@ -283,6 +334,20 @@ impl Guard {
         is_restarted
     }
 
+    /// Records a mark without writing it. A start is left to [`Self::learn`].
+    pub(super) fn keep_in_memory(&mut self, broker: BrokerId, incarnation: Incarnation) {
+        let Some(known) = self.newest.get_mut(&broker) else { return };
+        if *known < incarnation && known.start() == incarnation.start() {
+            *known = incarnation;
+            self.in_memory.insert(broker);
+        }
+    }
+
+    /// Lets the next round write a mark that was only kept in memory.
+    pub(super) fn keep_on_disk(&mut self, broker: BrokerId) {
+        self.unwritten.extend(self.in_memory.take(&broker));
+    }
+
     /// Answers the query of a broker that does not take part yet.
     pub(super) fn answer(
         &mut self,
@@ -309,7 +374,7 @@ impl Guard {
         }
     }
 
-    fn write_others(&mut self, ops: &mut Vec<WriteOp>) {
+    pub(super) fn write_others(&mut self, ops: &mut Vec<WriteOp>) {
         for broker in std::mem::take(&mut self.unwritten) {
             if let Some(incarnation) = self.newest.get(&broker).copied() {
                 ops.push(WriteOp::Incarnation { broker, incarnation });
@@ -421,6 +486,43 @@ mod tests {
             ..answer(5, true)
         };
         assert_eq!(judged(5, 3, &[(4, newer)], false), Judgement::Newest);
+    }
+
+    #[test]
+    fn a_majority_without_witnesses_is_never_enough() {
+        // Broker 77 is no member any more.
+        let witnesses = [38, 39, 77].map(BrokerId).to_vec();
+        let named = IncarnationAnswer { witnesses, ..answer(5, true) };
+        let is_accepted = |last: u64, waited| {
+            let answers = Vec::from_iter((2..=last).map(|broker| (broker, named.clone())));
+            judged(5, 40, &answers, waited) == Judgement::Newest
+        };
+
+        assert_eq!([37, 38, 39].map(|last| is_accepted(last, false)), [false, false, true]);
+        assert_eq!([37, 38, 39].map(|last| is_accepted(last, true)), [false, true, true]);
+    }
+
+    #[test]
+    fn only_the_starts_of_a_distant_broker_are_written_until_it_becomes_a_neighbour() {
+        let peer = BrokerId(2);
+        let first = Incarnation::default().next_start();
+        let second = first.next_start();
+        let mut guard = Guard::open(ME, &[], true, 0);
+        let rows = |guard: &mut Guard| {
+            let mut ops = Vec::new();
+            guard.write_others(&mut ops);
+            ops.len()
+        };
+
+        let written = [first, first.next_mark(), second, second.next_mark()].map(|incarnation| {
+            guard.keep_in_memory(peer, incarnation);
+            guard.learn(peer, incarnation, &mut Effects::default());
+            rows(&mut guard)
+        });
+        assert_eq!(written, [1, 0, 1, 0]);
+
+        guard.keep_on_disk(peer);
+        assert_eq!(rows(&mut guard), 1);
     }
 
     #[test]

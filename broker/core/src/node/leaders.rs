@@ -43,6 +43,10 @@ impl Claims {
         self.hash
     }
 
+    pub(super) fn contains(&self, group: RaftGroupId) -> bool {
+        self.groups.contains_key(&group)
+    }
+
     /// Records an announcement, unless one of a later term has overtaken it. Returns true if it
     /// changes a claim.
     pub(super) fn record(&mut self, announcement: &LeaderAnnouncement, tick: u64) -> bool {
@@ -92,6 +96,8 @@ struct Mirror {
     confirmed: Option<u64>,
     /// Tick of the last request for its list.
     asked: Option<u64>,
+    /// Ticks between the hashes of a distant broker.
+    pause_ticks: u64,
 }
 
 impl Mirror {
@@ -165,6 +171,11 @@ impl KnownLeaders {
         is_due
     }
 
+    /// Records for how many ticks a broker sends no further hash.
+    pub(super) fn set_pause(&mut self, broker: BrokerId, pause_ticks: u64) {
+        self.mirrors.entry(broker).or_default().pause_ticks = pause_ticks;
+    }
+
     /// The announcements that turn the copy of a broker's claims into its whole `list`.
     pub(super) fn changes_to(
         &self,
@@ -194,8 +205,10 @@ impl KnownLeaders {
     pub(super) fn expire(&mut self, tick: u64) -> Vec<RaftGroupId> {
         let mut ends = Vec::new();
         for (broker, mirror) in &self.mirrors {
-            if !mirror.is_confirmed_within(UNNAMED_TICKS, tick) {
-                let old = mirror.claims.ends_before(tick.saturating_sub(UNNAMED_TICKS));
+            // A distant broker also has three chances to confirm its claims.
+            let unnamed_ticks = UNNAMED_TICKS + 2 * mirror.pause_ticks;
+            if !mirror.is_confirmed_within(unnamed_ticks, tick) {
+                let old = mirror.claims.ends_before(tick.saturating_sub(unnamed_ticks));
                 ends.extend(old.into_iter().map(|end| (*broker, end)));
             }
         }
@@ -275,6 +288,16 @@ mod tests {
 
         assert_eq!(known.expire(100 + UNNAMED_TICKS), []);
         assert_eq!(known.expire(101 + UNNAMED_TICKS), [GROUP]);
+    }
+
+    #[test]
+    fn the_claims_of_a_distant_broker_outlast_two_lost_hashes() {
+        let mut known = KnownLeaders::default();
+        known.record(FIRST, &leads(GROUP, 1), 0);
+        known.set_pause(FIRST, 100);
+
+        assert_eq!(known.expire(310), []);
+        assert_eq!(known.expire(400), [GROUP]);
     }
 
     #[test]

@@ -13,7 +13,7 @@ impl Node {
             TransferCause::Stopping
         } else if self.has_damaged_store(self.broker) {
             TransferCause::StoreDamaged
-        } else if self.syncs.is_slow() {
+        } else if self.is_slow() {
             TransferCause::DiskSlow
         } else if self.clocks.is_skewed() {
             TransferCause::ClockSkew
@@ -25,6 +25,9 @@ impl Node {
     }
 
     pub(super) fn observe_outages(&mut self) {
+        if !self.neighbours.is_survey_due(self.ticks) {
+            return;
+        }
         self.known_since.retain(|id, _| self.meta.broker(*id).is_some());
 
         self.balancing.overdue.clear();

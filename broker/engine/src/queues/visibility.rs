@@ -38,7 +38,11 @@ impl Visibility {
     /// Waits until the metadata here contains every declaration that was answered.
     pub(super) async fn catch_up(self: &Arc<Self>, engine: &Engine) -> Result<(), Error> {
         let view = &engine.view;
-        let leads = || view.controller() == Some(view.broker) && view.is_metadata_current();
+        let leads = || {
+            view.controller() == Some(view.broker)
+                && view.is_metadata_current()
+                && !view.doubts_controller()
+        };
         if leads() {
             return Ok(());
         }
@@ -71,7 +75,7 @@ impl Visibility {
     /// Makes one attempt, and pauses if it fails.
     async fn renew(&self, engine: &Engine) {
         let asked_ms = engine.view.now().mono_ms;
-        if engine.catch_up_with_controller().await {
+        if !engine.view.doubts_controller() && engine.catch_up_with_controller().await {
             self.until_ms.fetch_max(asked_ms + LEASE_MS, Ordering::Release);
         } else {
             sleep(PAUSE).await;
@@ -80,6 +84,7 @@ impl Visibility {
 }
 
 /// Waits until every other broker has the metadata that this one has, or has no lease any more.
+/// The pause between the pulses of a distant broker is no silence, so such a broker is asked, too.
 pub(crate) async fn spread(engine: &Engine) {
     let meta = engine.view.metadata();
     let runs = |b: &&Broker| matches!(b.phase(), Phase::Active | Phase::Draining);
@@ -105,7 +110,8 @@ pub(super) async fn is_unreachable(engine: &Engine, id: BrokerId) -> bool {
     let meta = engine.view.metadata();
     let Some(broker) = meta.broker(id) else { return true };
     let answered = async {
-        while engine.remote.await_version(broker, 0).await.is_err() {
+        let is_unanswered = |error: Error| error.kind != ErrorKind::NoController;
+        while engine.remote.await_version(broker, 0).await.is_err_and(is_unanswered) {
             sleep(PAUSE).await;
         }
     };

@@ -4,7 +4,7 @@
 //! an interval. Brokers whose callers wait share equally what the others do not use (max-min
 //! fairness). Any other broker has a little more than it used, so that its callers can speed up.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use weir_core::ids::BrokerId;
 use weir_core::rate::Bucket;
 
@@ -44,6 +44,8 @@ struct Meter {
     has_refused: bool,
     /// as last reported
     demand: u64,
+    /// the report before the last one had no demand
+    is_new: bool,
 }
 
 fn burst(share: u64) -> u64 {
@@ -52,7 +54,10 @@ fn burst(share: u64) -> u64 {
 
 impl Meter {
     fn update_share(&mut self, id: u64, others: &Others, now_ms: u64) {
-        self.share = others.share(Rate { id, limit: self.limit }, self.demand);
+        // The other users of the quota may not have answered the first report yet.
+        let is_unaware = self.is_new && others.are_selective;
+        let demand_max = if is_unaware { self.limit / (others.count + 1) } else { UNSATISFIED };
+        self.share = others.share(Rate { id, limit: self.limit }, self.demand.min(demand_max));
         self.bucket.set_rate(self.share, burst(self.share), now_ms);
     }
 
@@ -60,6 +65,7 @@ impl Meter {
         let debt = self.bucket.debt(now_ms);
         let used = std::mem::replace(&mut self.unreported, debt).saturating_sub(debt);
         let has_recovered = self.bucket.available(now_ms) >= burst(self.share);
+        self.is_new = self.demand == 0;
         self.demand = if std::mem::take(&mut self.has_refused) && !has_recovered {
             UNSATISFIED
         } else {
@@ -76,6 +82,8 @@ struct Others {
     reports: HashMap<BrokerId, (u64, HashMap<u64, u64>)>,
     /// number of consecutive reports of this broker that no majority received
     undelivered: u64,
+    /// they report only to the brokers that are known to use the same quotas
+    are_selective: bool,
 }
 
 impl Others {
@@ -112,7 +120,15 @@ impl Division {
             let limit = rate.limit;
             let share = self.others.share(rate, 0);
             let bucket = Bucket::new(share, burst(share), now_ms);
-            Meter { limit, share, bucket, unreported: 0, has_refused: false, demand: 0 }
+            Meter {
+                limit,
+                share,
+                bucket,
+                unreported: 0,
+                has_refused: false,
+                demand: 0,
+                is_new: true,
+            }
         });
         if meter.limit != rate.limit {
             meter.limit = rate.limit;
@@ -160,10 +176,22 @@ impl Division {
     }
 
     /// Records how many brokers received the last report. A broker that cannot reach a majority
-    /// falls back to an equal share.
-    pub(super) fn delivered(&mut self, receivers: usize) {
+    /// falls back to an equal share. Returns true if they are a majority.
+    pub(super) fn delivered(&mut self, receivers: usize) -> bool {
         let is_majority = 2 * (receivers as u64 + 1) > self.others.count + 1;
         self.others.undelivered = if is_majority { 0 } else { self.others.undelivered + 1 };
+        is_majority
+    }
+
+    /// Sets whether brokers choose the receivers of their reports, see `audience.rs`.
+    pub(super) fn set_selective(&mut self, are_selective: bool) {
+        self.others.are_selective = are_selective;
+    }
+
+    /// Returns true if another broker has lately reported one of some quotas.
+    pub(super) fn uses_any(&self, broker: BrokerId, quotas: &HashSet<u64>) -> bool {
+        let report = self.others.reports.get(&broker);
+        report.is_some_and(|(_, demands)| demands.keys().any(|id| quotas.contains(id)))
     }
 
     /// Replaces the report of another broker.
@@ -275,6 +303,25 @@ mod tests {
     fn a_broker_that_is_cut_off_falls_back_to_an_equal_share() {
         let (low, high) = extremes(&simulate(|_| [FLOOD, 0, 0], 5_000)[7_000..], 10);
         assert!(low >= 0.32 && high <= 0.35, "{low} to {high}");
+    }
+
+    #[test]
+    fn in_a_large_cluster_a_new_user_of_a_quota_waits_one_interval_for_the_other_users() {
+        let mut division = Division::default();
+        division.set_selective(true);
+        division.report(99, 0);
+        division.take(RATE, RATE.limit, 0, 0);
+
+        let [first, second] = [INTERVAL_MS, 2 * INTERVAL_MS].map(|now_ms| {
+            division.wait_ms(RATE, now_ms);
+            division.report(99, now_ms);
+            division.meters[&RATE.id].share
+        });
+        assert!(first < RATE.limit / 50 && second == RATE.limit, "{first}, then {second}");
+
+        division.receive(BrokerId(7), &[(RATE.id, 1)], 600);
+        let uses = |broker, id| division.uses_any(BrokerId(broker), &[id].into());
+        assert_eq!([uses(7, RATE.id), uses(7, 2), uses(8, RATE.id)], [true, false, false]);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! caller that gives up has therefore paid nothing. Connections and streams are counted for each
 //! broker, and refused at their limit.
 
+mod audience;
 pub(crate) mod core_time;
 pub(crate) mod demand;
 mod division;
@@ -172,11 +173,6 @@ impl Quotas {
         ledger.open.retain(|_, open| Arc::strong_count(open) > 1);
         ledger.producer_ids.forget_idle(self.now_ms());
         ledger.division.report(others, self.now_ms())
-    }
-
-    /// Records how many brokers received the last report.
-    pub(crate) fn delivered(&self, receivers: usize) {
-        self.ledger.lock().division.delivered(receivers);
     }
 
     /// Charges a request if it need not wait.

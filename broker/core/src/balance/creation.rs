@@ -5,7 +5,7 @@ use super::situation::{Room, Situation};
 use super::usage::Usage;
 use crate::ids::BrokerId;
 use crate::machine::metadata::command::{CommandKind, Placement};
-use crate::machine::metadata::placement::{Candidate, place_topic};
+use crate::machine::metadata::placement::{Candidate, add_neighbours, place_topic};
 use std::collections::{BTreeSet, VecDeque};
 
 /// The partitions whose creation is proposed and not applied.
@@ -80,6 +80,9 @@ impl Creations {
                 brokers[at].replicas += 1;
                 brokers[at].leaders += u32::from(rank == 0);
             }
+        }
+        for (_, members) in &self.pending {
+            add_neighbours(&mut brokers, members);
         }
         brokers
     }

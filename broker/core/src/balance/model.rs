@@ -2,11 +2,13 @@
 //! done, and every partition counts as led by its preferred leader.
 
 use super::situation::{Disk, Room, Situation};
+use super::slices::SLICE_GROUPS;
 use super::usage::{Usage, Weight};
-use crate::ids::BrokerId;
+use crate::ids::{BrokerId, TopicId};
+use crate::machine::metadata::neighbours::{FULL_MESH_BROKERS_MAX, Neighbours};
 use crate::machine::metadata::outages::Outage;
 use crate::machine::metadata::placement::keeps_spread;
-use crate::machine::metadata::state::MoveReason;
+use crate::machine::metadata::state::{Assignment, MoveReason};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A broker. Brokers, partitions, topics and zones refer to each other by their positions.
@@ -30,10 +32,14 @@ pub(super) struct Host {
     pub(super) partitions: Vec<usize>,
     /// Those of them that may be able to leave its zone.
     pub(super) roaming: Vec<usize>,
+    /// Empty unless the cluster [is large](Model::is_large).
+    neighbours: Neighbours<usize>,
 }
 
 pub(super) struct Partition {
     pub(super) group: u64,
+    /// Epoch of the assignment that the model has read.
+    epoch: u64,
     /// `None` for the only partition of a topic.
     pub(super) topic: Option<usize>,
     /// The preferred leader first.
@@ -79,7 +85,17 @@ pub(super) struct Model {
     changed: BTreeMap<usize, (Vec<usize>, MoveReason)>,
 }
 
-impl Model {
+/// Reads the partitions in slices. Each counts as it was when its slice was read.
+pub(super) struct ModelBuilder {
+    model: Model,
+    /// The zones of the participants.
+    zones: BTreeSet<usize>,
+    /// Positions of the topics, by id.
+    topics: BTreeMap<u64, usize>,
+    next_group: u64,
+}
+
+impl ModelBuilder {
     /// `moved_version` is the version of the metadata in which the last move had ended.
     pub(super) fn new(
         situation: &Situation<'_>,
@@ -87,7 +103,7 @@ impl Model {
         room: &Room,
         moved_version: u64,
     ) -> Self {
-        let mut model = Self::default();
+        let mut model = Model::default();
         let mut zones = BTreeMap::new();
         for broker in situation.meta.brokers.values() {
             let id = BrokerId(broker.id);
@@ -113,43 +129,61 @@ impl Model {
             }
         }
 
-        model.add_partitions(situation, usage);
-        model
+        let zones = model.participants().map(|host| model.hosts[host].zone).collect();
+        Self { model, zones, topics: BTreeMap::new(), next_group: 0 }
     }
 
-    fn add_partitions(&mut self, situation: &Situation<'_>, usage: &Usage) {
-        let stored = || situation.meta.groups.iter().filter(|(_, group)| group.is_stored());
-        let partitioned = stored().filter(|(_, group)| group.partition == 1);
-        let topics = BTreeMap::from_iter(partitioned.map(|(_, group)| group.topic).zip(0..));
-        self.topics.resize_with(topics.len(), Topic::default);
-        let zones = BTreeSet::from_iter(self.participants().map(|host| self.hosts[host].zone));
-        let ids = Vec::from_iter(self.hosts.iter().map(|host| host.id.0));
-
-        for (id, group) in stored() {
-            let hosts = group.replicas.iter().filter_map(|r| ids.binary_search(&r.broker).ok());
-            let members = Vec::from_iter(hosts);
-            let is_in = |zone: &usize| members.iter().any(|host| self.hosts[*host].zone == *zone);
-            let is_whole = group.is_settled()
-                && !situation.blocked.contains(id)
-                && members.len() == group.replicas.len()
-                && members.iter().all(|host| self.hosts[*host].takes_part);
-
-            let weight = situation.weight(usage, *id);
-            let is_light = weight.is_light(situation.limits);
-            let is_resting = situation.is_resting(group);
-            self.add_partition(Partition {
-                group: *id,
-                topic: topics.get(&group.topic).copied(),
-                weight,
-                is_light,
-                is_resting,
-                is_movable: is_whole,
-                is_confined: members.len() == zones.len() && zones.iter().all(is_in),
-                members,
-            });
+    /// Returns the model with the last slice.
+    pub(super) fn add_slice(
+        &mut self,
+        situation: &Situation<'_>,
+        usage: &Usage,
+        visits: &mut usize,
+    ) -> Option<Model> {
+        let mut groups = situation.meta.groups.range(self.next_group..);
+        for (id, group) in groups.by_ref().take(SLICE_GROUPS).filter(|(_, g)| g.is_stored()) {
+            self.add_group(situation, usage, *id, group);
+            *visits += 1;
         }
+
+        let Some((next, _)) = groups.next() else { return Some(std::mem::take(&mut self.model)) };
+        self.next_group = *next;
+        None
     }
 
+    fn add_group(&mut self, situation: &Situation<'_>, usage: &Usage, id: u64, group: &Assignment) {
+        let has_siblings = group.partition > 0
+            || situation.meta.topic(TopicId(group.topic)).is_some_and(|t| t.groups.len() > 1);
+        let next_topic = self.topics.len();
+        let topic = has_siblings.then(|| *self.topics.entry(group.topic).or_insert(next_topic));
+        self.model.topics.resize_with(self.topics.len(), Topic::default);
+
+        let hosts = &self.model.hosts;
+        let find = |broker: BrokerId| hosts.binary_search_by_key(&broker, |host| host.id).ok();
+        let members = Vec::from_iter(group.brokers().filter_map(find));
+        let is_in = |zone: &usize| members.iter().any(|host| hosts[*host].zone == *zone);
+        let is_confined = members.len() == self.zones.len() && self.zones.iter().all(is_in);
+        let is_whole = group.is_settled()
+            && !situation.blocked.contains(&id)
+            && members.len() == group.replicas.len()
+            && members.iter().all(|host| hosts[*host].takes_part);
+
+        let weight = situation.weight(usage, id);
+        self.model.add_partition(Partition {
+            group: id,
+            epoch: group.epoch,
+            topic,
+            weight,
+            is_light: weight.is_light(situation.limits),
+            is_resting: situation.is_resting(group),
+            is_movable: is_whole,
+            is_confined,
+            members,
+        });
+    }
+}
+
+impl Model {
     fn add_partition(&mut self, partition: Partition) {
         let at = self.partitions.len();
         for host in &partition.members {
@@ -165,6 +199,7 @@ impl Model {
 
     /// Adds a partition to the figures of its hosts with the `sign` 1, and removes it with -1.
     fn count(&mut self, partition: usize, sign: f64) {
+        let is_large = self.is_large();
         let Partition { members, weight, topic, .. } = &self.partitions[partition];
         for (rank, member) in members.iter().enumerate() {
             let host = &mut self.hosts[*member];
@@ -174,6 +209,9 @@ impl Model {
             if rank == 0 {
                 host.leaders += sign;
                 host.load += sign * weight.leader_load as f64;
+            }
+            if is_large {
+                host.neighbours.count(*member, members, sign as i32);
             }
             if let Some(topic) = topic {
                 *self.topics[*topic].replicas.entry(*member).or_default() += sign;
@@ -201,6 +239,31 @@ impl Model {
                 partition.is_light || is_reliable && !partition.weight.is_provisional;
         }
         is_reliable
+    }
+
+    /// Returns true if new neighbours are to be avoided.
+    pub(super) fn is_large(&self) -> bool {
+        self.hosts.len() > FULL_MESH_BROKERS_MAX
+    }
+
+    /// The number of neighbours that a step gives its receiver in a large cluster.
+    pub(super) fn new_neighbours(&self, step: Step) -> usize {
+        if !self.is_large() || !self.copies(step) {
+            return 0;
+        }
+        let staying = self.partitions[step.partition].members.iter().filter(|m| **m != step.from);
+        staying.filter(|member| !self.hosts[step.to].neighbours.contains(**member)).count()
+    }
+
+    /// For each host, the number of neighbours that it has in common with `host`.
+    pub(super) fn common_neighbours(&self, host: usize) -> Vec<usize> {
+        let mut common = vec![0; self.hosts.len()];
+        for neighbour in self.hosts[host].neighbours.iter() {
+            for other in self.hosts[neighbour].neighbours.iter() {
+                common[other] += 1;
+            }
+        }
+        common
     }
 
     pub(super) fn participants(&self) -> impl Iterator<Item = usize> {
@@ -284,14 +347,14 @@ impl Model {
     }
 
     /// One move for each partition whose steps have not cancelled out, by the order of the goals.
-    pub(super) fn moves(&self, situation: &Situation<'_>) -> Vec<PlannedMove> {
+    pub(super) fn moves(&self) -> Vec<PlannedMove> {
         let mut moves = Vec::new();
         for (at, (before, reason)) in &self.changed {
-            let Partition { group, members, .. } = &self.partitions[*at];
+            let Partition { group, epoch, members, .. } = &self.partitions[*at];
             if members[0] != before[0] || members.iter().any(|host| !before.contains(host)) {
                 moves.push(PlannedMove {
                     group: *group,
-                    epoch: situation.meta.groups[group].epoch,
+                    epoch: *epoch,
                     members: members.iter().map(|host| self.hosts[*host].id).collect(),
                     reason: *reason,
                 });

@@ -1,14 +1,16 @@
 //! Decides when to plan, and which planned moves begin. A change of the metadata costs in
-//! proportion to its size; only the search for balance visits all partitions, at long intervals.
+//! proportion to its size; only the search for balance visits all partitions, at long intervals
+//! and in slices.
 
-use super::model::{Model, PlannedMove};
-use super::search;
+use super::model::{ModelBuilder, PlannedMove};
 use super::situation::{FILL_MAX, Room, Situation};
+use super::slices::SlicedSearch;
 use super::status::{BalanceState, MoveReason, MoveStatus, UnmetGoal};
 use super::usage::Usage;
 use crate::ids::BrokerId;
 use crate::limits::CATCH_UP_BYTES_PER_SECOND;
 use crate::machine::metadata::command::{Command, CommandKind, SetPhase};
+use crate::machine::metadata::index::Metadata;
 use crate::machine::metadata::moves::{self, Needs};
 use crate::machine::metadata::outages::Outages;
 use crate::machine::metadata::placement::{keeps_spread, rack_of};
@@ -19,6 +21,8 @@ use std::sync::Arc;
 
 /// Time between two searches for each group, so that their share of the time is bounded.
 const SEARCH_MS_PER_GROUP: u64 = 1;
+/// Groups that one call checks after a change of the needs. Repairs wait for the last of them.
+pub(super) const CHECKED_GROUPS_MAX: usize = 8_192;
 
 /// What a controller remembers between its plans. A new controller begins without it.
 #[derive(Default)]
@@ -31,11 +35,14 @@ pub(crate) struct Planner {
     needs: Needs,
     /// The stored groups that are not settled, or need a repair, a drain or other zones.
     pub(super) open: BTreeSet<u64>,
+    /// The first group that has not been checked since the needs changed.
+    unchecked_from: Option<u64>,
     /// The moves for those that could not begin.
     pub(super) waiting: Vec<MoveStatus>,
     /// The moves for balance that have not begun.
     pub(super) queue: Vec<PlannedMove>,
     pub(super) unmet: Vec<UnmetGoal>,
+    search: Option<SlicedSearch>,
     /// Time of the last search; `None` if the brokers have changed since.
     searched_ms: Option<u64>,
     /// Time until which the same inputs need no new plan.
@@ -50,12 +57,18 @@ impl Planner {
     /// Returns the commands to propose now. All earlier ones must be applied or lost.
     pub(crate) fn commands(&mut self, situation: &Situation<'_>) -> Vec<Command> {
         let has_changed = self.follow(situation);
-        if !has_changed && situation.now.mono_ms < self.quiet_until_ms {
+        let is_quiet = self.search.is_none() && situation.now.mono_ms < self.quiet_until_ms;
+        if is_quiet && !has_changed {
             return Vec::new();
         }
 
-        let mut room = Room::new(situation, &self.usage, &self.open);
         let mut commands = Vec::from_iter(voters::plan(situation.meta, situation.outages));
+        // The free slots are known only once all groups that move are.
+        if self.unchecked_from.is_some() {
+            return commands;
+        }
+
+        let mut room = Room::new(situation, &self.usage, &self.open);
         let repairs = moves::plan(situation, &self.usage, &self.needs, &self.open, &mut room);
         self.visits += self.open.len();
         self.waiting = repairs.waiting;
@@ -64,11 +77,13 @@ impl Planner {
         let state = situation.state(&self.usage);
         let may_balance = matches!(state, BalanceState::Active | BalanceState::CountsOnly);
         if may_balance && commands.is_empty() {
-            if self.is_search_due(situation, &room) {
-                self.search(situation, &room);
+            self.advance_search(situation, &room);
+            // A search would not know of moves that begin meanwhile.
+            if self.search.is_none() {
+                commands = self.begin_moves(situation, &mut room);
             }
-            commands = self.begin_moves(situation, &mut room);
         } else {
+            self.search = None;
             self.queue.clear();
             self.unmet.clear();
         }
@@ -79,18 +94,29 @@ impl Planner {
         commands
     }
 
+    /// Returns true if the next call continues the work of the last.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.unchecked_from.is_some() || self.search.is_some()
+    }
+
     /// Returns stored groups that include all unsettled ones, also of metadata after the last plan.
     pub(super) fn open_groups(&self, meta: &MetadataState) -> BTreeSet<u64> {
         let changed = meta.changed_groups(&self.meta).into_iter();
         let stored = changed.filter(|id| meta.assignment(*id).is_some_and(|g| g.is_stored()));
-        stored.map(|id| id.0).chain(self.open.iter().copied()).collect()
+        let unchecked = self.unchecked_from.into_iter().flat_map(|id| meta.groups.range(id..));
+        let moving = unchecked.filter(|(_, group)| group.is_stored() && !group.is_settled());
+        let known = self.open.iter().chain(moving.map(|(id, _)| id));
+        stored.map(|id| id.0).chain(known.copied()).collect()
     }
 
     /// Takes in what has changed since the last call. Returns true if that concerns the plan.
     fn follow(&mut self, situation: &Situation<'_>) -> bool {
         let meta = situation.meta;
         let before = std::mem::replace(&mut self.meta, meta.state().clone());
-        let mut changed = Vec::from_iter(meta.changed_groups(&before).iter().map(|id| id.0));
+        let mut changed = Vec::new();
+        if !before.groups.is_empty() {
+            changed.extend(meta.changed_groups(&before).iter().map(|id| id.0));
+        }
         let mut has_changed = self.blocked != *situation.blocked;
         self.blocked.clone_from(situation.blocked);
         self.usage.brokers.retain(|id, _| !meta.is_lost(id.0));
@@ -98,14 +124,21 @@ impl Planner {
         let needs = Needs::new(situation);
         if needs != self.needs || self.outages != *situation.outages {
             has_changed = true;
+            self.search = None;
             self.queue.clear();
             self.outages.clone_from(situation.outages);
         }
-        if needs != self.needs {
+        if needs != self.needs || before.groups.is_empty() {
             self.needs = needs;
             self.searched_ms = None;
+            self.unchecked_from = Some(0);
             changed.retain(|id| !meta.groups.contains_key(id));
-            changed.extend(meta.groups.keys());
+        }
+        if let Some(first) = self.unchecked_from {
+            let mut unchecked = meta.groups.range(first..).map(|(id, _)| *id);
+            changed.extend(unchecked.by_ref().take(CHECKED_GROUPS_MAX));
+            self.unchecked_from = unchecked.next();
+            has_changed = true;
         }
 
         self.visits += changed.len();
@@ -136,14 +169,19 @@ impl Planner {
         age_ms >= pause_ms && (is_done || is_outdated)
     }
 
-    fn search(&mut self, situation: &Situation<'_>, room: &Room) {
-        let mut model = Model::new(situation, &self.usage, room, self.moved_version);
-        self.visits += model.partitions.len();
-        self.searched_ms = Some(situation.now.mono_ms);
+    fn advance_search(&mut self, situation: &Situation<'_>, room: &Room) {
+        if self.search.is_none() && self.is_search_due(situation, room) {
+            let builder = ModelBuilder::new(situation, &self.usage, room, self.moved_version);
+            self.search = Some(SlicedSearch::Building(Box::new(builder)));
+        }
 
-        let is_reliable = model.hold_unless_reliable(situation);
-        self.unmet = search::balance(&mut model, is_reliable, situation.limits);
-        self.queue = model.moves(situation);
+        let Some(search) = &mut self.search else { return };
+        if let Some((model, unmet)) = search.advance(situation, &self.usage, &mut self.visits) {
+            self.search = None;
+            self.searched_ms = Some(situation.now.mono_ms);
+            self.unmet = unmet;
+            self.queue = model.moves();
+        }
     }
 
     /// Begins the queued moves whose receivers have free slots, and drops the outdated ones.
@@ -214,9 +252,10 @@ fn next_stages(
 }
 
 /// Removes draining and lost brokers that have no replicas left.
-fn removals(meta: &MetadataState) -> Vec<Command> {
+fn removals(meta: &Metadata) -> Vec<Command> {
     let holds = |id: u64| {
-        meta.groups.values().any(|a| a.replicas.iter().chain(&a.leaving).any(|r| r.broker == id))
+        meta.groups_at(BrokerId(id)).next().is_some()
+            || meta.groups.values().any(|a| a.leaving.iter().any(|r| r.broker == id))
     };
     let done = |b: &&Broker| matches!(b.phase(), Phase::Draining | Phase::Lost) && !holds(b.id);
     let remove =

@@ -3,11 +3,14 @@
 
 use super::model::{Model, Partition, Step};
 use super::situation::{FILL_MAX, FILL_TARGET};
+use super::slices::Work;
 use super::status::{MoveReason, UnmetCause, UnmetGoal};
 use crate::hash::mix;
 use crate::ids::RaftGroupId;
 use crate::limits::BalanceLimits;
+use crate::machine::metadata::neighbours::count_leeway;
 use crate::machine::metadata::placement::REPLICAS_MAX;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Deviation from the mean that the goal of load allows.
@@ -20,8 +23,6 @@ const MARGIN: f64 = 0.8;
 const SHARED: f64 = 0.625;
 /// A replica moves for load only if its share of the load is this part of its share of the bytes.
 const WORTH_MIN: f64 = 0.1;
-/// Limit of the steps of one plan times the brokers, all of which each step compares.
-const WORK_MAX: usize = 200_000;
 /// Limit of the steps of one plan. The next plan continues.
 const STEPS_MAX: usize = 4_096;
 /// Limit of the passes over all goals. The steps of one goal may enable those of another.
@@ -149,6 +150,7 @@ struct Search<'a> {
     load: Band,
     bytes: Band,
     steps_left: usize,
+    work: Work,
     /// The steps of the present try.
     steps: Vec<Step>,
     /// Hosts that were outside of a band, and have taken a step toward it.
@@ -157,7 +159,7 @@ struct Search<'a> {
 
 /// Takes steps until none helps. Returns the goals that remain unmet. Only counts are evened out
 /// unless the figures are reliable.
-pub(super) fn balance(
+pub(super) async fn balance(
     model: &mut Model,
     is_reliable: bool,
     limits: &BalanceLimits,
@@ -167,7 +169,8 @@ pub(super) fn balance(
     let mut search = Search {
         load: Band::around(Goal::Load, mean_load, LOAD_TOLERANCE, limits.load_floor),
         bytes: Band::around(Goal::Bytes, mean_bytes, SIZE_TOLERANCE, limits.bytes_floor),
-        steps_left: STEPS_MAX.min(WORK_MAX / model.hosts.len().max(1)),
+        steps_left: STEPS_MAX,
+        work: Work::default(),
         steps: Vec::new(),
         started: BTreeSet::new(),
         model,
@@ -175,47 +178,77 @@ pub(super) fn balance(
 
     if is_reliable {
         // Bytes fill a new broker first, or its load would leave no room for them.
-        search.repeat(|search| {
-            search.even_out(Band::DISK, Means::Replicas);
-            search.even_out(search.bytes, Means::Replicas);
-            search.even_out(search.load, Means::Leaders);
-            search.even_out(search.load, Means::Replicas);
-        });
-        search.exchange_load();
-        search.trade_load_for_bytes();
+        let pass = [
+            (Band::DISK, Means::Replicas),
+            (search.bytes, Means::Replicas),
+            (search.load, Means::Leaders),
+            (search.load, Means::Replicas),
+        ];
+        search.repeat(&pass).await;
+        search.exchange_load().await;
+        search.trade_load_for_bytes().await;
     }
-    search.repeat(|search| {
-        for topic in 0..search.model.topics.len() {
-            if search.is_uneven(topic) {
-                search.even_out(Band::of_counts(Goal::Topic(topic), search.model), Means::Replicas);
-            }
-        }
-        search.even_out(Band::of_counts(Goal::Count, search.model), Means::Replicas);
-        search.even_out(Band::of_counts(Goal::Leaders, search.model), Means::Leaders);
-    });
+    search.even_out_counts().await;
 
     if search.steps_left == 0 || !is_reliable {
         return Vec::new();
     }
-    let bands = [Band::DISK, search.load, search.bytes];
-    let unmet_of = |host| bands.map(|band| unmet(search.model, band, host));
-    search.model.participants().flat_map(unmet_of).flatten().collect()
+    search.unmet_goals().await
 }
 
 impl Search<'_> {
-    fn repeat(&mut self, pass: impl Fn(&mut Self)) {
+    async fn repeat(&mut self, pass: &[(Band, Means)]) {
         for _ in 0..PASSES_MAX {
             let before = self.steps_left;
-            pass(self);
-            if self.steps_left == before || self.steps_left == 0 {
+            for (band, means) in pass {
+                self.even_out(*band, *means).await;
+            }
+            if self.steps_left == before {
                 return;
             }
         }
     }
 
+    async fn even_out_counts(&mut self) {
+        for _ in 0..PASSES_MAX {
+            let before = self.steps_left;
+            for topic in 0..self.model.topics.len() {
+                self.work.pause_if_due().await;
+                if self.steps_left > 0 && self.is_uneven(topic) {
+                    let band = Band::of_counts(Goal::Topic(topic), self.model);
+                    self.even_out(band, Means::Replicas).await;
+                }
+            }
+            self.even_out(Band::of_counts(Goal::Count, self.model), Means::Replicas).await;
+            self.even_out(Band::of_counts(Goal::Leaders, self.model), Means::Leaders).await;
+            if self.steps_left == before {
+                return;
+            }
+        }
+    }
+
+    async fn unmet_goals(&mut self) -> Vec<UnmetGoal> {
+        let hosts = Vec::from_iter(self.model.participants());
+        let mut goals = Vec::new();
+        for host in hosts {
+            self.work.pause_if_due().await;
+            self.work.add(self.model.hosts.len() + self.model.hosts[host].partitions.len());
+            for band in [Band::DISK, self.load, self.bytes] {
+                goals.extend(unmet(self.model, band, host));
+            }
+        }
+        goals
+    }
+
     /// Load may forbid every single step for bytes. This takes such steps nonetheless, and then
     /// restores the load. All of it is taken back unless both succeed.
-    fn trade_load_for_bytes(&mut self) {
+    async fn trade_load_for_bytes(&mut self) {
+        // Whether a trade succeeds depends on small changes of the load. If every search tried one,
+        // a cluster that meets its goals would begin to move at some arbitrary time.
+        if self.unmet_goals().await.iter().all(|unmet| unmet.goal != MoveReason::Bytes) {
+            return;
+        }
+
         let load = self.load;
         let excess = self.bytes.excess(self.model);
         let hosts = self.model.participants();
@@ -224,18 +257,16 @@ impl Search<'_> {
         self.started.clear();
 
         self.load.width = f64::INFINITY;
-        self.even_out(self.bytes, Means::Replicas);
+        self.even_out(self.bytes, Means::Replicas).await;
         self.load = load;
         if self.steps.is_empty() {
             return;
         }
 
         let narrow = Band { width: SHARED * load.width, ..load };
-        self.repeat(|search| {
-            search.even_out(narrow, Means::Leaders);
-            search.even_out(narrow, Means::Replicas);
-            search.even_out(search.bytes, Means::Replicas);
-        });
+        let pass =
+            [(narrow, Means::Leaders), (narrow, Means::Replicas), (self.bytes, Means::Replicas)];
+        self.repeat(&pass).await;
 
         let is_kept = |(at, most): &(usize, f64)| load.deviation(self.model, *at).abs() <= *most;
         if !allowances.iter().all(is_kept) || 2.0 * self.bytes.excess(self.model) > excess {
@@ -245,16 +276,17 @@ impl Search<'_> {
 
     /// With few busy partitions, every single step may be too large. This tries such steps for the
     /// hosts that are well outside, and lets smaller ones make up for them.
-    fn exchange_load(&mut self) {
+    async fn exchange_load(&mut self) {
         let mut tries = EXCHANGES_MAX.min(EXCHANGE_WORK_MAX / self.model.partitions.len().max(1));
         let limit = self.load.width.midpoint(self.load.width / MARGIN);
         for host in Vec::from_iter(self.model.participants()) {
             if tries == 0 || self.load.deviation(self.model, host).abs() <= limit {
                 continue;
             }
+            self.work.pause_if_due().await;
             for step in self.large_steps(host).into_iter().take(tries) {
                 tries -= 1;
-                if self.steps_left == 0 || self.try_exchange(host, step) {
+                if self.steps_left == 0 || self.try_exchange(host, step).await {
                     break;
                 }
             }
@@ -277,6 +309,7 @@ impl Search<'_> {
         let mut steps = Vec::new();
         for (from, to, _) in self.pairs(self.load, host) {
             let partitions = model.hosts[from].partitions.iter().copied();
+            self.work.add(partitions.len());
             steps.extend(
                 partitions.map(|partition| Step { partition, from, to }).filter(is_possible),
             );
@@ -286,7 +319,7 @@ impl Search<'_> {
     }
 
     /// Keeps a step and those that follow it if they bring a host inside, and no other further out.
-    fn try_exchange(&mut self, host: usize, step: Step) -> bool {
+    async fn try_exchange(&mut self, host: usize, step: Step) -> bool {
         let load = self.load;
         let before = |at| if at == host { 0.0 } else { load.deviation(self.model, at).abs() };
         let limits = self.model.participants().map(|at| (at, before(at).max(load.width)));
@@ -296,10 +329,7 @@ impl Search<'_> {
 
         self.take(step, MoveReason::Load);
         self.model.partitions[step.partition].is_movable = false;
-        self.repeat(|search| {
-            search.even_out(load, Means::Leaders);
-            search.even_out(load, Means::Replicas);
-        });
+        self.repeat(&[(load, Means::Leaders), (load, Means::Replicas)]).await;
         self.model.partitions[step.partition].is_movable = true;
 
         let is_kept =
@@ -330,10 +360,14 @@ impl Search<'_> {
         let partitions = || topic.partitions.iter().map(|at| &model.partitions[*at]);
         let movable = || partitions().filter(|partition| Goal::Topic(at).may_move(partition));
         let gap_max = movable().map(topic_gap_max).fold(f64::MAX, f64::min);
-        if self.steps_left == 0 || topic.replicas.values().all(|count| *count <= gap_max) {
+        let mean = topic.replicas.values().sum::<f64>() / model.hosts.len() as f64;
+        let gap_max = gap_max.max(self.count_gap_max(mean));
+        self.work.add(topic.partitions.len());
+        if topic.replicas.values().all(|count| *count <= gap_max) {
             return false;
         }
 
+        self.work.add(model.hosts.len());
         let is_confined = movable().all(|partition| partition.is_confined);
         let mut ranges = BTreeMap::new();
         model.participants().any(|host| {
@@ -362,10 +396,13 @@ impl Search<'_> {
     }
 
     /// Takes steps for the host that deviates most, until no host has one.
-    fn even_out(&mut self, band: Band, means: Means) {
+    async fn even_out(&mut self, band: Band, means: Means) {
         let mut open = Vec::from_iter(self.model.participants());
         let mut failed_pairs = BTreeSet::new();
         while self.steps_left > 0 {
+            self.work.pause_if_due().await;
+            self.work.add(self.model.hosts.len());
+
             open.retain(|host| self.needs_step(band, *host));
             let distances = open.iter().map(|at| (band.deviation(self.model, *at).abs(), *at));
             let Some((_, host)) = distances.max_by(|a, b| a.0.total_cmp(&b.0)) else { return };
@@ -393,8 +430,35 @@ impl Search<'_> {
         match band.goal {
             Goal::Disk => 0.0,
             Goal::Load | Goal::Bytes => self.slack(band, host),
-            Goal::Topic(_) | Goal::Count | Goal::Leaders => 1.0,
+            Goal::Topic(_) | Goal::Count => self.count_gap_max(band.middle),
+            Goal::Leaders => 1.0,
         }
+    }
+
+    /// The same for numbers of replicas. It leaves alone what the choice of neighbours causes.
+    fn count_gap_max(&self, mean: f64) -> f64 {
+        if self.model.is_large() { 1.0 + count_leeway(mean) } else { 1.0 }
+    }
+
+    /// Of the partners that are nearly as good as the first, puts those in front that have most
+    /// neighbours in common with a host. Their partitions are the ones that need no new neighbours.
+    fn prefer_neighbours(&self, band: Band, host: usize, pairs: &mut [(usize, usize, f64)]) {
+        let Some(&(from, to, widest_gap)) = pairs.first() else { return };
+        let hosts = &self.model.hosts;
+        let common = self.model.common_neighbours(host);
+        self.work.add(common.iter().sum::<usize>() / 8);
+
+        let is_count = band.goal > Goal::Bytes;
+        let leeway = if is_count { count_leeway(band.middle) } else { SHARED * band.width };
+        let surplus = |from: usize, to: usize| hosts[from].replicas - hosts[to].replicas;
+        // Without this bound, one neighbour would give a replica of every topic.
+        let surplus_min = surplus(from, to) - count_leeway(hosts[from].replicas);
+        pairs.sort_by_key(|&(from, to, gap)| {
+            let partner = if from == host { to } else { from };
+            let is_near =
+                gap >= widest_gap - leeway && (!is_count || surplus(from, to) >= surplus_min);
+            Reverse(if is_near { common[partner] } else { 0 })
+        });
     }
 
     /// The givers and receivers that could help a host, with their distances.
@@ -438,6 +502,9 @@ impl Search<'_> {
         let mut pairs = Vec::from_iter(pairs);
         let surplus = |pair: &(usize, usize, f64)| hosts[pair.0].replicas - hosts[pair.1].replicas;
         pairs.sort_by(|a, b| b.2.total_cmp(&a.2).then_with(|| surplus(b).total_cmp(&surplus(a))));
+        if self.model.is_large() {
+            self.prefer_neighbours(band, host, &mut pairs);
+        }
 
         let mut tried = [0; 2];
         for (from, to, _) in pairs {
@@ -472,6 +539,7 @@ impl Search<'_> {
     ) -> Option<Step> {
         let start = (mix(self.steps_left as u64) as usize).checked_rem(partitions.len())?;
         let rotated = partitions[start..].iter().chain(&partitions[..start]);
+        let rotated = rotated.inspect(|_| self.work.add(1));
         let movable = rotated.filter(|at| band.goal.may_move(&self.model.partitions[**at]));
 
         let mut best = None;
@@ -539,14 +607,21 @@ impl Search<'_> {
     }
 
     /// Ranks the steps that help; the first figure that differs decides.
-    fn merit(&self, band: Band, step: Step) -> [f64; 4] {
+    fn merit(&self, band: Band, step: Step) -> [f64; 5] {
         let model = &*self.model;
         let is_free = model.is_new_on(step.partition, step.from);
         let copied = if is_free { 0.0 } else { model.moved_bytes(step) };
         let [giver, receiver] = band.after(model, step);
+        let strangers = model.new_neighbours(step) as f64;
         if band.goal > Goal::Bytes {
             let follows = model.partitions[step.partition].members[0] != step.from;
-            return [-copied, giver - receiver, -model.moved_load(step), follows.into()];
+            return [
+                -strangers,
+                -copied,
+                giver - receiver,
+                -model.moved_load(step),
+                follows.into(),
+            ];
         }
 
         // A host that passes the middle would need further steps.
@@ -555,7 +630,7 @@ impl Search<'_> {
             Goal::Load => model.moved_load(step) / (copied + self.bytes.width / CHOICES as f64),
             _ => model.moved_bytes(step),
         };
-        [-overshoot, (copied == 0.0).into(), model.keeps_topic(step).into(), gain]
+        [-overshoot, (copied == 0.0).into(), -strangers, model.keeps_topic(step).into(), gain]
     }
 }
 

@@ -2,11 +2,24 @@
 
 use super::*;
 
-/// Runs `count` seeds, or `BALANCE_RUNS`, or only `SEED`.
-#[expect(clippy::disallowed_methods, reason = "only a test reads the variable")]
-fn seeds(count: u64) -> std::ops::Range<u64> {
-    let number = |name| std::env::var(name).ok()?.parse::<u64>().ok();
-    number("SEED").map_or(0..number("BALANCE_RUNS").unwrap_or(count), |seed| seed..seed + 1)
+/// Runs `count` seeds, or `BALANCE_RUNS`, and those that have `failed` before; or only `SEED`.
+fn seeds(count: u64, failed: &[u64]) -> BTreeSet<u64> {
+    let all = (0..setting("BALANCE_RUNS").unwrap_or(count)).chain(failed.iter().copied());
+    setting("SEED").map_or_else(|| all.collect(), |seed| [seed].into())
+}
+
+/// The load is even, or the status names a partition whose leader alone has too much of it.
+fn is_load_even_or_impossible(cluster: &Cluster) -> bool {
+    let loads = cluster.loads();
+    let mean = loads.iter().sum::<u64>() / loads.len() as u64;
+    let is_explained = |unmet: &UnmetGoal| match (unmet.goal, unmet.cause) {
+        (MoveReason::Load, UnmetCause::LargePartition(group)) => {
+            4 * cluster.logs[&group.0].rate > mean * 115 / 100
+        }
+        _ => false,
+    };
+    println!("load {}%, unmet {:?}", deviation(&loads), cluster.status().unmet);
+    deviation(&loads) <= 15 || cluster.status().unmet.iter().any(is_explained)
 }
 
 /// A size and a rate. They are proportional for even seeds, and independent for odd ones.
@@ -17,7 +30,7 @@ fn skewed_log(seed: u64, partition: u64) -> (u64, u64) {
 
 #[test]
 fn growing_from_30_to_36_brokers_copies_little_more_than_the_share_of_the_new_ones() {
-    for seed in seeds(2) {
+    for seed in seeds(2, &[]) {
         let zones = if seed % 4 < 2 { "abc" } else { "   " };
         let mut cluster = Cluster::new(&zones.repeat(10));
         for topic in 0..20 {
@@ -44,7 +57,7 @@ fn growing_from_30_to_36_brokers_copies_little_more_than_the_share_of_the_new_on
 
 #[test]
 fn three_brokers_become_six_and_three_again_with_even_load() {
-    for seed in seeds(20) {
+    for seed in seeds(20, &[555]) {
         let zones = if seed % 4 < 2 { "abc" } else { "   " };
         let mut cluster = Cluster::new(zones);
         cluster.noise_percent = 10;
@@ -53,20 +66,19 @@ fn three_brokers_become_six_and_three_again_with_even_load() {
 
         let added = cluster.add_brokers(zones);
         cluster.run(180);
-        let of_six = deviation(&cluster.loads());
+        assert!(is_load_even_or_impossible(&cluster), "seed {seed} with six");
 
         added.into_iter().for_each(|id| cluster.drain(id));
         cluster.run(180);
-        let of_three = deviation(&cluster.loads());
-        println!("seed {seed}: {of_six}% with six, {of_three}% with three");
-        assert!(of_six <= 15 && of_three <= 15 && cluster.meta.brokers.len() == 3);
+        assert!(is_load_even_or_impossible(&cluster), "seed {seed} with three");
+        assert_eq!(cluster.meta.brokers.len(), 3);
     }
 }
 
 /// Rests are short here, so they hide no move that would be undone.
 #[test]
 fn steady_load_ends_all_moves_whoever_is_the_controller() {
-    for seed in seeds(6) {
+    for seed in seeds(6, &[66]) {
         let zones = ["abcabc", "aabbc", "       ", "aaabcd", "aabb", "abc"][seed as usize % 6];
         let mut cluster = Cluster::new(zones);
         cluster.limits.rest_ms = 10_000;
@@ -84,6 +96,9 @@ fn steady_load_ends_all_moves_whoever_is_the_controller() {
         let moves = [0; 20].map(|_| {
             cluster.change_controller();
             cluster.run(300);
+            if !cluster.moves.is_empty() {
+                println!("{:?} leave {:?}", cluster.moves, cluster.status().unmet);
+            }
             std::mem::take(&mut cluster.moves).len()
         });
         println!("seed {seed}: moves of each controller: {moves:?}");

@@ -1,6 +1,7 @@
 //! A cluster without Raft: real metadata, reporters and planner, and partitions that are numbers.
 
 mod goals;
+mod large;
 mod reports;
 mod requests;
 
@@ -52,6 +53,13 @@ struct Cluster {
     /// All moves of partitions that have begun.
     moves: Vec<(u64, MoveReason)>,
     copied_bytes: u64,
+    /// The most turns that a plan has taken.
+    turns_max: usize,
+}
+
+#[expect(clippy::disallowed_methods, reason = "only a test reads the variable")]
+fn setting(name: &str) -> Option<u64> {
+    std::env::var(name).ok()?.parse().ok()
 }
 
 fn broker(id: u64, rack: char) -> Broker {
@@ -217,10 +225,21 @@ impl Cluster {
         ready.len()
     }
 
-    fn plan(&mut self) -> usize {
+    fn turn(&mut self) -> Vec<Command> {
         let mut planner = std::mem::take(&mut self.planner);
         let commands = planner.commands(&self.situation());
         self.planner = planner;
+        commands
+    }
+
+    fn plan(&mut self) -> usize {
+        let mut commands = self.turn();
+        let mut turns = 1;
+        while commands.is_empty() && self.planner.is_busy() {
+            commands = self.turn();
+            turns += 1;
+        }
+        self.turns_max = self.turns_max.max(turns);
         commands.iter().for_each(|command| self.begin(command));
 
         let mut receiving = BTreeMap::<BrokerId, usize>::new();

@@ -8,7 +8,7 @@ mod size;
 
 use super::placement::{Candidate, Loads};
 use super::state::{BacklogQuota, MetadataState, Subscription, SubscriptionSpec, Topic};
-use crate::ids::{RaftGroupId, SubscriptionId, TopicId};
+use crate::ids::{BrokerId, RaftGroupId, SubscriptionId, TopicId};
 use crate::pattern;
 use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
@@ -116,7 +116,7 @@ impl Index {
         former.into_iter().for_each(|s| drop(self.supervised.remove(&s.id)));
         let present = present.into_iter().filter(|s| is_supervised(s));
         self.supervised.extend(present.map(|s| (s.id, Arc::new(s.clone()))));
-        let (removed, added) = groups.replaced(|a| (a.topic, &a.replicas));
+        let (removed, added) = groups.replaced(|a| (a.topic, &a.replicas, &a.leaving));
         for (groups, step) in [(removed, -1), (added, 1)] {
             for group in groups {
                 let loads =
@@ -348,6 +348,17 @@ impl Metadata {
     /// As [`Self::candidates`], with the loads of replicas in memory.
     pub fn memory_candidates(&self) -> Vec<Candidate> {
         self.index.memory_loads.candidates(self)
+    }
+
+    /// The other brokers that share a stored partition with a broker, in ascending order. Replicas
+    /// that are leaving count, and the metadata group does not.
+    pub fn neighbours_of(&self, broker: BrokerId) -> impl Iterator<Item = BrokerId> {
+        self.index.loads.neighbours.get(&broker).into_iter().flat_map(|known| known.iter())
+    }
+
+    /// Returns true if two brokers are [neighbours](Self::neighbours_of).
+    pub fn are_neighbours(&self, broker: BrokerId, other: BrokerId) -> bool {
+        self.index.loads.neighbours.get(&broker).is_some_and(|known| known.contains(other))
     }
 
     /// Topics that a subscription reads, in the order of their creation.

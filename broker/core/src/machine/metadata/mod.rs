@@ -20,6 +20,7 @@
 //! | `group_configs.rs` | the configurations of Kafka's groups; the subscriptions of share groups |
 //! | `restore.rs` | the staged topics of a restore, and its commit |
 //! | `placement.rs`, `outages.rs` | the choice of brokers for replicas, and those that it avoids |
+//! | `neighbours.rs` | the brokers that share partitions |
 //! | `plan.rs` | commands that the metadata leader proposes on its own |
 //! | `moves.rs`, `voters.rs` | its repairs and drains of partitions, and the members of the metadata |
 //! | `legacy.rs` | the effects of commands that a build before 0.1.0 has logged |
@@ -45,6 +46,7 @@ mod machine;
 mod memory;
 pub(crate) mod moves;
 pub mod names;
+pub mod neighbours;
 pub mod outages;
 pub mod placement;
 pub mod plan;

@@ -5,7 +5,7 @@ use super::command::Command;
 use super::index::Metadata;
 use super::names::COORDINATORS;
 use super::outages::Outage;
-use super::placement::{Candidate, REPLICAS_MAX, in_rack_of, next_broker, rack_of};
+use super::placement::{Candidate, REPLICAS_MAX, add_neighbours, in_rack_of, next_broker, rack_of};
 use super::state::{Assignment, MetadataState, MoveReason, Phase, ReplicaRecord};
 use crate::balance::situation::{FILL_MAX, Room, Situation};
 use crate::balance::status::{MoveObstacle, MoveStatus};
@@ -189,6 +189,7 @@ impl Planner<'_> {
             broker.replicas += u32::from(members.contains(&broker.id));
             broker.replicas -= u32::from(group.replica_on(broker.id).is_some());
         }
+        add_neighbours(&mut self.brokers, &members);
         Ok(members)
     }
 

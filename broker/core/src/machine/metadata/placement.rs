@@ -1,10 +1,13 @@
 //! Choice of brokers for replicas. Brokers with an outage come last. Among the others, replicas are
 //! spread over racks first, and then follow the order of the goals of balancing. Pure.
 
+use super::neighbours::{FULL_MESH_BROKERS_MAX, LEEWAY, Neighbours, count_leeway};
 use super::outages::Outages;
 use super::state::{Assignment, MetadataState, Phase};
 use crate::ids::BrokerId;
+use imbl::OrdMap;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use thiserror::Error;
 
 /// Limit of the replicas on a broker when partitions or replicas are added. Replicas that move from
@@ -59,6 +62,35 @@ pub struct Candidate {
     topic_replicas: u32,
     /// The same for `leaders`.
     topic_leaders: u32,
+    neighbours: Arc<Neighbours>,
+}
+
+impl Candidate {
+    /// Returns true if its disk and its counts are within the leeway of those of `best`.
+    fn is_nearly_as_good_as(&self, best: &Self) -> bool {
+        let is_near =
+            |own: u32, best: u32| f64::from(own.saturating_sub(best)) <= count_leeway(best.into());
+        self.disk_rank as f64 <= (1.0 + LEEWAY) * best.disk_rank as f64
+            && is_near(self.topic_replicas, best.topic_replicas)
+            && is_near(self.replicas, best.replicas)
+    }
+}
+
+/// Finds a broker among candidates, which are in the order of their ids.
+fn position(brokers: &[Candidate], id: BrokerId) -> Option<usize> {
+    brokers.binary_search_by_key(&id, |broker| broker.id).ok()
+}
+
+/// Makes the members of a partition that is not in the metadata yet neighbours for later choices.
+pub(crate) fn add_neighbours(brokers: &mut [Candidate], members: &[BrokerId]) {
+    if brokers.len() <= FULL_MESH_BROKERS_MAX {
+        return;
+    }
+    for member in members {
+        if let Some(at) = position(brokers, *member) {
+            Arc::make_mut(&mut brokers[at].neighbours).count(*member, members, 1);
+        }
+    }
 }
 
 impl Outages {
@@ -79,21 +111,37 @@ pub fn candidates(meta: &MetadataState) -> Vec<Candidate> {
     loads.candidates(meta)
 }
 
-/// The numbers of replicas and of preferred leaders of partitions, by broker.
+/// What the partitions add up to, by broker.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Loads(BTreeMap<u64, (u32, u32)>);
+pub(super) struct Loads {
+    /// The numbers of replicas and of preferred leaders.
+    counts: BTreeMap<u64, (u32, u32)>,
+    pub(super) neighbours: OrdMap<BrokerId, Arc<Neighbours>>,
+}
 
 impl Loads {
     /// Adds a group with the `step` 1, and removes it with -1.
     pub(super) fn count(&mut self, assignment: &Assignment, step: i32) {
-        for (at, replica) in
-            assignment.replicas.iter().enumerate().filter(|_| assignment.topic != 0)
-        {
-            let (replicas, leaders) = self.0.entry(replica.broker).or_default();
+        if assignment.topic == 0 {
+            return;
+        }
+
+        for (at, replica) in assignment.replicas.iter().enumerate() {
+            let (replicas, leaders) = self.counts.entry(replica.broker).or_default();
             *replicas = replicas.saturating_add_signed(step);
             *leaders = leaders.saturating_add_signed(if at == 0 { step } else { 0 });
             if *replicas == 0 {
-                self.0.remove(&replica.broker);
+                self.counts.remove(&replica.broker);
+            }
+        }
+
+        let replicas = assignment.replicas.iter().chain(&assignment.leaving);
+        let members = Vec::from_iter(replicas.map(|replica| BrokerId(replica.broker)));
+        for member in members.iter().filter(|_| members.len() > 1) {
+            let neighbours = Arc::make_mut(self.neighbours.entry(*member).or_default());
+            neighbours.count(*member, &members, step);
+            if *neighbours == Neighbours::default() {
+                self.neighbours.remove(member);
             }
         }
     }
@@ -102,9 +150,11 @@ impl Loads {
         let active = meta.brokers.values().filter(|b| b.phase() == Phase::Active);
         active
             .map(|b| {
-                let (replicas, leaders) = self.0.get(&b.id).copied().unwrap_or_default();
+                let (replicas, leaders) = self.counts.get(&b.id).copied().unwrap_or_default();
                 let rack = b.rack.clone();
-                Candidate { id: BrokerId(b.id), rack, replicas, leaders, ..Default::default() }
+                let id = BrokerId(b.id);
+                let neighbours = self.neighbours.get(&id).cloned().unwrap_or_default();
+                Candidate { id, rack, replicas, leaders, neighbours, ..Default::default() }
             })
             .collect()
     }
@@ -144,7 +194,7 @@ pub fn place_topic(
     let topic = meta.topics.get(name);
     for group in topic.iter().flat_map(|t| &t.groups).filter_map(|g| meta.groups.get(g)) {
         for (rank, id) in group.brokers().enumerate() {
-            if let Ok(at) = brokers.binary_search_by_key(&id, |broker| broker.id) {
+            if let Some(at) = position(&brokers, id) {
                 brokers[at].topic_replicas += 1;
                 brokers[at].topic_leaders += u32::from(rank == 0);
             }
@@ -187,6 +237,7 @@ fn add_replicas(
         broker.topic_replicas += 1;
         chosen.push(id);
     }
+    add_neighbours(brokers, chosen);
     Ok(())
 }
 
@@ -220,23 +271,33 @@ pub fn place(
 
 /// The best of the allowed brokers to add to `chosen`: one without an outage, in the rack that is
 /// used least, with room, and of those the one with the fewest replicas. Load only breaks ties,
-/// because it does not show the partitions that were just placed.
+/// because it does not show the partitions that were just placed. In a large cluster, a broker that
+/// is nearly as good wins if it is a neighbour of more of the chosen ones.
 pub(super) fn next_broker(
     brokers: &[Candidate],
     chosen: &[BrokerId],
     is_allowed: impl Fn(&Candidate) -> bool,
 ) -> Option<BrokerId> {
-    let racks: Vec<&str> =
-        brokers.iter().filter(|b| chosen.contains(&b.id)).map(|b| b.rack.as_str()).collect();
-    let in_rack = |b: &Candidate| racks.iter().filter(|rack| **rack == b.rack).count();
+    let find = |id: BrokerId| Some(&brokers[position(brokers, id)?]);
+    let members = Vec::from_iter(chosen.iter().copied().filter_map(find));
+    let in_rack = |b: &Candidate| members.iter().filter(|member| member.rack == b.rack).count();
+    let is_free = |b: &&Candidate| !chosen.contains(&b.id) && is_allowed(b);
+    let safety = |b: &Candidate| (b.is_avoided, in_rack(b), b.replicas >= REPLICAS_MAX);
+    let usage = |b: &Candidate| {
+        (b.disk_rank, b.topic_replicas, b.replicas, b.topic_leaders, b.leaders, b.load_rank, b.id)
+    };
 
-    let free = brokers.iter().filter(|b| !chosen.contains(&b.id) && is_allowed(b));
-    let best = free.min_by_key(|b| {
-        let room = (b.replicas >= REPLICAS_MAX, b.disk_rank);
-        let counts = (b.topic_replicas, b.replicas, b.topic_leaders, b.leaders);
-        (b.is_avoided, in_rack(b), room, counts, b.load_rank, b.id)
-    });
-    best.map(|b| b.id)
+    let best = brokers.iter().filter(is_free).min_by_key(|b| (safety(b), usage(b)))?;
+    if brokers.len() <= FULL_MESH_BROKERS_MAX {
+        return Some(best.id);
+    }
+
+    let strangers = |b: &Candidate| chosen.iter().filter(|id| !b.neighbours.contains(**id)).count();
+    let neighbours = members.iter().flat_map(|member| member.neighbours.iter()).filter_map(find);
+    let nearest = neighbours
+        .filter(|b| is_free(b) && safety(b) == safety(best) && b.is_nearly_as_good_as(best))
+        .min_by_key(|b| (strangers(b), usage(b)));
+    Some(nearest.unwrap_or(best).id)
 }
 
 /// Returns true unless the move of a member spreads the members less evenly over the racks.

@@ -42,7 +42,7 @@ pub fn replace_replica(
 pub fn plan(meta: &MetadataState, outages: &Outages, blocked: &BTreeSet<u64>) -> Vec<Command> {
     let mut planner = Planner::default();
     planner.usage.brokers.extend(meta.brokers.keys().map(|id| (BrokerId(*id), Default::default())));
-    planner.commands(&Situation {
+    let situation = Situation {
         meta: &Metadata::from(meta.clone()),
         outages,
         overdue: &BTreeSet::new(),
@@ -50,7 +50,14 @@ pub fn plan(meta: &MetadataState, outages: &Outages, blocked: &BTreeSet<u64>) ->
         settings: Default::default(),
         limits: &Default::default(),
         now: Default::default(),
-    })
+    };
+
+    loop {
+        let commands = planner.commands(&situation);
+        if !commands.is_empty() || !planner.is_busy() {
+            return commands;
+        }
+    }
 }
 
 /// Gives up the memory of brokers that are silent or lost, and of draining ones that store no

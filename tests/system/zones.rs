@@ -1,6 +1,9 @@
 //! Readers that name their zone, in a cluster with one broker in each of three zones.
 
 use crate::cluster::{self, publish_all, read_all};
+use crate::security::POLICY;
+use std::process::Stdio;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::Command;
 use tokio::time::timeout;
 use tonic::Code;
@@ -13,6 +16,10 @@ use weir_proto::v1::{self, log_client::LogClient};
 const RECORDS: usize = 100;
 const RECORD_BYTES: usize = 1_000;
 const TOPIC_BYTES: f64 = (RECORDS * RECORD_BYTES) as f64;
+/// Lets the leader redirect kcat, whichever librdkafka it has.
+const AS_RECENT: &str = "client.software.version=2.1.0";
+const USER: &str = "{apiVersion: weir.dev/v1alpha1, kind: StreamUser, metadata: {name: erp},
+  spec: {mechanisms: [SCRAM-SHA-512]}}";
 
 /// A cluster whose zones are named after their brokers, with records in one partition.
 struct Zones {
@@ -24,6 +31,10 @@ struct Zones {
 impl Zones {
     async fn start() -> Self {
         let (brokers, client) = cluster::launch(Cluster::builder().brokers(3).kafka());
+        Self::of(brokers, client).await
+    }
+
+    async fn of(brokers: Cluster, client: Client) -> Self {
         let known = cluster::refreshed(&client).await;
         for broker in &known.metadata.brokers {
             let request = v1::SetBrokerRackRequest { id: broker.id, rack: broker.name.clone() };
@@ -73,14 +84,25 @@ impl Zones {
         total
     }
 
+    fn kcat(&self, arguments: &str) -> Command {
+        let mut kcat = Command::new("kcat");
+        kcat.args(["-b", &self.brokers.addresses("kafka").join(","), "-t", "t"]);
+        kcat.args(arguments.split(' ')).kill_on_drop(true);
+        kcat
+    }
+
+    async fn count_with_kcat(&self, zone: &str, isolation: &str) -> usize {
+        let settings =
+            format!("-X client.rack={zone} -X isolation.level={isolation} -X {AS_RECENT}");
+        let mut kcat = self.kcat(&format!("-C -e -f . {settings}"));
+        timeout(PATIENCE, kcat.output()).await.unwrap().unwrap().stdout.len()
+    }
+
     /// Reads the topic with the Rust client, with kcat, and through the follower's gateway.
     async fn read_in(&self, zone: &str) {
         assert_eq!(read_all(&self.client_in(zone), "t", 1).await.len(), RECORDS);
 
-        let mut kcat = Command::new("kcat");
-        kcat.args(["-C", "-b", &self.brokers.addresses("kafka")[0], "-t", "t", "-e", "-f", "."]);
-        kcat.args(["-X", &format!("client.rack={zone}")]).kill_on_drop(true);
-        assert_eq!(timeout(PATIENCE, kcat.output()).await.unwrap().unwrap().stdout.len(), RECORDS);
+        assert_eq!(self.count_with_kcat(zone, "read_committed").await, RECORDS);
 
         let mut log = LogClient::new(self.client.channel(&self.follower.client_address).unwrap());
         let request = v1::ReadRequest { topic: "t".into(), ..Default::default() };
@@ -130,4 +152,76 @@ async fn the_leader_serves_what_a_follower_cannot() {
     }
     zones.brokers.signal(zone, Signal::CONT);
     assert_eq!(offsets, Vec::from_iter(0..2 * RECORDS));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kcat_continues_while_the_broker_of_its_zone_is_down() {
+    let zones = Zones::start().await;
+    let zone = zones.follower.name.as_str();
+    let mut kcat = zones.kcat(&format!("-C -u -f . -X client.rack={zone}"));
+    let mut kcat = kcat.stdout(Stdio::piped()).spawn().unwrap();
+    let mut output = kcat.stdout.take().unwrap();
+    let mut read = async || {
+        timeout(PATIENCE, output.read_exact(&mut [0; RECORDS])).await.unwrap().unwrap();
+    };
+    read().await;
+
+    let meanwhile = async {
+        zones.publish().await;
+        read().await;
+    };
+    let runtime = tokio::runtime::Handle::current();
+    tokio::task::block_in_place(|| zones.brokers.kill_and(zone, || runtime.block_on(meanwhile)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_hides_open_and_aborted_transactions() {
+    let zones = Zones::start().await;
+    let zone = zones.follower.name.as_str();
+    let count = |isolation| zones.count_with_kcat(zone, isolation);
+    let mut producer =
+        zones.kcat("-P -X transactional.id=open").stdin(Stdio::piped()).spawn().unwrap();
+    let mut input = producer.stdin.take().unwrap();
+    let lines = ("y".repeat(RECORD_BYTES) + "\n").repeat(20);
+    input.write_all(lines.as_bytes()).await.unwrap();
+    eventually("the follower has records of the transaction", async || {
+        count("read_uncommitted").await > RECORDS
+    })
+    .await;
+
+    zones.publish().await;
+    assert_eq!(count("read_committed").await, RECORDS);
+
+    producer.kill().await.unwrap();
+    zones.client.abort_transaction("open").await.unwrap();
+    eventually("the follower has the abort", async || count("read_committed").await > RECORDS)
+        .await;
+    assert_eq!(count("read_committed").await, 2 * RECORDS);
+    assert_eq!(read_all(&zones.client_in(zone), "t", 1).await.len(), 2 * RECORDS);
+    assert!(zones.cross_zone_bytes("read").await < TOPIC_BYTES, "the leader has served a reader");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_serves_a_reader_only_while_it_has_a_grant() {
+    let manifests = tempfile::tempdir().unwrap();
+    let allow = |action: &str| {
+        let policy = POLICY.replace("Publish", action);
+        std::fs::write(manifests.path().join("erp.yaml"), policy).unwrap();
+    };
+    std::fs::write(manifests.path().join("user.yaml"), USER).unwrap();
+    allow("Read");
+    let brokers = Cluster::builder().brokers(3).secure().manifests(&manifests).start();
+    let administrator = cluster::administrator(&brokers);
+    let mut zones = Zones::of(brokers, administrator).await;
+
+    let ca = zones.brokers.file("ca_file");
+    let password = ca.with_file_name("users/default/erp.password");
+    eventually("the user has a password", async || password.exists()).await;
+    let user = Client::builder().ca_file(&ca).user("default/erp", &password);
+    zones.client = user.build(&zones.brokers.servers).unwrap();
+
+    let fetch = || zones.fetch(Some(&zones.follower.name), 0);
+    eventually("the follower serves", async || fetch().await == Code::Ok).await;
+    allow("Publish");
+    eventually("the follower refuses", async || fetch().await == Code::PermissionDenied).await;
 }

@@ -52,7 +52,9 @@ pub(crate) struct State {
 impl State {
     /// Begins a new session. A client that authenticates again keeps the records that it holds.
     pub(crate) fn reset(&mut self) {
-        *self = Self { shares: std::mem::take(&mut self.shares), ..Self::default() };
+        let before = std::mem::take(self);
+        self.shares = before.shares;
+        self.fetch.redirects = before.fetch.redirects;
     }
 }
 
@@ -103,7 +105,7 @@ macro_rules! apis {
 
 // request, versions, feature level => a response, or a `Reply`
 apis! { |call, request|
-    ApiVersionsRequest, 0..=4, 0 => api_versions(call.cx, &request).await;
+    ApiVersionsRequest, 0..=4, 0 => api_versions(call.cx, call.state, &request).await;
     ProduceRequest, 0..=13, 0 =>
         produce::produce(call.cx, &mut call.state.appender, &mut call.state.enlisted, request).await;
     InitProducerIdRequest, 0..=5, 0 => produce::init_producer_id(call.cx, request).await;
@@ -224,11 +226,17 @@ fn is_software(text: &str) -> bool {
         && text.chars().all(|c| is_letter(c) || c == '-' || c == '.')
 }
 
-async fn api_versions(cx: &RequestContext, request: &ApiVersionsRequest) -> ApiVersionsResponse {
+async fn api_versions(
+    cx: &RequestContext,
+    state: &mut State,
+    request: &ApiVersionsRequest,
+) -> ApiVersionsResponse {
     let software = [&request.client_software_name, &request.client_software_version];
     if cx.version >= 3 && !software.into_iter().all(|text| is_software(text)) {
         return ApiVersionsResponse { error_code: Code::INVALID_REQUEST, ..Default::default() };
     }
+    state.fetch.redirects.note_software(software[0], software[1]);
+
     let level = cx.broker.feature_level_within(CURRENT_WITHIN).await;
     let mut api_keys: Vec<_> = APIS.iter().filter(|a| a.level <= level).map(advertise).collect();
     api_keys.sort_by_key(|api| api.api_key);

@@ -36,7 +36,7 @@ const HEAD_BYTES: usize = 16;
 #[derive(Default)]
 pub(crate) struct FetchState {
     kept: Option<FetchSession>,
-    redirects: Redirects,
+    pub(crate) redirects: Redirects,
 }
 
 /// The reason why a partition is not read.

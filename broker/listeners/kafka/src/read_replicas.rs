@@ -21,6 +21,8 @@ type PartitionId = (u64, u32);
 pub(crate) struct Redirects {
     to_followers: Recent,
     refusals: Recent,
+    /// Whether the client [would stall](waits_for_dead_followers) if its follower stopped.
+    stays_at_leaders: bool,
 }
 
 #[derive(Default)]
@@ -48,7 +50,24 @@ fn id_of(cx: &RequestContext, at: &TopicPartition) -> Option<PartitionId> {
     Some((cx.broker.partition_route(&at.topic, at.partition)?.topic_id, at.partition))
 }
 
+/// Before 2.1, librdkafka does not return to the leader when its follower's connection fails, and
+/// ignores metadata that names the same leader. Confluent's clients wrap it, and their versions
+/// end with or equal its own.
+fn waits_for_dead_followers(software: &str, version: &str) -> bool {
+    let version = match (software, version.rsplit_once("rdkafka-")) {
+        (_, Some((_, wrapped))) => wrapped,
+        ("librdkafka" | "confluent-kafka-go" | "confluent-kafka-dotnet", None) => version,
+        _ => return false,
+    };
+    ["1.", "2.0."].iter().any(|old| version.trim_start_matches('v').starts_with(old))
+}
+
 impl Redirects {
+    /// Takes in the name and the version of the client's software.
+    pub(crate) fn note_software(&mut self, software: &str, version: &str) {
+        self.stays_at_leaders = waits_for_dead_followers(software, version);
+    }
+
     /// Forgets old redirects, at the start of a request.
     pub(crate) fn expire(&mut self, now: Instant) {
         self.to_followers.expire(now);
@@ -62,6 +81,9 @@ impl Redirects {
         log: &OpenLog<'_>,
         find: impl FnOnce() -> Option<TopicPartition>,
     ) -> Option<i32> {
+        if self.stays_at_leaders {
+            return None;
+        }
         let follower = cx.endpoint(log.preferred_follower()?)?;
         let partition = id_of(cx, &find()?)?;
         self.to_followers.add(partition, Instant::now()).then_some(follower.node_id)
@@ -91,6 +113,22 @@ impl Redirects {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_librdkafka_before_2_1_stays_at_leaders() {
+        for (software, version, stays) in [
+            ("librdkafka", "1.9.2", true),
+            ("librdkafka", "v2.0.2-dirty", true),
+            ("librdkafka", "2.1.0", false),
+            ("librdkafka", "2.10.0", false),
+            ("confluent-kafka-python", "2.1.0-rdkafka-2.0.2", true),
+            ("confluent-kafka-javascript", "1.0.0-librdkafka-2.6.1", false),
+            ("kgo", "1.18.0", false),
+            ("", "", false),
+        ] {
+            assert_eq!(waits_for_dead_followers(software, version), stays, "{software} {version}");
+        }
+    }
 
     #[test]
     fn a_partition_is_redirected_once_in_an_interval_and_memory_is_bounded() {

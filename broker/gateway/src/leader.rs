@@ -70,7 +70,7 @@ impl Caller {
     }
 
     /// As [`Self::at_leader`], for a call that may need no channel of its own.
-    async fn follow_leader<T, R: Future<Output = Result<T, Error>>>(
+    pub(crate) async fn follow_leader<T, R: Future<Output = Result<T, Error>>>(
         &self,
         at: (&str, u32),
         wait: Duration,
@@ -108,7 +108,7 @@ impl Caller {
         self.supervise(at, leader, wait, move |_| call(way)).await
     }
 
-    fn way_to(&self, leader: BrokerId) -> Result<Leader, Error> {
+    pub(crate) fn way_to(&self, leader: BrokerId) -> Result<Leader, Error> {
         Ok(self.peer(leader)?.map_or(Leader::Local, Leader::Remote))
     }
 

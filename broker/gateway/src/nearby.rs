@@ -40,16 +40,10 @@ impl Caller {
         let mut here = self.clone();
         here.session.zone = self.broker().zone();
         let at_follower = Box::pin(here.fetch_at_follower(from, wait, answers, last_timeout)).await;
-        let fetched = match at_follower {
-            Some(fetched) => fetched?,
-            None => here.fetch_at_leader(from, wait, answers).await?,
-        };
-        // A follower, or a leader that has become one, must not end a read that does not wait.
-        let (batches, high_watermark) = if fetched.0.is_empty() && wait.is_zero() {
-            here.session.zone = None;
-            here.fetch_at_leader(from, wait, answers).await?
-        } else {
-            fetched
+        let (batches, high_watermark) = match at_follower.transpose()? {
+            // Only the leader may end a read that does not wait.
+            Some(fetched) if !fetched.0.is_empty() || !wait.is_zero() => fetched,
+            _ => here.fetch_at_leader(from, wait, answers).await?,
         };
 
         let bytes = batches.iter().map(|batch| batch.data.len()).sum();
@@ -63,8 +57,17 @@ impl Caller {
         wait: Duration,
         answers: &Answers,
     ) -> Result<Fetched, Error> {
-        let fetch = |leader: Leader| leader.fetch(self, from, wait, answers);
-        self.at_leader((&from.topic, from.partition), wait, fetch).await
+        let fetch = |leader| async move {
+            // A former leader in the session's zone would answer as a follower.
+            let zoneless = self.broker().is_near(leader, &self.session).then(|| {
+                let mut caller = Box::new(self.clone());
+                caller.session.zone = None;
+                caller
+            });
+            let caller = zoneless.as_deref().unwrap_or(self);
+            self.way_to(leader)?.fetch(caller, from, wait, answers).await
+        };
+        self.follow_leader((&from.topic, from.partition), wait, fetch).await
     }
 
     /// Returns `None` if the leader must be asked, which is after any failure but that of a quota.

@@ -3,10 +3,9 @@
 
 use super::broker::Broker;
 use super::fetch::{Position, TopicPartition};
-use super::zones::{FOLLOWER_CHECK_INTERVAL, Role, count_cross_zone};
+use super::zones::{FOLLOWER_CHECK_INTERVAL, Role, count_cross_zone, follower_in_zone};
 use crate::engine::{Engine, check_range};
 use crate::error::{Error, ErrorKind};
-use crate::metrics::zone_of;
 use crate::names::check_not_internal;
 use crate::quota::{Charge, Usage};
 use crate::read::search;
@@ -152,15 +151,9 @@ impl OpenLog<'_> {
     /// Returns a follower that is in sync and in the reader's zone, unless this broker is there.
     pub fn preferred_follower(&self) -> Option<BrokerId> {
         let zone = self.session.zone.as_deref()?;
-        let meta = self.engine.view.metadata();
-        let is_near = |broker: BrokerId| zone_of(&meta, broker) == Some(zone);
-        if is_near(self.engine.view.broker) {
-            return None;
-        }
-
-        let assignment = meta.assignment(self.partition.group)?;
-        let mut in_sync = self.partition.tail.gate().followers_in_sync().into_iter();
-        in_sync.find(|broker| is_near(*broker) && assignment.replica_on(*broker).is_some())
+        let PartitionReader { group, tail, .. } = &self.partition;
+        let is_in_sync = |broker| tail.gate().followers_in_sync().contains(&broker);
+        follower_in_zone(self.engine, *group, zone, Some(self.engine.view.broker), is_in_sync)
     }
 
     /// Offset before which this reader sees records.

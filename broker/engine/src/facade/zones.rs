@@ -9,7 +9,7 @@ use crate::runtime::view::PartitionReader;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
-use weir_core::ids::BrokerId;
+use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::replica::tail::LogBatch;
 use weir_security::{Action, Session};
 
@@ -104,6 +104,28 @@ pub(super) fn count_cross_zone(engine: &Engine, session: &Session, bytes: usize)
     }
 }
 
+/// Chooses a follower in a zone among those that are fit, preferably this broker. Returns `None` if
+/// the leader is in that zone too.
+pub(super) fn follower_in_zone(
+    engine: &Engine,
+    group: RaftGroupId,
+    zone: &str,
+    leader: Option<BrokerId>,
+    is_fit: impl Fn(BrokerId) -> bool,
+) -> Option<BrokerId> {
+    let meta = engine.view.metadata();
+    let is_near = |broker: BrokerId| zone_of(&meta, broker) == Some(zone);
+    if leader.is_some_and(is_near) {
+        return None;
+    }
+
+    let voters = meta.assignment(group)?.replicas.iter().filter(|replica| !replica.learner);
+    voters
+        .map(|replica| BrokerId(replica.broker))
+        .filter(|broker| is_near(*broker) && is_fit(*broker))
+        .min_by_key(|broker| *broker != engine.view.broker)
+}
+
 impl Broker {
     /// Opens a partition that is led here, or that is followed here in the session's zone.
     pub(super) async fn open_replica(
@@ -136,7 +158,12 @@ impl Broker {
 
     /// Returns true if the session names the zone of this broker.
     pub fn is_in_zone_of(&self, session: &Session) -> bool {
-        let is_own = |zone: &str| zone_of(&self.engine.view.metadata(), self.id()) == Some(zone);
+        self.is_near(self.id(), session)
+    }
+
+    /// The same for any broker.
+    pub fn is_near(&self, broker: BrokerId, session: &Session) -> bool {
+        let is_own = |zone: &str| zone_of(&self.engine.view.metadata(), broker) == Some(zone);
         session.zone.as_deref().is_some_and(is_own)
     }
 
@@ -146,18 +173,9 @@ impl Broker {
         let view = &self.engine.view;
         let meta = view.metadata();
         let zone = zone_of(&meta, self.id())?;
-        let is_near = |broker: BrokerId| zone_of(&meta, broker) == Some(zone);
         let group = meta.group_of(topic, partition)?;
-        if view.leader(group).is_some_and(is_near) {
-            return None;
-        }
-
-        let outages = view.outages();
-        let voters = meta.assignment(group)?.replicas.iter().filter(|replica| !replica.learner);
-        voters
-            .map(|replica| BrokerId(replica.broker))
-            .filter(|broker| is_near(*broker) && !outages.is_silent(broker.0))
-            .min_by_key(|broker| *broker != self.id())
+        let runs = |broker: BrokerId| !view.outages().is_silent(broker.0);
+        follower_in_zone(&self.engine, group, zone, view.leader(group), runs)
     }
 
     /// Returns the leader of a partition. A follower that is cut off returns the last one it knew.

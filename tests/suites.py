@@ -26,7 +26,7 @@ ignored_system_tests() { cargo_test --test system -- --ignored --nocapture --tes
 # A run with one of these variables is not the whole suite as planned, so its result is not kept.
 VARIATIONS = (
     *("ONLY", "FILES", "SUITE", "ADAPTERS", "SCENARIOS", "AGAINST"),
-    *("SEED", "MINUTES", "ROUNDS", "RUNS", "KILLS"),
+    *("SEED", "MINUTES", "ROUNDS", "RUNS", "KILLS", "SHARDS"),
 )
 
 

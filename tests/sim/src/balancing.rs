@@ -1,5 +1,6 @@
 //! Uneven load, and an administrator who adds brokers and moves partitions.
 
+use crate::host::Host;
 use crate::state::{Asked, Joining};
 use crate::{World, first_state, placed, small_limits};
 use bytes::Bytes;
@@ -39,7 +40,8 @@ impl World {
 
         let data = synthetic(1, None, &RECORDS[..100]);
         let header = BatchHeader::validate(&data).expect("a right batch");
-        self.node(leader).expect("it leads").publish(Ticket::NO_REPLY, group, data.into(), &header);
+        let node = self.owner(leader, group).expect("it leads");
+        node.publish(Ticket::NO_REPLY, group, data.into(), &header);
         self.pump(leader);
     }
 
@@ -79,14 +81,14 @@ impl World {
 
     /// Changes the settings of the running brokers, until they restart.
     pub fn set_balancing(&mut self, settings: BalanceSettings) {
-        for node in self.hosts.values_mut().filter_map(|host| host.node.as_mut()) {
+        for node in self.hosts.values_mut().flat_map(Host::inputs) {
             node.set_balancing(settings);
         }
     }
 
     /// The controller's view, if there is a controller.
     pub fn balance_status(&self) -> Option<BalanceStatus> {
-        self.hosts[&self.controller()?].node.as_ref()?.balance_status()
+        self.hosts[&self.controller()?].node()?.balance_status()
     }
 
     /// An administrator adds a broker.

@@ -78,7 +78,7 @@ impl World {
             // With one outstanding batch, a producer can continue where it may be forgotten.
             header.resumes = self.limits.idle_producers_kept == 0;
             let ticket = self.ticket(to, Asked::Publish(at));
-            if let Some(node) = self.node(to) {
+            if let Some(node) = self.owner(to, group) {
                 node.publish(ticket, group, Bytes::from(data), &header);
                 if !self.shares_turns {
                     self.pump(to);
@@ -92,6 +92,7 @@ impl World {
         match asked {
             Asked::Publish(at) => self.published(broker, at, &reply),
             Asked::InMemory(group) => self.published_in_memory(group, &reply),
+            Asked::Busy(group) => self.published_to_busy(group, &reply),
             Asked::Ack(partition) => {
                 if reply == Reply::Done {
                     self.saw_position(broker, partition);
@@ -185,15 +186,16 @@ impl World {
             let acked = vec![OffsetRange { start, end }];
             let mut update =
                 CursorUpdate { subscription: self.subscription, acked, ..Default::default() };
-            let is_enabled =
-                self.node(at).is_some_and(|node| node.metadata().feature_level() >= LEVEL_REACH);
+            let is_enabled = self.hosts[&at]
+                .owner(id)
+                .is_some_and(|node| node.metadata().feature_level() >= LEVEL_REACH);
             if start > position && is_enabled && !self.mixed {
                 // The oracle compares these parts of the cursor among the replicas.
                 update.rejected.push(Rejected { offset: position, reason: "no".to_owned() });
                 update.losses = Some(Losses { expired: start, overflowed: end });
             }
             let ticket = self.ticket(at, Asked::Ack(partition));
-            if let Some(node) = self.node(at) {
+            if let Some(node) = self.owner(at, id) {
                 node.control(ticket, id, &Control { cursors: vec![update], ..Default::default() });
             }
             self.pump(at);
@@ -228,7 +230,7 @@ impl World {
     /// before it. A leader of an earlier term may not know yet that it was replaced.
     pub(crate) fn saw_end(&mut self, at: BrokerId, group: RaftGroupId) {
         let Some(partition) = self.groups.iter().position(|g| *g == group) else { return };
-        let seen = self.node(at).map_or(Vec::new(), |node| node.observe(METADATA_GROUP));
+        let seen = self.hosts[&at].owner(group).map_or(Vec::new(), |node| node.observe(group));
         let Some(GroupStatus { term, high_watermark: end, .. }) =
             seen.into_iter().find(|s| s.group == group)
         else {

@@ -26,7 +26,7 @@ impl World {
 
     /// The client that has created the subscription, for each broker that knows it.
     pub fn creators(&self) -> impl Iterator<Item = u8> {
-        let nodes = self.hosts.values().filter_map(|host| host.node.as_ref());
+        let nodes = self.hosts.values().filter_map(|host| host.node());
         nodes.filter_map(|node| Some(node.metadata().subscriptions.get(NAME)?.spec.annotation[0]))
     }
 }

@@ -103,7 +103,7 @@ impl World {
         self.count("damaged index of offsets");
         self.injured = true;
         let group = self.group();
-        if let Some(node) = self.node(at) {
+        if let Some(node) = self.owner(at, group) {
             let what = "an offset is not found".to_owned();
             node.found_damage(group, StoreError::Inconsistent { group, what });
         }
@@ -114,24 +114,25 @@ impl World {
     pub fn report_damaged_table(&mut self, at: BrokerId) {
         let group = self.group();
         let error = StoreError::Corrupt("block checksum mismatch".to_owned());
-        self.node(at).expect("it runs").found_damage(group, error);
+        self.owner(at, group).expect("it runs").found_damage(group, error);
         self.pump(at);
     }
 
     /// Tells a broker that the replica of the first partition on another one is damaged.
     pub fn announce_damage(&mut self, at: BrokerId, to: BrokerId) {
         let damaged = DamagedReplica { group: self.group(), replica: self.stored(at).replica };
-        self.node(to).expect("it runs").peer(at, PeerMessage::DamagedReplicas(vec![damaged]));
+        let host = self.hosts.get_mut(&to).expect("a host");
+        host.route(at, PeerMessage::DamagedReplicas(vec![damaged]));
     }
 
     /// Now and then reports one of a broker's damaged entries to it.
     pub(crate) fn scrub(&mut self, at: BrokerId) {
-        let store = self.hosts[&at].store.clone();
+        let store = &self.hosts[&at].store;
         if self.scrubs
             && let Some((group, index)) = self.dice.pick(&store.damaged())
             && self.dice.chance(1)
             && let Err(error) = store.entries(group, index, index + 1, 0)
-            && let Some(node) = self.node(at)
+            && let Some(node) = self.owner(at, group)
         {
             node.found_damage(group, error);
         }

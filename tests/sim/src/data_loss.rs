@@ -19,6 +19,7 @@ impl World {
         let brokers = self.brokers();
         brokers.iter().for_each(|broker| self.stop(*broker, 0));
         self.wire.clear();
+        self.hosts.values_mut().for_each(|host| host.socket_buffers.clear());
 
         let plan = self.agree(id)?;
         self.restart_clients();
@@ -94,7 +95,7 @@ impl World {
 
     /// Number of the running replicas that wait for the end of a transaction.
     pub fn replicas_in_transactions(&self) -> usize {
-        let replicas = self.hosts.values().flat_map(|host| &host.node).flat_map(Node::groups);
+        let replicas = self.nodes().flat_map(Node::groups);
         let waiting = replicas.filter(|replica| match replica.machine() {
             Machine::Partition(state) => {
                 state.stable_offset() < state.next_offset

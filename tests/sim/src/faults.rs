@@ -33,6 +33,7 @@ impl World {
         if faults != Faults::None {
             self.change_versions();
             self.change_policies();
+            self.break_shard_or_stream();
         }
     }
 
@@ -224,41 +225,28 @@ impl World {
             host.low_until = 0;
             host.slow_until = 0;
             host.stalled_until = 0;
-            host.disk.iter_mut().for_each(|(_, due, _)| *due = (now + ROUND_MS_MAX).min(*due));
+            host.slow_handoffs_until = 0;
+            host.held_stream = None;
+            host.shards.iter_mut().for_each(|shard| shard.heal(now + ROUND_MS_MAX));
             host.failing = false;
         }
     }
 
     /// Reports a broken connection to a broker. The other end may still run.
     pub fn lose_contact(&mut self, at: BrokerId, with: BrokerId) {
-        if let Some(node) = self.node(at) {
-            node.lost_contact(with);
+        if let Some(host) = self.hosts.get_mut(&at) {
+            host.inputs().for_each(|node| node.lost_contact(with));
         }
     }
 
     /// Ends a broker's process. Writes that were not synced may be lost.
     pub fn crash(&mut self, id: BrokerId) {
-        let down_ms = 50 + self.dice.roll(3_000);
-        let now = self.now;
-        let keep = self.dice.roll(4) as usize;
-        let host = self.hosts.get_mut(&id).expect("a host");
-        let Some(node) = host.node.take() else { return };
-        if node.groups().any(|g| g.is_leader() && g.is_asleep()) {
-            *self.faults.entry("crash of a leader whose group sleeps").or_default() += 1;
+        let was_running = self.hosts[&id].node().is_some();
+        self.power_off(id);
+        if !was_running {
+            return;
         }
-        // The first of the writes that were not synced may have reached the disk.
-        host.store.crash(if keep == 3 { usize::MAX } else { keep });
-        host.disk.clear();
-        host.reads.clear();
-        host.repair_reads.clear();
-        host.failing = false;
-        host.restart_at = now + down_ms;
-        let lost: Vec<Asked> = self
-            .tickets
-            .extract_if(.., |_, (broker, _)| *broker == id)
-            .map(|(_, (_, asked))| asked)
-            .collect();
-        lost.into_iter().for_each(|asked| self.unanswered(asked));
+
         // The end of a process breaks its connections; a power loss of its machine does not.
         let others: Vec<BrokerId> = self.hosts.keys().copied().filter(|b| *b != id).collect();
         for other in others {
@@ -268,11 +256,39 @@ impl World {
         }
     }
 
+    /// The same, but no other broker sees a connection end.
+    pub(crate) fn power_off(&mut self, id: BrokerId) {
+        let down_ms = 50 + self.dice.roll(3_000);
+        let now = self.now;
+        let keep = self.dice.roll(4) as usize;
+        let host = self.hosts.get_mut(&id).expect("a host");
+        if host.node().is_none() {
+            return;
+        }
+
+        if host.replicas().any(|g| g.is_leader() && g.is_asleep()) {
+            *self.faults.entry("crash of a leader whose group sleeps").or_default() += 1;
+        }
+
+        // The first of the writes that were not synced may have reached the disk.
+        host.store.crash(if keep == 3 { usize::MAX } else { keep });
+        host.shards.clear();
+        host.greetings.clear();
+        host.failing = false;
+        host.restart_at = now + down_ms;
+        let lost: Vec<Asked> = self
+            .tickets
+            .extract_if(.., |_, (broker, _)| *broker == id)
+            .map(|(_, (_, asked))| asked)
+            .collect();
+        lost.into_iter().for_each(|asked| self.unanswered(asked));
+    }
+
     /// Replaces a broker's replica of the metadata group that was reported as damaged, but can be
     /// read again.
     pub fn replace_metadata_replica(&mut self, at: BrokerId) {
         let Some(controller) = self.controller() else { return };
-        let meta = self.hosts[&controller].node.as_ref().expect("it leads").metadata().clone();
+        let meta = self.hosts[&controller].node().expect("it leads").metadata().clone();
         let assignment = meta.assignment(METADATA_GROUP).expect("there is one");
         let replica = assignment.replica_on(at).map(|r| ReplicaId(r.id));
         let Some(change) = replica.and_then(|r| replace_replica(METADATA_GROUP, assignment, r))
@@ -404,7 +420,7 @@ impl World {
             return;
         }
         let Some(controller) = self.controller() else { return };
-        let meta = self.hosts[&controller].node.as_ref().expect("it leads").metadata().clone();
+        let meta = self.hosts[&controller].node().expect("it leads").metadata().clone();
         if let Some(drained) = self.draining {
             let phase = meta.broker(drained).map(|b| b.phase());
             if phase.is_none() && self.hosts.contains_key(&drained) {
@@ -429,7 +445,7 @@ impl World {
             let broker = Broker { name: name.clone(), feature_level_max, ..Default::default() };
             let known = meta.broker_named(name);
             let silent = old.is_none_or(|old| {
-                self.hosts[&controller].node.as_ref().is_some_and(|n| n.is_silent(old, SILENCE_MS))
+                self.hosts[&controller].node().is_some_and(|n| n.is_silent(old, SILENCE_MS))
             });
             let asked = Asked::Join(name.clone(), *asked);
             match known {

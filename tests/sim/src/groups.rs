@@ -122,7 +122,7 @@ impl World {
             };
             clients[client].due_ms = due_ms;
             let ticket = self.ticket(to, Asked::Group(sent));
-            self.node(to).expect("it leads").coordinate(ticket, id, GROUP, request);
+            self.owner(to, id).expect("it leads").coordinate(ticket, id, GROUP, request);
             self.pump(to);
         }
     }
@@ -137,7 +137,7 @@ impl World {
         let sent =
             Sent { serial: u64::MAX, committed: self.members().committed, ..Default::default() };
         let ticket = self.ticket(to, Asked::Group(sent));
-        self.node(to).expect("it leads").coordinate(ticket, id, GROUP, GroupRequest::Read);
+        self.owner(to, id).expect("it leads").coordinate(ticket, id, GROUP, GroupRequest::Read);
         self.pump(to);
     }
 
@@ -280,7 +280,7 @@ impl World {
         self.run(500, Faults::None);
         self.become_whole();
         let all = self.consumers.as_ref().expect("the cluster has a consumer group");
-        let controller = self.controller().and_then(|at| self.hosts[&at].node.as_ref());
+        let controller = self.controller().and_then(|at| self.hosts[&at].node());
         let assigned = controller.and_then(|node| node.metadata().assignment(all.coordinator));
         for replica in &assigned.expect("it has recovered").replicas {
             let held = self.group_at(BrokerId(replica.broker), all.coordinator);

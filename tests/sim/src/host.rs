@@ -1,11 +1,14 @@
 //! One simulated broker: its process, its disk and its clocks.
 
-use std::collections::VecDeque;
+use crate::shard::Shard;
+use crate::state::{Frame, Greeting, Stream, Work};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use weir_core::effects::{DiskSpace, Fetch, Now};
+use weir_core::effects::{DiskSpace, Now};
 use weir_core::features::{FeatureLevel, LEVEL_MAX};
+use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::node::Node;
-use weir_core::repair::reads::RepairOutcome;
+use weir_core::replica::Replica;
 use weir_store::mem::MemStore;
 
 /// Longest time that a healthy disk takes for a round, ms.
@@ -19,15 +22,25 @@ pub(crate) const GONE: &str = "";
 
 pub(crate) struct Host {
     pub(crate) name: String,
-    /// The broker's core; `None` while its process is stopped.
-    pub(crate) node: Option<Node>,
+    /// Empty while the broker's process is stopped.
+    pub(crate) shards: Vec<Shard>,
+    /// Number of the processes that were started.
+    pub(crate) starts: u64,
     pub(crate) store: Arc<MemStore>,
-    /// Rounds that the disk has not finished: (id, due, sync).
-    pub(crate) disk: VecDeque<(u64, u64, bool)>,
-    /// Reads that the disk has not finished, with the time at which they are due.
-    pub(crate) reads: VecDeque<(u64, Fetch)>,
-    /// The same for repairs. They have read the store already, so their outcomes may be outdated.
-    pub(crate) repair_reads: VecDeque<(u64, RepairOutcome)>,
+    /// Arrival of the last frame that was sent without faults, by receiver and stream.
+    pub(crate) last_due: BTreeMap<(BrokerId, Stream), u64>,
+    /// What the data streams to this process have last said about their senders.
+    pub(crate) greetings: BTreeMap<(BrokerId, Stream), Greeting>,
+    /// Frames that have arrived while the process is suspended.
+    pub(crate) socket_buffers: Vec<Frame>,
+    /// The messages that the broker has received.
+    pub(crate) received: Work,
+    /// A stream to all peers that delivers nothing, and until when.
+    pub(crate) held_stream: Option<(Stream, u64)>,
+    /// Hand-offs between the shards are slow until then.
+    pub(crate) slow_handoffs_until: u64,
+    /// The state of the disk that the core was last told.
+    pub(crate) reported_space: DiskSpace,
     pub(crate) restart_at: u64,
     /// The process is suspended until then.
     pub(crate) paused_until: u64,
@@ -58,11 +71,16 @@ impl Host {
     pub(crate) fn new(name: String, drift: i64) -> Self {
         Self {
             name,
-            node: None,
+            shards: Vec::new(),
+            starts: 0,
             store: Arc::default(),
-            disk: VecDeque::new(),
-            reads: VecDeque::new(),
-            repair_reads: VecDeque::new(),
+            last_due: BTreeMap::new(),
+            greetings: BTreeMap::new(),
+            socket_buffers: Vec::new(),
+            received: Work::default(),
+            held_stream: None,
+            slow_handoffs_until: 0,
+            reported_space: DiskSpace::Available,
             restart_at: 0,
             paused_until: 0,
             slow_until: 0,
@@ -79,10 +97,35 @@ impl Host {
         }
     }
 
+    /// The core of the first shard, which has the metadata and speaks for the broker.
+    pub(crate) fn node(&self) -> Option<&Node> {
+        self.shards.first().map(|shard| &shard.node)
+    }
+
+    /// The cores of all shards.
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = &Node> {
+        self.shards.iter().map(|shard| &shard.node)
+    }
+
+    /// The same, for an input to each.
+    pub(crate) fn inputs(&mut self) -> impl Iterator<Item = &mut Node> {
+        self.shards.iter_mut().map(Shard::input)
+    }
+
+    /// The core of the shard to which a group belongs.
+    pub(crate) fn owner(&self, group: RaftGroupId) -> Option<&Node> {
+        Some(&self.shards[self.node()?.shards().of(group)].node)
+    }
+
+    /// The open replicas of all shards.
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = &Replica> {
+        self.nodes().flat_map(Node::groups)
+    }
+
     /// The state of the disk at the simulated time `now`. Its last tenth is the reserve.
     pub(crate) fn disk_space(&self, now: u64) -> DiskSpace {
-        let tenths =
-            self.capacity.zip(self.node.as_ref()).map(|(all, node)| 10 * node.kept_bytes() / all);
+        let kept_bytes = || self.nodes().map(Node::kept_bytes).sum::<u64>();
+        let tenths = self.capacity.map(|all| 10 * kept_bytes() / all);
         match tenths {
             _ if self.low_until > now => self.low,
             Some(10..) => DiskSpace::Full,

@@ -38,7 +38,7 @@ impl World {
     /// Leader of the first partition as known by each running broker: (broker, term, leader).
     pub fn leaders(&self) -> Vec<(BrokerId, u64, BrokerId)> {
         let seen = |(id, host): (&BrokerId, &Host)| {
-            let (term, leader) = host.node.as_ref()?.leader_of(self.group())?;
+            let (term, leader) = host.owner(self.group())?.leader_of(self.group())?;
             Some((*id, term, leader))
         };
         self.hosts.iter().filter_map(seen).collect()
@@ -62,26 +62,25 @@ impl World {
 
     /// Returns true if the first partition of a topic has a leader that serves readers.
     pub fn is_led(&self, topic: &str) -> bool {
-        let nodes = || self.hosts.values().filter_map(|h| h.node.as_ref());
-        let group = nodes().find_map(|n| n.metadata().group_of(topic, 0));
-        group.is_some_and(|g| nodes().any(|n| n.group(g).is_some_and(Replica::serves)))
+        let group = self.nodes().find_map(|n| n.metadata().group_of(topic, 0));
+        group.is_some_and(|g| self.nodes().any(|n| n.group(g).is_some_and(Replica::serves)))
     }
 
     /// Numbers of the groups that the running brokers lead, and of their quiescent replicas.
     pub fn led_and_asleep(&self) -> (usize, usize) {
-        let all = || self.hosts.values().filter_map(|h| h.node.as_ref()).flat_map(Node::groups);
+        let all = || self.nodes().flat_map(Node::groups);
         (all().filter(|g| g.serves()).count(), all().filter(|g| g.is_asleep()).count())
     }
 
     /// Running brokers that vote and append.
     pub fn taking_part(&self) -> Vec<BrokerId> {
-        let takes = |h: &Host| h.node.as_ref().is_some_and(|n| n.startup() == Startup::TakingPart);
+        let takes = |h: &Host| h.node().is_some_and(|n| n.startup() == Startup::TakingPart);
         self.hosts.iter().filter(|(_, h)| takes(h)).map(|(id, _)| *id).collect()
     }
 
     /// Brokers whose volumes are known to be rolled back at one broker.
     pub fn rolled_back(&self, at: BrokerId) -> Vec<BrokerId> {
-        let node = self.hosts.get(&at).and_then(|h| h.node.as_ref());
+        let node = self.hosts.get(&at).and_then(|h| h.node());
         node.map_or(Vec::new(), |n| n.rolled_back().iter().copied().collect())
     }
 
@@ -92,20 +91,34 @@ impl World {
 
     /// The same for any group.
     pub fn claims_of(&self, group: RaftGroupId) -> Vec<(u64, BrokerId)> {
-        let claim = |id: &BrokerId| {
-            self.group_at(*id, group).filter(|g| g.is_leader()).map(|g| (g.term(), *id))
-        };
-        self.hosts.keys().filter_map(claim).collect()
+        self.claimants(group).collect()
+    }
+
+    fn claimants(&self, group: RaftGroupId) -> impl Iterator<Item = (u64, BrokerId)> {
+        self.hosts.iter().filter_map(move |(id, host)| {
+            let replica = host.owner(group)?.group(group)?;
+            replica.is_leader().then(|| (replica.term(), *id))
+        })
     }
 
     /// The running broker that considers itself the leader of a group in the newest term.
     pub(crate) fn leader_of(&self, group: RaftGroupId) -> Option<BrokerId> {
-        self.claims_of(group).into_iter().max().map(|(_, id)| id)
+        self.claimants(group).max().map(|(_, id)| id)
+    }
+
+    /// The core of the shard to which a group belongs at a running broker.
+    pub fn core(&self, at: BrokerId, group: RaftGroupId) -> Option<&Node> {
+        self.hosts.get(&at)?.owner(group)
+    }
+
+    /// The cores of all shards of all running brokers.
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = &Node> {
+        self.hosts.values().flat_map(Host::nodes)
     }
 
     /// A running broker's replica of a group, unless it is quarantined.
     pub(crate) fn group_at(&self, at: BrokerId, group: RaftGroupId) -> Option<&Replica> {
-        self.hosts.get(&at)?.node.as_ref()?.group(group)
+        self.core(at, group)?.group(group)
     }
 
     pub(crate) fn controller(&self) -> Option<BrokerId> {
@@ -114,7 +127,7 @@ impl World {
 
     /// The metadata at its leader.
     pub fn metadata(&self) -> Option<Arc<Metadata>> {
-        Some(self.hosts[&self.controller()?].node.as_ref()?.metadata().clone())
+        Some(self.hosts[&self.controller()?].node()?.metadata().clone())
     }
 
     /// Id of a broker's replica of the first partition, unless it is quarantined.

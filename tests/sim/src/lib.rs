@@ -3,7 +3,10 @@
 //!
 //! | file | simulates |
 //! |---|---|
-//! | `host.rs`, `network.rs` | processes, disks, clocks and streams |
+//! | `host.rs`, `shard.rs`, `network.rs` | processes, their shards, disks, clocks and streams |
+//! | `driver.rs` | the turns of the shards, and their effects |
+//! | `sharding.rs` | the number of shards, and faults of single shards |
+//! | `large.rs` | a thousand brokers |
 //! | `clients.rs` | producers, consumers, and allocation of producer ids |
 //! | `groups.rs` | members of a consumer group, and what their coordinator must answer |
 //! | `transactions/` | producers with transactions, and what readers may see of them |
@@ -24,17 +27,21 @@ mod compaction;
 mod creations;
 mod damage;
 mod data_loss;
+mod driver;
 mod faults;
 mod follower_reads;
 mod groups;
 mod host;
 mod inspect;
+mod large;
 pub mod memory;
 mod network;
 mod oracle;
 mod policies;
 pub mod queues;
 pub mod restores;
+mod shard;
+mod sharding;
 pub mod single;
 pub mod specs;
 mod state;
@@ -42,23 +49,24 @@ mod transactions;
 mod versions;
 
 use bytes::Bytes;
-use host::{GONE, Host};
-use state::{Allocator, Asked, Cleaners, Consumers, Joining, Policies, Producer, Weather};
-pub use state::{Faults, Work};
+use host::Host;
+use state::{Allocator, Asked, Cleaners, Consumers, Frame, Joining, Policies, Producer, Weather};
+pub use state::{Faults, ShardCount, Work};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use weir_checker::History;
-use weir_core::effects::{Alarm, Damage, DiskSpace, Fetch, PeerMessage, ReplicaEvent, Reply};
+use weir_core::effects::{Alarm, ReplicaEvent, Reply};
 use weir_core::features::{FeatureLevel, LEVEL_MAX};
 use weir_core::hash::mix;
 use weir_core::ids::{BrokerId, RaftGroupId, ReplicaId, Ticket};
 use weir_core::limits::Limits;
 use weir_core::machine::metadata::command::{ApplyTopic, CommandKind, Placement};
+use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::placement;
 use weir_core::machine::metadata::state::{
     Broker, MetadataState, Start, SubscriptionSpec, TopicSpec,
 };
 use weir_core::node::Node;
-use weir_core::storage::{Store as _, StoreError};
 
 /// Pseudorandom choices that follow from a seed.
 pub struct Dice(u64);
@@ -83,13 +91,16 @@ impl Dice {
 
 /// A simulated cluster with its clients and their history. Times are in ms.
 pub struct World {
+    seed: u64,
     dice: Dice,
+    shard_count: ShardCount,
     hosts: BTreeMap<BrokerId, Host>,
-    /// Frames in transit: (due, order) → (to, from, messages).
-    wire: BTreeMap<(u64, u64), (BrokerId, BrokerId, Vec<PeerMessage>)>,
-    sent: u64,
-    /// Arrival of the last frame between two brokers that was sent without faults.
-    last_due: BTreeMap<(BrokerId, BrokerId), u64>,
+    /// Frames in transit, by the time of their arrival.
+    wire: BTreeMap<u64, Vec<Frame>>,
+    /// If set, only these brokers learn the leaders on brokers that are not their neighbours.
+    observers: Option<BTreeSet<BrokerId>>,
+    /// Time of the last acknowledgement of each busy partition of a very large cluster.
+    busy: BTreeMap<RaftGroupId, u64>,
     now: u64,
     /// Pairs (from, to) of brokers without a connection.
     cut: BTreeSet<(BrokerId, BrokerId)>,
@@ -166,6 +177,10 @@ const TOPIC: &str = "default/t";
 const SUBSCRIPTION: &str = "default/s";
 /// Number of partitions of the topic.
 const PARTITIONS: u32 = 2;
+/// Simulated time at which a cluster forms, ms.
+const START_MS: u64 = 1_000;
+/// In a larger cluster, the brokers share the memory of the first metadata.
+const OWN_METADATA_BROKERS_MAX: usize = 50;
 
 /// Initial metadata of a cluster: one topic and one subscription.
 fn first_state(
@@ -261,33 +276,25 @@ impl World {
         Self::of(seed, meta, small_limits())
     }
 
-    /// Creates a cluster whose brokers are in the racks a, b and c in turn. Beside the topic of the
-    /// clients, it has an idle one with this many partitions.
-    pub fn large(seed: u64, brokers: u64, partitions: u32) -> Self {
-        let mut meta = first_state(brokers, 3, TopicSpec::default(), LEVEL_MAX);
-        for (id, rack) in (1..=brokers).zip(["a", "b", "c"].iter().cycle()) {
-            meta.brokers[&id].rack = rack.to_string();
-        }
-
-        let spec = TopicSpec { partitions, replicas: 3, ..Default::default() };
-        meta.apply(&placed(&meta, "default/idle", spec).into()).expect("a right topic");
-        Self::of(seed, meta, small_limits())
-    }
-
     /// Creates a cluster with the given topic, replicated to all brokers, and the given limits.
     pub fn with(seed: u64, brokers: u64, topic: TopicSpec, limits: Limits) -> Self {
         Self::of(seed, first_state(brokers, brokers as u32, topic, LEVEL_MAX), limits)
     }
 
     fn of(seed: u64, meta: MetadataState, limits: Limits) -> Self {
-        let brokers = meta.brokers.len() as u64;
-        let mut world = Self {
+        Self::without_hosts(seed, &meta, limits).form(meta)
+    }
+
+    fn without_hosts(seed: u64, meta: &MetadataState, limits: Limits) -> Self {
+        Self {
+            seed,
             dice: Dice(mix(seed)),
+            shard_count: ShardCount::from_environment().unwrap_or(ShardCount::Fixed(1)),
             hosts: BTreeMap::new(),
             wire: BTreeMap::new(),
-            sent: 0,
-            last_due: BTreeMap::new(),
-            now: 1_000,
+            observers: None,
+            busy: BTreeMap::new(),
+            now: START_MS,
             cut: BTreeSet::new(),
             weather: Weather::default(),
             lull_until: 0,
@@ -327,38 +334,61 @@ impl World {
             work: Work::default(),
             faults: BTreeMap::new(),
             trace: 0,
-        };
-        for id in (1..=brokers).map(BrokerId) {
-            let drift = world.dice.roll(41) as i64 - 20;
-            let host = Host::new(format!("b-{}", id.0), drift);
-            world.hosts.insert(id, Host { supports: meta.feature_level(), ..host });
-            world.start(id);
-            world
-                .node(id)
-                .expect("just started")
-                .create_metadata_replica(ReplicaId(id.0), Some(&meta));
-            world.pump(id);
         }
-        world
     }
 
-    /// Starts a broker's process with the data on its disk.
-    fn start(&mut self, id: BrokerId) {
-        let seed = self.dice.roll(u64::MAX);
-        let host = self.hosts.get_mut(&id).expect("a host");
-        let limits = Limits { feature_level_max: host.supports, ..self.limits.clone() };
-        let node = match Node::open(id, host.store.clone(), limits, seed, host.time(self.now)) {
-            Err(StoreError::Unsupported(record)) => return self.too_old(id, &record),
-            opened => opened.expect("memory does not fail"),
-        };
-        assert!(
-            node.damaged().is_empty() || self.injured,
-            "broker {id} found damage: nothing was damaged"
-        );
-        host.node = Some(node);
-        self.policies.started(id);
-        self.compaction.iter_mut().for_each(|cleaners| cleaners.started(id));
-        self.paces.retain(|(at, _), _| *at != id);
+    /// Starts the brokers of a new cluster.
+    fn form(mut self, state: MetadataState) -> Self {
+        let meta = Arc::new(Metadata::default().after(Arc::new(state)).0);
+        let is_shared = meta.brokers.len() > OWN_METADATA_BROKERS_MAX;
+        let encoded = is_shared.then(|| Bytes::from(meta.encode_to_vec()));
+
+        for id in meta.brokers.keys().copied().map(BrokerId) {
+            let drift = self.dice.roll(41) as i64 - 20;
+            let host = Host::new(format!("b-{}", id.0), drift);
+            self.hosts.insert(id, Host { supports: meta.feature_level(), ..host });
+            self.start(id);
+
+            let node = self.node(id).expect("just started");
+            match encoded.clone() {
+                Some(encoded) => node.share_first_metadata(ReplicaId(id.0), meta.clone(), encoded),
+                None => node.create_metadata_replica(ReplicaId(id.0), Some(meta.state())),
+            }
+            self.pump(id);
+        }
+        self
+    }
+
+    /// Forms a cluster that has not run yet again, with other limits.
+    pub fn with_limits(mut self, change: impl FnOnce(&mut Limits)) -> Self {
+        assert_eq!(self.now, START_MS, "the cluster has already run");
+        change(&mut self.limits);
+
+        let meta = self.nodes().next().expect("all brokers run").metadata().clone();
+        self.hosts.clear();
+        self.wire.clear();
+        self.dice = Dice(mix(self.seed));
+        self.form(MetadataState::clone(&meta))
+    }
+
+    /// The same with another number of shards.
+    pub fn with_shards(mut self, count: ShardCount) -> Self {
+        self.shard_count = count;
+        self.with_limits(|_| {})
+    }
+
+    /// The same as the seed decides. Three clusters of four draw their numbers of shards, unless
+    /// `SHARDS` is set. One of three sends pulses like a large cluster.
+    pub fn varied(mut self) -> Self {
+        let mut dice = Dice(mix(!self.seed));
+        let drawn = if dice.chance(75) { ShardCount::Drawn } else { ShardCount::Fixed(1) };
+        self.shard_count = ShardCount::from_environment().unwrap_or(drawn);
+
+        self.with_limits(|limits| {
+            if dice.chance(33) {
+                limits.full_mesh_brokers_max = 2;
+            }
+        })
     }
 
     /// Clients send no requests for `ms`, or until [`World::heal`].
@@ -369,9 +399,9 @@ impl World {
     /// Begins a planned stop of a broker. Returns the number of its groups that others could lead
     /// before.
     pub fn resign(&mut self, at: BrokerId) -> usize {
-        let Some(node) = self.node(at) else { return 0 };
-        let led = node.led_with_others();
-        node.resign();
+        let Some(host) = self.hosts.get_mut(&at) else { return 0 };
+        let led = host.nodes().map(Node::led_with_others).sum();
+        host.inputs().for_each(Node::resign);
         self.pump(at);
         led
     }
@@ -398,154 +428,12 @@ impl World {
         }
     }
 
-    fn step(&mut self, id: BrokerId) {
-        let Some(host) = self.hosts.get(&id) else { return };
-        if host.paused_until > self.now {
-            return;
-        }
-        if host.node.is_none() && host.restart_at <= self.now && host.name != GONE {
-            self.start(id);
-        }
-        self.run_disk(id);
-        let Some(host) = self.hosts.get_mut(&id) else { return };
-        let now = host.time(self.now);
-        let disk = host.disk_space(self.now);
-        if let Some(node) = host.node.as_mut() {
-            node.set_disk(disk, u64::MAX, node.stored_bytes());
-            node.set_rewrite_space(if disk < DiskSpace::Spent { u64::MAX } else { 0 });
-            node.tick(now);
-        }
-        self.compact(id);
-        self.scrub(id);
-        self.pump(id);
-    }
-
-    fn node(&mut self, id: BrokerId) -> Option<&mut Node> {
-        self.hosts.get_mut(&id)?.node.as_mut()
-    }
-
     /// Asks the partition's leader, if it has one, to transfer its leadership.
     pub fn transfer_leadership(&mut self, to: BrokerId) {
         let group = self.group();
-        if let Some(node) = self.leader_of(group).and_then(|leader| self.node(leader)) {
+        if let Some(node) = self.leader_of(group).and_then(|leader| self.owner(leader, group)) {
             node.transfer_leadership(group, to);
         }
-    }
-
-    fn run_disk(&mut self, id: BrokerId) {
-        let now = self.now;
-        let host = self.hosts.get_mut(&id).expect("a host");
-        let Some(node) = host.node.as_mut() else { return };
-        let mut dead = false;
-        while let Some((round, due, sync)) = host.disk.front().copied() {
-            if due > now {
-                break;
-            }
-            host.disk.pop_front();
-            node.written(round);
-            if sync {
-                if std::mem::take(&mut host.failing) {
-                    dead = true; // no later result of this disk can be trusted
-                    break;
-                }
-                host.store.sync().expect("memory");
-            }
-            node.synced(round);
-        }
-        while !dead && host.reads.front().is_some_and(|(due, _)| *due <= now) {
-            let (_, fetch) = host.reads.pop_front().expect("just seen");
-            let Fetch { group, low, high, bytes_max } = fetch;
-            node.fetched(fetch, host.store.entries(group, low, high, bytes_max));
-        }
-        while let Some((_, outcome)) = host.repair_reads.pop_front_if(|(due, _)| *due <= now) {
-            node.repair_read(outcome);
-        }
-        if dead {
-            self.crash(id);
-        }
-    }
-
-    fn pump(&mut self, id: BrokerId) {
-        let Some(node) = self.node(id) else { return };
-        let effects = node.take_effects();
-        if let Some(record) = effects.fatal {
-            return self.too_old(id, &record);
-        }
-        if let Some(round) = effects.round {
-            let host = self.hosts.get_mut(&id).expect("a host");
-            if host.full_until > self.now {
-                // The process ends before it acknowledges anything of this round.
-                self.crash(id);
-                return;
-            }
-            host.store.write(&round.ops).expect("memory");
-            let pace = if host.slow_until > self.now { 500 } else { host::ROUND_MS_MAX };
-            // The disk works in order.
-            let before = host.disk.back().map_or(0, |last| last.1).max(host.stalled_until);
-            let due = before.max(self.now + self.dice.roll(pace));
-            host.disk.push_back((round.id, due, round.sync));
-            self.note(&[id.0, round.id, round.ops.len() as u64, round.sync.into()]);
-            self.work.rounds += 1;
-            self.check_checkpoints(id, &round.ops);
-            self.check_not_in_memory(id, &round.ops);
-        }
-        for fetch in effects.fetches {
-            self.fetched += 1;
-            let due = self.now + 1 + self.dice.roll(self.read_ms);
-            self.hosts.get_mut(&id).expect("a host").reads.push_back((due, fetch));
-        }
-        for read in effects.repair_reads {
-            let due = self.now + 1 + self.dice.roll(self.read_ms);
-            let host = self.hosts.get_mut(&id).expect("a host");
-            host.repair_reads.push_back((due, read.run(&*host.store)));
-        }
-        for damage in effects.damage {
-            match damage {
-                Damage::Repaired { .. } => self.count("repaired entry"),
-                Damage::Quarantined(_) => self.count("replaced replica"),
-                _ => {}
-            }
-        }
-        for (to, envelope) in effects.messages {
-            self.post(id, to, vec![PeerMessage::Raft(envelope)]);
-        }
-        for (to, asleep) in effects.asleep {
-            self.slept += 1;
-            self.post(id, to, vec![PeerMessage::Asleep(vec![asleep])]);
-        }
-        for (to, message) in effects.direct {
-            self.post(id, to, vec![message]);
-        }
-        let mut frame = Vec::from_iter(effects.pulse.map(PeerMessage::Pulse));
-        let (leaders, damaged) = (effects.announce, effects.damaged_replicas);
-        if !leaders.is_empty() || !damaged.is_empty() {
-            frame.extend([PeerMessage::Leaders(leaders), PeerMessage::DamagedReplicas(damaged)]);
-        }
-        frame.extend(effects.leaders_hash.map(PeerMessage::LeadersHash));
-        if !frame.is_empty() {
-            self.send_to_others(id, &frame);
-        }
-        if let Some(full) = effects.disk_full {
-            self.send_to_others(id, &[PeerMessage::DiskFull(full)]);
-        }
-        for group in effects.leaders {
-            self.saw_end(id, group);
-        }
-        for (group, limit) in effects.paces {
-            self.slowed += u64::from(limit.is_some());
-            self.paces.insert((id, group), limit);
-        }
-        self.alarms.extend(effects.alarms);
-        self.events.extend(effects.events);
-        if effects.start_without_data.is_some() {
-            self.start_without_data(id);
-            return;
-        }
-        for (ticket, reply) in effects.replies {
-            self.replied(ticket, reply);
-        }
-        self.check_versions(id);
-        self.check_policies(id);
     }
 
     /// Adds an event to the trace.
@@ -556,7 +444,7 @@ impl World {
     /// An administrator creates a topic that is replicated to all brokers.
     pub fn make_topic(&mut self, name: &str, partitions: u32) {
         let controller = self.controller().expect("somebody leads the metadata");
-        let meta = self.hosts[&controller].node.as_ref().expect("it leads").metadata().clone();
+        let meta = self.hosts[&controller].node().expect("it leads").metadata().clone();
         let replicas = meta.brokers.len() as u32;
         let spec = TopicSpec { partitions, replicas, ..Default::default() };
         self.propose(controller, Asked::Administer, placed(&meta, name, spec));

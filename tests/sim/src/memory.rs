@@ -10,6 +10,7 @@ use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::limits::Limits;
 use weir_core::machine::metadata::command::*;
 use weir_core::machine::metadata::state::*;
+use weir_core::node::Node;
 use weir_core::storage::WriteOp;
 
 /// Name of the memory topic, which has a partition at each of the first two brokers at first.
@@ -66,9 +67,10 @@ impl World {
             self.command(temporary_queue(&name, owner));
         }
         for at in self.brokers() {
-            let Some(node) = self.hosts[&at].node.as_ref() else { continue };
+            let Some(node) = self.hosts[&at].node() else { continue };
             let meta = node.metadata().clone();
-            let full = node.overflowed_queues().clone();
+            let full =
+                Vec::from_iter(self.hosts[&at].nodes().flat_map(Node::overflowed_queues).copied());
             for topic in full.into_iter().filter_map(|group| meta.topic_of(group)) {
                 let id = meta.subscriptions[&topic.name].id;
                 self.command(CommandKind::DeleteQueue(DeleteQueue {
@@ -83,10 +85,15 @@ impl World {
     }
 
     fn publish_in_memory(&mut self, at: BrokerId, group: RaftGroupId) {
+        // The limit counts a batch from the end of its turn on, so a turn gets only one here.
+        if self.is_stalled(at, group) {
+            return;
+        }
+
         let data = synthetic(1, None, &vec![0; self.dice.roll(4_000) as usize]);
         let header = BatchHeader::validate(&data).expect("a right batch");
         let ticket = self.ticket(at, Asked::InMemory(group));
-        let Some(node) = self.node(at) else { return };
+        let Some(node) = self.owner(at, group) else { return };
         let before = node.memory_topics_bytes();
         node.publish(ticket, group, data.into(), &header);
         self.pump(at);
@@ -111,7 +118,7 @@ impl World {
 
     /// Checks that no write to a disk concerns a memory topic.
     pub(crate) fn check_not_in_memory(&self, at: BrokerId, ops: &[WriteOp]) {
-        let meta = self.hosts[&at].node.as_ref().expect("it writes").metadata();
+        let meta = self.hosts[&at].node().expect("it writes").metadata();
         for group in ops.iter().filter_map(WriteOp::group) {
             let is_volatile = meta.assignment(group).is_some_and(|a| a.is_volatile);
             assert!(!is_volatile && !self.in_memory.contains_key(&group), "{at} stores {group}");
@@ -137,7 +144,7 @@ impl World {
                 assert!(cursor.is_some(), "{} has no position in {group}", reader.name);
             }
         }
-        for (at, node) in self.hosts.iter().filter_map(|(at, h)| Some((at, h.node.as_ref()?))) {
+        for (at, node) in self.hosts.iter().filter_map(|(at, h)| Some((at, h.node()?))) {
             let holds = meta.groups.values().any(|a| a.is_volatile && a.replica_on(*at).is_some());
             assert_eq!(node.memory_topics_bytes() > 0, holds, "memory of broker {at}");
         }

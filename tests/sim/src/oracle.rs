@@ -22,7 +22,7 @@ impl World {
             return false;
         }
         let Some(controller) = self.controller() else { return false };
-        let meta = self.hosts[&controller].node.as_ref().expect("it leads").metadata().clone();
+        let meta = self.hosts[&controller].node().expect("it leads").metadata().clone();
         let groups = self.groups.iter().copied().chain([METADATA_GROUP]).chain(meta.coordinators());
         let groups = groups.chain((0..).map_while(|at| meta.group_of(BUSY_TOPIC, at)));
         let queues = meta.subscriptions.values().filter(|s| s.queue.is_some());
@@ -37,7 +37,7 @@ impl World {
             assignment.replicas.iter().all(|replica| {
                 let takes_part = |n: &&Node| n.startup() == Startup::TakingPart;
                 let node =
-                    self.hosts.get(&BrokerId(replica.broker)).and_then(|host| host.node.as_ref());
+                    self.hosts.get(&BrokerId(replica.broker)).and_then(|host| host.owner(id));
                 let held = node.filter(takes_part).and_then(|n| n.group(id));
                 // The last entries may be in transit.
                 held.is_some_and(|g| {
@@ -50,10 +50,10 @@ impl World {
     /// Returns true if each broker of the cluster knows the leaders of the clients' partitions.
     pub fn knows_all_leaders(&self) -> bool {
         let Some(meta) = self.metadata() else { return false };
-        let nodes = self.hosts.values().filter_map(|host| host.node.as_ref());
-        nodes.filter(|node| meta.follows_metadata(node.broker().0)).all(|node| {
+        self.nodes().filter(|node| meta.follows_metadata(node.broker().0)).all(|node| {
             let known = |group| node.leader_of(group).map(|(_, broker)| broker);
-            self.groups.iter().all(|group| known(*group) == self.leader_of(*group))
+            let mut owned = self.groups.iter().filter(|group| node.owns(**group));
+            owned.all(|group| known(*group) == self.leader_of(*group))
         })
     }
 
@@ -61,10 +61,11 @@ impl World {
     /// applied the entries or received a checkpoint.
     pub(crate) fn check_checkpoints(&mut self, at: BrokerId, ops: &[WriteOp]) {
         for op in ops {
-            let (WriteOp::PutCheckpoint { group, checkpoint }
-            | WriteOp::Install { group, checkpoint }) = op
-            else {
-                continue;
+            let (group, checkpoint) = match op {
+                WriteOp::PutCheckpoint { group, checkpoint }
+                | WriteOp::Install { group, checkpoint } => (group, checkpoint),
+                WriteOp::PutMetadata(checkpoint) => (&METADATA_GROUP, &checkpoint.encode()),
+                _ => continue,
             };
             let (index, state) = (checkpoint.index, &checkpoint.state);
             let first = self.states.entry((*group, index)).or_insert_with(|| state.clone());
@@ -126,17 +127,17 @@ impl World {
                 g.applied()
             )
         };
-        let host = |(id, host): (&BrokerId, &Host)| match &host.node {
-            Some(node) => {
-                let groups: Vec<String> = node.groups().map(group).collect();
-                let damaged = (node.damaged(), host.store.damaged());
-                format!("{} {id} [{}] damaged {damaged:?}", host.name, groups.join(", "))
-            }
-            None => format!("{} {id} down", host.name),
+        let shard = |node: &Node| {
+            let groups: Vec<String> = node.groups().map(group).collect();
+            format!("[{}] {:?} closed {:?}", groups.join(", "), node.startup(), node.damaged())
+        };
+        let host = |(id, host): (&BrokerId, &Host)| {
+            let shards: Vec<String> = host.nodes().map(shard).collect();
+            let state = if shards.is_empty() { "down".to_owned() } else { shards.join("; ") };
+            format!("{} {id} {state}, damaged {:?}", host.name, host.store.damaged())
         };
         let hosts: Vec<String> = self.hosts.iter().map(host).collect();
-        let meta =
-            self.controller().and_then(|c| Some(self.hosts[&c].node.as_ref()?.metadata().clone()));
+        let meta = self.controller().and_then(|c| Some(self.hosts[&c].node()?.metadata().clone()));
         let groups: Vec<String> = meta
             .iter()
             .flat_map(|m| m.groups.iter().map(|(id, a)| format!("{id}: {a:?}")))
@@ -169,9 +170,8 @@ impl World {
     }
 
     fn logs_of(&self, id: BrokerId, host: &Host) -> Vec<Log<u64>> {
-        let Some(node) = host.node.as_ref() else { return Vec::new() };
         let of_partition = |(partition, group): (usize, &weir_core::ids::RaftGroupId)| {
-            let group = node.group(*group)?;
+            let group = self.group_at(id, *group)?;
             let log = group.log();
             let mut records = Vec::new();
             let mut index = log.oldest()?.index + 1;

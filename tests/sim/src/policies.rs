@@ -2,6 +2,7 @@
 //! have at every broker.
 
 use crate::World;
+use crate::host::Host;
 use crate::state::{Asked, Generations, Policies};
 use weir_core::ids::BrokerId;
 use weir_core::machine::metadata::command::CommandKind;
@@ -52,12 +53,12 @@ impl World {
 
     /// Generations by which a broker decides requests; `None` if it decides none.
     pub fn enforced(&self, at: BrokerId) -> Option<Generations> {
-        self.hosts.get(&at)?.node.as_ref().filter(|n| n.has_current_metadata()).map(generations)
+        self.hosts.get(&at)?.node().filter(|n| n.has_current_metadata()).map(generations)
     }
 
     /// Checks that a broker never returns to an earlier generation, not even by a restart.
     pub(crate) fn check_policies(&mut self, at: BrokerId) {
-        let Some(node) = self.node(at) else { return };
+        let Some(node) = self.hosts.get(&at).and_then(Host::node) else { return };
         let (applied, decides) = (generations(node), node.has_current_metadata());
         let Policies { newest, floors, .. } = &mut self.policies;
         *newest = [0, 1].map(|i| newest[i].max(applied[i]));

@@ -51,7 +51,7 @@ impl World {
     /// Proposes one command about a queue, an exchange, a binding or a policy. It may well be refused.
     pub fn change_queues(&mut self) {
         let Some(controller) = self.controller() else { return };
-        let meta = self.hosts[&controller].node.as_ref().expect("it leads").metadata().clone();
+        let meta = self.hosts[&controller].node().expect("it leads").metadata().clone();
         let name = self.any_name("queue");
         let exchange = self.any_name("exchange");
         let kind = match self.dice.roll(15) {
@@ -95,7 +95,7 @@ impl World {
     /// queues with leaders, and that no replica of a deleted queue remains. Returns the numbers of
     /// the bindings and of the ranges of deleted groups.
     pub fn check_queues(&self) -> (usize, usize) {
-        let node = |at: BrokerId| self.hosts[&at].node.as_ref().expect("it has recovered");
+        let node = |at: BrokerId| self.hosts[&at].node().expect("it has recovered");
         let meta = node(self.controller().expect("it has recovered")).metadata();
         for at in self.brokers().into_iter().filter(|at| self.metadata_replica(*at).is_some()) {
             assert_eq!(node(at).metadata().routes, meta.routes, "routes of broker {at}");
@@ -107,7 +107,7 @@ impl World {
 
             let stored = self.hosts[&at].store.load().expect("memory");
             let stored = stored.iter().filter(|one| !one.destroyed).map(|one| one.group);
-            let mut held = stored.chain(node(at).groups().map(Replica::id));
+            let mut held = stored.chain(self.hosts[&at].replicas().map(Replica::id));
             assert_eq!(held.find(|group| meta.assignment(*group).is_none()), None, "at {at}");
         }
         for binding in meta.routes.bindings().keys().filter(|binding| !binding.to_exchange) {

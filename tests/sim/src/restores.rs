@@ -34,7 +34,7 @@ impl World {
     /// Makes the next request of the restore. Returns true once that is committed.
     pub fn continue_restore(&mut self) -> bool {
         let Some(controller) = self.controller() else { return false };
-        let meta = self.hosts[&controller].node.as_ref().expect("it leads").metadata().clone();
+        let meta = self.hosts[&controller].node().expect("it leads").metadata().clone();
         if meta.topics.contains_key(NAME) {
             return true;
         }
@@ -60,7 +60,7 @@ impl World {
                 if state.cursors.get(staged_id(NAME)).is_none() {
                     let part = part_from(state.next_offset);
                     let ticket = self.ticket(leader, Asked::Administer);
-                    self.node(leader).expect("it leads").restore(ticket, group, part);
+                    self.owner(leader, group).expect("it leads").restore(ticket, group, part);
                     self.pump(leader);
                     return false;
                 }
@@ -93,6 +93,6 @@ impl World {
             (cursors.iter().count() == 1)
                 .then(|| [tail.start_offset(), tail.high_watermark(), cursor.position()])
         };
-        self.hosts.values().filter_map(|host| of_node(host.node.as_ref()?)).collect()
+        self.nodes().filter_map(of_node).collect()
     }
 }

@@ -5,7 +5,8 @@ use stateright::semantics::{LinearizabilityTester, SequentialSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use weir_core::compaction::{Pass, Step};
-use weir_core::ids::{BrokerId, RaftGroupId};
+use weir_core::effects::PeerMessage;
+use weir_core::ids::{BrokerId, Incarnation, METADATA_GROUP, RaftGroupId};
 use weir_core::machine::coordinator::records::{GroupType, TopicPartition};
 use weir_core::machine::coordinator::requests::Caller;
 use weir_core::machine::metadata::state::GroupConfig;
@@ -32,6 +33,8 @@ pub(crate) enum Asked {
     Publish(usize),
     /// Publish to this partition of a memory topic.
     InMemory(RaftGroupId),
+    /// Publish to this busy partition of a very large cluster.
+    Busy(RaftGroupId),
     /// Acknowledgement in this partition.
     Ack(u32),
     /// Allocation of producer ids, with the number of the operation.
@@ -180,6 +183,8 @@ pub(crate) type Hasher = BuildHasherDefault<DefaultHasher>;
 pub(crate) struct Cleaners {
     /// The running pass of each broker, with the step that it has read and not written yet.
     pub(crate) passes: BTreeMap<BrokerId, (Pass<Hasher>, Option<Step>)>,
+    /// The shard of each broker's last pass.
+    pub(crate) shards: BTreeMap<BrokerId, usize>,
     /// Brokers that run no pass.
     pub(crate) idle: BTreeSet<BrokerId>,
     /// The offset that each replica was last seen to have cleaned.
@@ -198,10 +203,49 @@ pub enum Faults {
     All,
 }
 
+/// The number of shards with which brokers start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ShardCount {
+    /// Always this many.
+    Fixed(usize),
+    /// One to four, drawn at each start of each broker.
+    Drawn,
+}
+
+/// One of the streams from a broker to another. Only the frames of one stream keep their order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Stream {
+    /// Messages about the whole broker. At earlier feature levels, there is no other stream.
+    Control,
+    /// Messages of the replicas in this shard of the sender.
+    Data(usize),
+}
+
+/// What a data stream says about its sender before its first frame, and after each change.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Greeting {
+    /// Number of the sender's process.
+    pub(crate) process: u64,
+    /// `None` until that process takes part.
+    pub(crate) incarnation: Option<Incarnation>,
+}
+
+/// Messages in transit.
+#[derive(Clone)]
+pub(crate) struct Frame {
+    pub(crate) from: BrokerId,
+    pub(crate) to: BrokerId,
+    pub(crate) stream: Stream,
+    pub(crate) greeting: Greeting,
+    pub(crate) messages: Vec<PeerMessage>,
+}
+
 /// Condition of the network.
 #[derive(Default)]
 pub(crate) struct Weather {
     pub loss_percent: u64,
+    /// Time for which each frame waits in queues, ms.
+    pub delay_ms: u64,
     pub no_acks_of: Option<BrokerId>,
     /// A broker that exchanges no messages of the metadata group, and until when.
     pub without_metadata: Option<(BrokerId, u64)>,
@@ -229,4 +273,21 @@ pub struct Work {
     pub announcements: u64,
     /// All other messages that were received.
     pub other_messages: u64,
+}
+
+impl Work {
+    /// All messages that were received. Each announced leader counts as one.
+    pub fn messages(&self) -> u64 {
+        self.partition_messages + self.announcements + self.other_messages
+    }
+
+    pub(crate) fn count(&mut self, message: &PeerMessage) {
+        match message {
+            PeerMessage::Raft(e) if e.group != METADATA_GROUP => self.partition_messages += 1,
+            PeerMessage::Leaders(list) | PeerMessage::LeaderList(list) => {
+                self.announcements += list.len() as u64;
+            }
+            _ => self.other_messages += 1,
+        }
+    }
 }

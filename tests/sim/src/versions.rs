@@ -36,7 +36,7 @@ impl World {
     }
 
     fn is_raised(&self) -> bool {
-        let level = |host: &crate::host::Host| Some(host.node.as_ref()?.metadata().feature_level());
+        let level = |host: &crate::host::Host| Some(host.node()?.metadata().feature_level());
         self.hosts.values().filter_map(level).any(|level| level > LEVEL_BASE)
     }
 
@@ -54,7 +54,7 @@ impl World {
         let group = self.group();
         let Some(leader) = self.leader_of(group) else { return };
         let ticket = self.ticket(leader, Asked::Newer);
-        if let Some(node) = self.node(leader) {
+        if let Some(node) = self.owner(leader, group) {
             node.control(ticket, group, &Control { level: NEWER, ..Default::default() });
         }
         self.pump(leader);
@@ -67,7 +67,7 @@ impl World {
         let data = synthetic(1, Some(ProducerStamp::of_message_id(0)), &[0; 8]);
         let header = BatchHeader::validate(&data).expect("a valid batch");
         let ticket = self.ticket(leader, Asked::Newer);
-        if let Some(node) = self.node(leader) {
+        if let Some(node) = self.owner(leader, group) {
             node.publish(ticket, group, data.into(), &header);
         }
         self.pump(leader);
@@ -105,9 +105,9 @@ impl World {
             return;
         }
         let Some(controller) = self.controller() else { return };
-        let meta = self.hosts[&controller].node.as_ref().expect("it leads").metadata().clone();
+        let meta = self.hosts[&controller].node().expect("it leads").metadata().clone();
         let stale = |(id, host): (&BrokerId, &crate::host::Host)| {
-            let known = meta.broker(*id).filter(|_| host.node.is_some())?;
+            let known = meta.broker(*id).filter(|_| host.node().is_some())?;
             let feature_level_max = host.supports.stored();
             let mut update = Broker { feature_level_max, ..known.clone() };
             if meta.feature_level() >= weir_core::features::LEVEL_SECURITY {
@@ -135,7 +135,7 @@ impl World {
     /// Checks that no broker has applied a record that its version does not know.
     pub(crate) fn check_versions(&self, id: BrokerId) {
         let Some(host) = self.hosts.get(&id).filter(|_| self.mixed) else { return };
-        for group in host.node.iter().flat_map(|node| node.groups()) {
+        for group in host.replicas() {
             let level = group.machine().level();
             assert!(level <= host.supports, "broker {id} skipped a record of {}", group.id());
         }

@@ -6,20 +6,25 @@ use std::sync::Mutex;
 use weir_core::balance::status::{BalanceSettings, MoveReason};
 use weir_core::features::{LEVEL_BASE, LEVEL_MAX};
 use weir_core::limits::BalanceLimits;
-use weir_sim::{Faults, World};
+use weir_sim::{Faults, ShardCount, World};
 
 fn run(seed: u64) -> World {
     // every fourth: three brokers that stay, so that a majority is two
     let (brokers, faults) = if seed % 4 == 3 { (3, Faults::Crashes) } else { (5, Faults::All) };
     let level = if seed % 4 == 2 { LEVEL_BASE } else { LEVEL_MAX };
     let create = if seed.is_multiple_of(3) { World::with_short_logs } else { World::at_level };
-    let mut world = if seed % 5 == 4 && level == LEVEL_MAX {
+    let world = if seed % 5 == 4 && level == LEVEL_MAX {
         World::compacted(seed, brokers, seed.is_multiple_of(3))
     } else if seed % 12 == 1 {
         World::in_racks(seed, "aabbc")
+    } else if seed % 12 == 5 {
+        // Only brokers that do not vote on the metadata exchange slow pulses.
+        create(seed, 8, 3, level).with_limits(|limits| limits.full_mesh_brokers_max = 2)
     } else {
         create(seed, brokers, 3, level)
     };
+
+    let mut world = world.varied();
     world.run(20_000, faults);
     world.finish();
     world
@@ -27,12 +32,14 @@ fn run(seed: u64) -> World {
 
 /// Returns the number of faults of each kind.
 fn run_with_damage(seed: u64) -> BTreeMap<&'static str, u64> {
-    let mut world = match seed % 4 {
+    let world = match seed % 4 {
         0 => World::compacted(seed, 5, seed.is_multiple_of(8)),
         1 => World::with_short_logs(seed, 5, 3, LEVEL_MAX),
         2 => World::in_racks(seed, "abc"),
         _ => World::in_racks(seed, "aabbc"),
     };
+
+    let mut world = world.varied();
     world.settle();
     world.damage_and_disturb();
     world.run(6_000, Faults::All);
@@ -43,7 +50,7 @@ fn run_with_damage(seed: u64) -> BTreeMap<&'static str, u64> {
 /// Returns the numbers of committed and of other transactions, for each producer.
 fn run_with_transactions(seed: u64) -> BTreeMap<&'static str, [u64; 2]> {
     let (brokers, faults) = setting(seed);
-    let mut world = World::with_transactions(seed, brokers);
+    let mut world = World::with_transactions(seed, brokers).varied();
     world.run(20_000, faults);
     world.finish();
     world.check_transactions()
@@ -71,7 +78,8 @@ fn schedules<T: Send>(count: u64, run: impl Fn(u64) -> T + Sync + RefUnwindSafe)
             if let Ok(result) = catch_unwind(|| run(seed)) {
                 results.lock().unwrap().push(result);
             } else {
-                eprintln!("seed {seed} fails; again: make sim SEED={seed}");
+                let shards = number("SHARDS").map_or(String::new(), |n| format!(" SHARDS={n}"));
+                eprintln!("seed {seed} fails; again: make sim SEED={seed}{shards}");
                 failed.lock().unwrap().push(seed);
             }
             if seed % 1_000 == 999 {
@@ -96,7 +104,7 @@ fn setting(seed: u64) -> (u64, Faults) {
 fn acknowledged_records_survive_when_batches_share_turns() {
     let acknowledged = schedules(runs().div_ceil(4), |seed| {
         let (brokers, faults) = setting(seed);
-        let mut world = World::new(seed, brokers, 3);
+        let mut world = World::new(seed, brokers, 3).varied();
         world.shares_turns = true;
         world.run(20_000, faults);
         world.finish();
@@ -155,8 +163,18 @@ fn acknowledged_records_survive_whatever_breaks() {
             "removal of a tombstone",
             "changed version",
             "stop of a broker that is too old",
+            "held stream",
         ];
-        all.iter().for_each(|kind| assert!(faults.contains_key(kind), "{kind}: never happened"));
+        let of_shards = [
+            "stalled shard",
+            "stalled disk of a shard",
+            "slow hand-offs",
+            "crash between the writes of shards",
+        ];
+        let has_shards = ShardCount::from_environment() != Some(ShardCount::Fixed(1));
+        for kind in all.iter().chain(of_shards.iter().filter(|_| has_shards)) {
+            assert!(faults.contains_key(kind), "{kind}: never happened");
+        }
     }
 }
 
@@ -220,7 +238,7 @@ fn a_share_group_keeps_its_assignments_and_its_configuration_whatever_breaks() {
 fn break_consumer_groups(create: fn(u64, u64) -> World, check: fn(&mut World) -> i32) {
     let generations = schedules(runs().div_ceil(5), |seed| {
         let (brokers, faults) = setting(seed);
-        let mut world = create(seed, brokers);
+        let mut world = create(seed, brokers).varied();
         world.run(20_000, faults);
         world.finish();
         check(&mut world)
@@ -259,7 +277,7 @@ fn a_transaction_takes_effect_wholly_or_not_at_all_whatever_breaks() {
 /// Returns the number of the partitions in memory that were replaced or deleted.
 fn run_with_memory(seed: u64) -> usize {
     let (brokers, faults) = setting(seed);
-    let mut world = World::with_memory_topic(seed, brokers);
+    let mut world = World::with_memory_topic(seed, brokers).varied();
     for step in 0..200 {
         world.use_memory();
         world.change_queues();
@@ -292,7 +310,7 @@ fn run_with_balancing(seed: u64) -> BTreeSet<MoveReason> {
         bytes_floor: 1_000,
     };
     let racks = ["     ", "abcabc", "       "][seed as usize % 3];
-    let mut world = World::balanced(seed, racks, 4, limits);
+    let mut world = World::balanced(seed, racks, 4, limits).varied();
     let mut reasons = BTreeSet::new();
     for step in 0..200 {
         world.set_balancing(BalanceSettings { replace_after_ms: Some(0), ..Default::default() });

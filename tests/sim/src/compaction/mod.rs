@@ -82,13 +82,23 @@ impl World {
         let Some(cleaners) = self.compaction.as_mut() else { return };
         let host = self.hosts.get_mut(&id).expect("a host");
         let runs = !cleaners.idle.contains(&id) && self.dice.chance(60);
-        let Some(node) = host.node.as_mut().filter(|_| runs) else { return };
+        if !runs || host.node().is_none() {
+            return;
+        }
+
+        let shard = cleaners.shards.entry(id).or_default();
+        let count = host.shards.len();
         let running = match cleaners.passes.remove(&id) {
             None => {
-                let plan = node.plan_pass();
+                // The shards take turns.
+                let plan = (0..count).find_map(|_| {
+                    *shard = (*shard + 1) % count;
+                    host.shards[*shard].input().plan_pass()
+                });
                 plan.map(|plan| (Pass::new(plan, weir_records::retain, Hasher::default()), None))
             }
             Some((mut pass, None)) => {
+                let node = &host.shards[*shard].node;
                 let step = (!node.awaits_rewrites()).then(|| pass.step(&*host.store));
                 Some((pass, step))
             }
@@ -99,7 +109,7 @@ impl World {
                 ] {
                     (count > 0).then(|| *self.faults.entry(what).or_default() += count);
                 }
-                let first_index = node.rewrite(step);
+                let first_index = host.shards[*shard].input().rewrite(step);
                 first_index.inspect(|first| pass.skip_to(*first)).map(|_| (pass, None))
             }
         };

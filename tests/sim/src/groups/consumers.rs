@@ -100,7 +100,7 @@ impl World {
             };
             let sent = Sent { serial: u64::MAX, ..Default::default() };
             let ticket = self.ticket(to, Asked::Group(sent));
-            let Some(node) = self.node(to) else { return };
+            let Some(node) = self.owner(to, id) else { return };
             node.coordinate(ticket, id, GROUP, GroupRequest::Beat(Box::new(beat)));
         }
         self.pump(to);

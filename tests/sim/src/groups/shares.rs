@@ -89,7 +89,7 @@ impl World {
 
         for (&at, host) in &self.hosts {
             let replica = self.group_at(at, all.coordinator);
-            let Some((node, replica)) = host.node.as_ref().zip(replica) else { continue };
+            let Some((node, replica)) = host.node().zip(replica) else { continue };
             if checked_config(node.metadata()) != *newest {
                 return Some(format!("broker {at} lacks {newest:?}"));
             }

@@ -140,7 +140,7 @@ impl World {
         self.transactors().reserving.extend(reserves);
         let Request { group, wish, .. } = request.clone();
         let ticket = self.ticket(to, Asked::Transaction(Box::new(Sent { by, request, reserves })));
-        let node = self.node(to).expect("it leads");
+        let node = self.owner(to, group).expect("it leads");
         match wish {
             Wish::Call(name, call) => node.transact(ticket, group, &name, call),
             Wish::Reserve { .. } => {

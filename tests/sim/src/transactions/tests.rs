@@ -7,11 +7,11 @@ impl World {
     /// Runs a pass at a broker, if one is due. A crash may still lose its writes.
     fn empty_aborted(&mut self, at: BrokerId) -> Option<()> {
         let host = self.hosts.get_mut(&at)?;
-        let node = host.node.as_mut()?;
-        let mut pass =
-            Pass::new(node.plan_pass()?, weir_records::retain, std::hash::RandomState::new());
+        let store = host.store.clone();
+        let (plan, node) = host.inputs().find_map(|node| Some((node.plan_pass()?, node)))?;
+        let mut pass = Pass::new(plan, weir_records::retain, std::hash::RandomState::new());
         loop {
-            let step = pass.step(&*host.store);
+            let step = pass.step(&*store);
             pass.skip_to(node.rewrite(step)?);
         }
     }

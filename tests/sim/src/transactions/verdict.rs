@@ -50,8 +50,8 @@ impl World {
     }
 
     fn unfinished(&self) -> Vec<TransactionCounts> {
-        let nodes = self.hosts.values().filter_map(|host| host.node.as_ref());
-        let counts = nodes.map(|node| TransactionCounts { bytes: 0, ..node.transaction_counts() });
+        let counts =
+            self.nodes().map(|node| TransactionCounts { bytes: 0, ..node.transaction_counts() });
         counts.filter(|counts| *counts != TransactionCounts::default()).collect()
     }
 

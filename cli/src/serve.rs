@@ -187,6 +187,7 @@ fn config(serve: &Serve, list: &[Addresses], at: usize) -> Config {
         },
         cluster_id: String::new(),
         connections_max: config::CONNECTIONS_MAX,
+        shards: serve.shards,
         accept_loss: serve.accept_loss,
         accept_data_loss: None,
         absent_brokers: Vec::new(),
@@ -232,6 +233,9 @@ impl Brokers<'_> {
         command.args(["--peer-listen", &config.peer_listen.to_string()]);
         command.args(["--admin-listen", &config.admin_listen.to_string()]);
         command.args(["--metrics-listen", &config.metrics_listen.to_string()]);
+        if let Some(shards) = config.shards {
+            command.args(["--shards", &shards.to_string()]);
+        }
         if let Some(path) = &config.settings {
             command.arg("--settings").arg(path);
         }

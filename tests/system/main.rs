@@ -48,6 +48,7 @@ mod scheduled;
 mod schemas;
 mod security;
 mod serve;
+mod shards;
 mod silence;
 mod soak;
 mod stored;

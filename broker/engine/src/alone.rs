@@ -22,6 +22,7 @@ use weir_core::machine::metadata::command::{Command, CommandKind};
 use weir_core::machine::metadata::state::{Broker, MetadataState};
 use weir_core::memory_store::MemoryStore;
 use weir_core::node::Node;
+use weir_core::shards::{FIRST_SHARD, Shards};
 use weir_core::storage::{Store, StoreError};
 use weir_records::Record;
 use weir_security::settings::Settings;
@@ -46,11 +47,12 @@ pub fn start(address: &str, settings: watch::Receiver<Arc<Settings>>) -> std::io
     // A client of an earlier process must not find the id of its topic here.
     first.last_id += clock.now().log_ms * 1_000;
     let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
-    let (node, view) = open(&store, Limits::default(), cluster.as_u64_pair().0, clock, &first)
-        .map_err(std::io::Error::other)?;
-    let driver = Driver::default();
+    let (nodes, view) =
+        open(&store, Limits::default(), Shards::ONE, cluster.as_u64_pair().0, clock, &first)
+            .map_err(std::io::Error::other)?;
+    let driver = Driver::new(Shards::ONE);
     let metrics = Arc::new(Metrics::default());
-    driver::start(&driver, node, store, view.clone(), metrics.clone(), Alone)?;
+    driver::start(&driver, nodes, &store, &view, &metrics, |_| Alone)?;
     let others = Arc::new(Others(|_| unreachable()));
     Ok(Engine::new(view, driver, metrics, others, settings, Budget::default()))
 }
@@ -79,18 +81,20 @@ pub(crate) fn first_metadata(cluster_id: &str, me: Broker) -> MetadataState {
 pub(crate) fn open(
     store: &Arc<dyn Store>,
     limits: Limits,
+    shards: Shards,
     seed: u64,
     clock: Clock,
     first: &MetadataState,
-) -> Result<(Node, Arc<BrokerView>), StoreError> {
+) -> Result<(Vec<Node>, Arc<BrokerView>), StoreError> {
     let is_new = store.load()?.is_empty();
-    let mut node = Node::open(ID, store.clone(), limits, seed, clock.now())?;
+    let mut nodes = Node::open_shards(ID, store.clone(), limits, seed, clock.now(), shards)?;
+    let node = &mut nodes[FIRST_SHARD];
     if is_new {
         node.create_metadata_replica(ReplicaId(ID.0), Some(first));
     }
     let view = BrokerView::new(ID, store.clone(), Arc::new(|_, _| {}), clock, HashSet::new());
     view.set_startup(Some(node.startup()), None);
-    Ok((node, Arc::new(view)))
+    Ok((nodes, Arc::new(view)))
 }
 
 /// There are no other brokers.

@@ -22,6 +22,7 @@ use weir_core::machine::metadata::command::{ApplySubscription, ApplyTopic, Comma
 use weir_core::machine::metadata::security::{Policy, Rule, RuleAction};
 use weir_core::machine::metadata::state::{Broker, Start, SubscriptionSpec, TopicSpec};
 use weir_core::node::Node;
+use weir_core::shards::Shards;
 use weir_core::storage::Store;
 use weir_records::{self as records, Compression, Record};
 use weir_security::settings::Settings;
@@ -53,10 +54,25 @@ pub(crate) fn client() -> Session {
 
 /// Starts an engine that does not load its policies; returns it once its core is ready.
 pub(crate) async fn start_with(settings: watch::Receiver<Arc<Settings>>) -> Engine {
+    start_core(settings, shards()).await
+}
+
+/// Starts an engine with this many shards; returns it once its core is ready.
+pub(crate) async fn start_sharded(shards: usize) -> Engine {
+    start_core(open_settings(), Shards::new(shards)).await
+}
+
+/// One shard, unless `WEIR_SHARDS` is set.
+fn shards() -> Shards {
+    let parse = |text: String| Shards::new(text.parse().expect("WEIR_SHARDS is a number"));
+    std::env::var("WEIR_SHARDS").map_or(Shards::ONE, parse)
+}
+
+async fn start_core(settings: watch::Receiver<Arc<Settings>>, shards: Shards) -> Engine {
     let store: Arc<dyn Store> = Arc::new(MemStore::default());
-    let (node, view) = open(&store, Limits::default(), 7, Clock::new());
-    let (driver, metrics) = (Driver::default(), Arc::new(Metrics::default()));
-    driver::start(&driver, node, store, view.clone(), metrics.clone(), Alone).unwrap();
+    let (nodes, view) = open(&store, Limits::default(), shards, 7, Clock::new());
+    let (driver, metrics) = (Driver::new(shards), Arc::new(Metrics::default()));
+    driver::start(&driver, nodes, &store, &view, &metrics, |_| Alone).unwrap();
     let others = Arc::new(Others(|_| unreachable()));
     when_ready(Engine::new(view, driver, metrics, others, settings, Default::default())).await
 }
@@ -65,11 +81,12 @@ pub(crate) async fn start_with(settings: watch::Receiver<Arc<Settings>>) -> Engi
 fn open(
     store: &Arc<dyn Store>,
     limits: Limits,
+    shards: Shards,
     seed: u64,
     clock: Clock,
-) -> (Node, Arc<BrokerView>) {
+) -> (Vec<Node>, Arc<BrokerView>) {
     let first = alone::first_metadata("cluster", Broker { name: "a".into(), ..Default::default() });
-    alone::open(store, limits, seed, clock, &first).unwrap()
+    alone::open(store, limits, shards, seed, clock, &first).unwrap()
 }
 
 async fn when_ready(engine: Engine) -> Engine {

@@ -5,18 +5,16 @@
 use crate::dial::{self, Target};
 use crate::formation::Formation;
 use crate::introductions::{Introductions, members};
-use crate::peers;
+use crate::peers::Arrivals;
 use crate::remote::RemoteBrokers;
 use prost::Message as _;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
-use weir_core::effects::PeerMessage;
 use weir_core::ids::{BrokerId, SubscriptionId};
 use weir_core::machine::metadata::command::{Command, CommandKind};
 use weir_core::machine::metadata::state::{Broker, Phase};
-use weir_core::node::incarnation::Incarnation;
 use weir_engine::Engine;
 use weir_engine::Inboxes;
 use weir_engine::auth::audit::{Event, Kind, Outcome};
@@ -48,6 +46,8 @@ pub struct PeerContext {
     pub filters: Filters,
     /// Confirmed brokers that the metadata does not name yet.
     pub introductions: Arc<Introductions>,
+    /// What has arrived on the streams of other brokers.
+    pub arrivals: Arc<Arrivals>,
     /// Connections to other brokers.
     pub remote: Arc<RemoteBrokers>,
     /// Inboxes of requesters.
@@ -205,11 +205,11 @@ async fn receive_frames(
     context: &PeerContext,
     caller: &Caller,
     from: BrokerId,
-    incarnation: Incarnation,
+    first: &v1::PeerFrame,
     frames: &mut Streaming<v1::PeerFrame>,
 ) -> Result<bool, Status> {
-    let mut first = Some(PeerMessage::Incarnation(incarnation));
-    while let Some(frame) = frames.message().await? {
+    let mut incarnation = first.hello.as_ref().map_or(0, |hello| hello.incarnation);
+    while let Some(mut frame) = frames.message().await? {
         if frame.hello.is_some() {
             let again = Error::new(
                 ErrorKind::InvalidHello,
@@ -221,8 +221,10 @@ async fn receive_frames(
             return Ok(true);
         }
         check_member(context, caller, from).await.or_status()?;
-        let messages = first.take().into_iter().chain(peers::from_frame(frame)).collect();
-        context.driver.receive(from, messages);
+
+        frame.incarnation = frame.incarnation.max(std::mem::take(&mut incarnation));
+        let deliver = |messages| context.driver.receive(from, messages);
+        context.arrivals.receive(from, first.process, frame, deliver);
     }
     Ok(false)
 }
@@ -377,14 +379,13 @@ impl Peer for PeerService {
         let context = self.running().or_status()?.clone();
         let caller = Caller::of(&request)?;
         let mut frames = request.into_inner();
-        let first = frames.message().await?;
-        let hello = first.and_then(|f| f.hello);
-        let incarnation = Incarnation(hello.as_ref().map_or(0, |h| h.incarnation));
-        let from = self.named(hello).or_status()?;
+        let first = frames.message().await?.unwrap_or_default();
+        let from = self.named(first.hello.clone()).or_status()?;
         // the end of an impostor's stream must not cause elections
         check_member(&context, &caller, from).await.or_status()?;
-        let received = receive_frames(&context, &caller, from, incarnation, &mut frames).await;
+        let received = receive_frames(&context, &caller, from, &first, &mut frames).await;
         if !matches!(received, Ok(true)) {
+            // after each stream, because a late frame of another one cancels the elections
             context.driver.lost_contact(from);
         }
         received?;
@@ -445,7 +446,7 @@ impl Peer for PeerService {
         let hello = request.into_inner().hello;
         let (context, from) = self.called_by(&caller, hello).await?;
         let committed =
-            context.driver.inspect(move |node| node.committed_for(from)).await.or_status()?;
+            context.driver.collect(move |node| node.committed_for(from)).await.or_status()?;
         let groups = committed
             .into_iter()
             .map(|(group, index)| v1::CommittedGroup { group: group.0, index })
@@ -460,6 +461,12 @@ impl Peer for PeerService {
         let caller = Caller::of(&request)?;
         let v1::AwaitVersionRequest { hello, version } = request.into_inner();
         let (context, _) = self.called_by(&caller, hello).await?;
+        // A caller that names no version takes the answer for the newest one.
+        if version == 0 && context.view.doubts_controller() {
+            let text = "the metadata leader may have been replaced; retry";
+            return Err(Error::new(ErrorKind::NoController, text)).or_status();
+        }
+
         let version = context.engine.await_version(version).await;
         Ok(Response::new(v1::AwaitVersionResponse { version }))
     }

@@ -1,6 +1,6 @@
 //! Command-line options of a broker, and their validation.
 
-use crate::data_dir;
+use crate::{data_dir, processors};
 use clap::Parser;
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
@@ -88,6 +88,11 @@ pub struct Config {
     /// default, one address can have a quarter of them.
     #[arg(long, env = "WEIR_CONNECTIONS_MAX", default_value_t = CONNECTIONS_MAX, value_parser = at_least_one)]
     pub connections_max: usize,
+    /// Number of shards, 1 to 64, which replicate and write their partitions in parallel. It may
+    /// differ between starts and between brokers. Default: one for four processors, as far as the
+    /// memory limit allows.
+    #[arg(long, env = "WEIR_SHARDS", value_name = "COUNT", value_parser = processors::parse_shards)]
+    pub shards: Option<usize>,
     /// Start although acknowledged records are lost. WRITE is the number from the error message of
     /// the failed start; the option has no effect on any other loss.
     #[arg(long, env = "WEIR_ACCEPT_LOSS", value_name = "WRITE", value_parser = lost_write)]

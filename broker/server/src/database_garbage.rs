@@ -18,7 +18,11 @@ const CHECK_EVERY: Duration = Duration::from_secs(5);
 pub(crate) async fn collect(driver: Driver, store: Weak<RocksStore>, data: PathBuf) {
     let mut collector = DatabaseCollector::default();
 
-    while let Ok(logs) = driver.inspect(stored_logs).await {
+    while let Ok(shards) = driver.inspect_shards(stored_logs).await {
+        let logs = Logs {
+            bytes: shards.iter().map(|logs| logs.bytes).sum(),
+            is_complete: shards.iter().all(|logs| logs.is_complete),
+        };
         let Some(store) = store.upgrade() else { return };
         if !collector.is_due(&store, logs, Disk::at(&data)) {
             drop(store);

@@ -16,6 +16,7 @@ mod listen;
 mod logging;
 pub mod memory;
 mod payload_files;
+pub mod processors;
 mod reload;
 pub mod scrub;
 mod settings;
@@ -43,7 +44,8 @@ use weir_core::limits::Limits;
 use weir_core::machine::metadata::command::CommandKind;
 use weir_core::machine::metadata::state::{Broker, MetadataState};
 use weir_core::node::Node;
-use weir_core::storage::StoreError;
+use weir_core::shards::{FIRST_SHARD, Shards};
+use weir_core::storage::{Store, StoreError};
 use weir_engine::memory::budget::Budget;
 use weir_engine::metrics::Metrics;
 use weir_engine::runtime::clock::Clock;
@@ -81,14 +83,12 @@ pub struct Running {
     _registration: Option<weir_proto::inproc::Registration>,
 }
 
-/// Creates the runtime that suits a broker: half as many workers as processors, or as many as
-/// `TOKIO_WORKER_THREADS` sets. Waking another worker takes longer than most tasks, and the store
-/// has threads of its own.
+/// Creates the runtime that suits a broker. Its workers follow the number of processors, unless
+/// `TOKIO_WORKER_THREADS` is set.
 pub fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
-        builder
-            .worker_threads(std::thread::available_parallelism().map_or(1, |n| n.get() / 2).max(1));
+        builder.worker_threads(processors::workers(processors::available()));
     }
     builder.enable_all().build()
 }
@@ -164,8 +164,7 @@ async fn open_and_serve(config: Config, budget: Budget) -> anyhow::Result<Runnin
     let weak_store = Arc::downgrade(&store);
     let introductions = Arc::new(Introductions::new(&formation, known));
     let remote = Arc::new(RemoteBrokers::new(formation));
-    let (view, driver) =
-        start_core(&config, &budget, &identity, store, &introductions, metrics.clone())?;
+    let (view, driver) = start_core(&config, &budget, &identity, store, &introductions, &metrics)?;
     let settings = ports.settings.clone();
     let engine =
         Engine::new(view.clone(), driver.clone(), metrics, remote.clone(), settings, budget);
@@ -182,6 +181,7 @@ async fn open_and_serve(config: Config, budget: Budget) -> anyhow::Result<Runnin
         survey: api.survey.clone(),
         engine: engine.clone(),
         introductions,
+        arrivals: Arc::default(),
         remote,
     });
     let registration =
@@ -197,6 +197,7 @@ async fn open_and_serve(config: Config, budget: Budget) -> anyhow::Result<Runnin
     let version = env!("CARGO_PKG_VERSION");
     tracing::info!(
         %name, %version, %broker, %client, %admin, %peer, metrics = %metrics_at,
+        shards = driver.shards().count(),
         "serving"
     );
     Ok(Running {
@@ -277,15 +278,18 @@ fn start_core(
     identity: &Identity,
     store: Arc<RocksStore>,
     introductions: &Arc<Introductions>,
-    metrics: Arc<Metrics>,
+    metrics: &Arc<Metrics>,
 ) -> anyhow::Result<(Arc<BrokerView>, Driver)> {
     let broker = BrokerId(identity.broker_id);
     let cluster_id = identity.cluster_id.clone();
-    let driver = Driver::default();
     let clock = Clock::new();
-    let core = open_core(config, budget, identity, store.clone(), &clock)?;
-    let not_opened =
-        core.damaged().keys().copied().filter(|id| core.not_opened(*id).is_some()).collect();
+    let shards = open_core(config, budget, identity, store.clone(), &clock)?;
+    let core = &shards[FIRST_SHARD];
+    let driver = Driver::new(core.shards());
+    let not_opened = shards.iter().flat_map(|shard| {
+        shard.damaged().keys().copied().filter(|id| shard.not_opened(*id).is_some())
+    });
+    let not_opened = not_opened.collect();
     let to_driver = driver.clone();
     let report_damage = Arc::new(move |group, error| to_driver.report_damage(group, error));
     let view = Arc::new(BrokerView::new(broker, store.clone(), report_damage, clock, not_opened));
@@ -313,7 +317,9 @@ fn start_core(
     peers.on_rollback(move || {
         data_dir::exit_after_removal(&data, broker.0, "has a volume that was rolled back")
     });
-    driver::start(&driver, core, store, view.clone(), metrics, peers)?;
+    let peers = Arc::new(peers);
+    let store: Arc<dyn Store> = store;
+    driver::start(&driver, shards, &store, &view, metrics, |shard| peers.sender(shard))?;
     Ok((view, driver))
 }
 
@@ -361,7 +367,7 @@ fn open_core(
     identity: &Identity,
     store: Arc<RocksStore>,
     clock: &Clock,
-) -> anyhow::Result<Node> {
+) -> anyhow::Result<Vec<Node>> {
     let feature_level_max = FeatureLevel::new(config.feature_level_max);
     let tail_bytes_max = budget.tails.limit() as u64;
     let memory_topics_bytes_max = budget.memory_topics.limit() as u64;
@@ -369,7 +375,11 @@ fn open_core(
         Limits { feature_level_max, tail_bytes_max, memory_topics_bytes_max, ..Default::default() };
     let id = identity.broker_id;
     let seed = uuid::Uuid::new_v4().as_u64_pair().0;
-    let mut core = match Node::open(BrokerId(id), store, limits, seed, clock.now()) {
+    let by_default = processors::default_shards(processors::available(), budget.tails.limit());
+    let shards = Shards::new(config.shards.unwrap_or(by_default));
+
+    let mut nodes = match Node::open_shards(BrokerId(id), store, limits, seed, clock.now(), shards)
+    {
         Err(StoreError::Unsupported(record)) => exit::too_old(record),
         Err(error) if error.is_damage() => {
             let data = config.data.display();
@@ -383,6 +393,8 @@ fn open_core(
         }
         opened => opened?,
     };
+
+    let core = &mut nodes[FIRST_SHARD];
     if let Some(why) = core.not_opened(METADATA_GROUP) {
         anyhow::bail!("the metadata in {} cannot be read: {why}", config.data.display());
     }
@@ -393,8 +405,8 @@ fn open_core(
         let state = MetadataState::decode(identity.state.clone())?;
         core.create_metadata_replica(ReplicaId(id), Some(&state));
     }
-    clock.warn_of_later_records(&core);
-    Ok(core)
+    clock.warn_of_later_records(&nodes);
+    Ok(nodes)
 }
 
 /// Updates this broker's addresses, rack and version in the metadata whenever they differ.
@@ -461,7 +473,7 @@ impl Running {
     pub async fn stop(self) {
         for _ in 0..40 {
             self.driver.resign();
-            match self.driver.inspect(Node::led_with_others).await {
+            match self.driver.sum(Node::led_with_others).await {
                 Ok(0) | Err(_) => break,
                 Ok(_) => tokio::time::sleep(Duration::from_millis(50)).await,
             }

@@ -132,7 +132,7 @@ pub(crate) async fn run(engine: Engine, store: Weak<RocksStore>, data: PathBuf) 
     }
 
     let mut counted = Instant::now();
-    while let Ok(kept_bytes) = engine.driver.inspect(Node::kept_bytes).await {
+    while let Ok(kept_bytes) = engine.driver.sum(Node::kept_bytes).await {
         if std::fs::remove_file(data.join(REQUEST)).is_ok() {
             tracing::info!("a scrub was requested; reading all logs");
             progress.begin_pass(true);
@@ -170,7 +170,8 @@ async fn step(engine: &Engine, store: &Weak<RocksStore>, progress: &mut Progress
     let first_log = move |node: &Node| {
         node.stored_replica_from(from).map(|replica| (replica.id().0, replica.stored_indexes()))
     };
-    let log = engine.driver.inspect(first_log).await.ok()?;
+    let logs = engine.driver.inspect_shards(first_log).await.ok()?;
+    let log = logs.into_iter().flatten().min_by_key(|(group, _)| *group);
     let Some(unread) = progress.next(log) else { return Some(0) };
 
     let group = RaftGroupId(progress.group);

@@ -78,6 +78,11 @@ pub(crate) struct Serve {
     /// Do not restart broker processes that have ended.
     #[arg(long)]
     pub(super) no_restart: bool,
+    /// Number of shards of each broker, 1 to 64, which replicate and write their partitions in
+    /// parallel. Default: one for four processors.
+    #[arg(long, env = "WEIR_SHARDS", value_name = "COUNT")]
+    #[arg(value_parser = weir_broker::processors::parse_shards)]
+    pub(super) shards: Option<usize>,
     /// Start although acknowledged records are lost. WRITE is the number from the error message of
     /// the failed start; the option has no effect on any other loss.
     #[arg(long, env = "WEIR_ACCEPT_LOSS", value_name = "WRITE")]

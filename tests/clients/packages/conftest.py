@@ -54,7 +54,8 @@ DRIVERS = {
 }
 
 pytest.register_assert_rewrite("lines")
-for inherited in [name for name in os.environ if name.startswith("WEIR_") and name not in ("WEIR_BIN_DIR", "WEIR_CACHE")]:
+KEPT_VARIABLES = ("WEIR_BIN_DIR", "WEIR_CACHE", "WEIR_SHARDS")
+for inherited in [name for name in os.environ if name.startswith("WEIR_") and name not in KEPT_VARIABLES]:
     del os.environ[inherited]
 
 

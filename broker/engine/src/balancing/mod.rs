@@ -48,7 +48,7 @@ impl Engine {
                 replace_after_ms: balancing.replace_after_ms().unwrap_or_default(),
             };
 
-            let applied = self.driver.update(move |node| node.set_balancing(settings));
+            let applied = self.driver.update_shards(move |node| node.set_balancing(settings));
             if applied.await.is_err() || self.settings.changed().await.is_err() {
                 return;
             }

@@ -208,10 +208,10 @@ impl ClusterView<'_> {
 
     /// Returns the bytes of log of each partition that has a replica here.
     pub async fn log_bytes(&self) -> Result<BTreeMap<RaftGroupId, u64>, Error> {
-        let sizes = self.engine.driver.inspect(|node| {
+        let sizes = self.engine.driver.collect(|node| {
             node.groups().map(|replica| (replica.id(), replica.kept_bytes())).collect()
         });
-        let mut sizes: BTreeMap<_, _> = sizes.await?;
+        let mut sizes = BTreeMap::from_iter(sizes.await?);
         sizes
             .retain(|id, _| self.meta.topic_of(*id).is_some_and(|t| self.topic(&t.name).is_some()));
         Ok(sizes)

@@ -358,7 +358,9 @@ impl Groups {
             let prefix = format!("{}/", session.namespace);
             let turn = self.time.of(session).turn().await;
             let read = move |node: &Node| turn.run(|| node.group(shard)?.consumer_groups(&prefix));
-            groups.extend(self.engine.driver.inspect(read).await?.ok_or(GroupError::Starting)?);
+            groups.extend(
+                self.engine.driver.inspect_group(shard, read).await?.ok_or(GroupError::Starting)?,
+            );
         }
 
         let is_listed = |shard: Option<RaftGroupId>| {

@@ -22,11 +22,11 @@ type Coordinated = (String, usize, Option<Arc<Group>>);
 
 /// Reads a group if its coordinator is served here, even one that does not exist. The offsets are
 /// applied ones: a commit that is only proposed may be lost, and must not release any record.
-fn read_named(node: &Node, name: String) -> Option<Coordinated> {
-    let replica = node.group(node.metadata().coordinator_of(&name)?)?;
-    let members = replica.member_count(&name)?;
-    let applied = replica.machine().coordinator()?.group(&name).cloned();
-    Some((name, members, applied))
+fn read_named(node: &Node, name: &str) -> Option<Coordinated> {
+    let replica = node.group(node.metadata().coordinator_of(name)?)?;
+    let members = replica.member_count(name)?;
+    let applied = replica.machine().coordinator()?.group(name).cloned();
+    Some((name.to_owned(), members, applied))
 }
 
 impl Engine {
@@ -42,8 +42,8 @@ impl Engine {
             measured_groups(&all).map(|g| (g.name.clone(), g.members, g.stored.clone())).collect()
         } else {
             let read =
-                |node: &Node| names.into_iter().filter_map(|name| read_named(node, name)).collect();
-            self.driver.inspect(read).await?
+                move |node: &Node| names.iter().filter_map(|name| read_named(node, name)).collect();
+            self.driver.collect(read).await?
         };
         let meta = self.view.metadata();
         let position = |of: &Offset| {

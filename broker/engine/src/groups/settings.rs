@@ -14,7 +14,7 @@ impl Engine {
                 ..Default::default()
             };
 
-            let applied = self.driver.update(move |node| node.set_group_limits(limits));
+            let applied = self.driver.update_shards(move |node| node.set_group_limits(limits));
             if applied.await.is_err() || self.settings.changed().await.is_err() {
                 return;
             }

@@ -9,19 +9,20 @@ use weir_core::machine::coordinator::leader::GroupSummary;
 use weir_core::machine::metadata::state::Assignment;
 use weir_core::node::Node;
 use weir_core::node::status::{CursorStatus, GroupStatus};
+use weir_core::shards::{merge_statuses, merge_transaction_counts};
 use weir_security::settings::METRICS_TOPICS_MAX;
 
 impl Engine {
     /// Returns the status of the groups that this broker leads, by id, starting at `first`.
     pub(crate) async fn describe(&self, first: RaftGroupId) -> Vec<PartitionStatus> {
         let metadata = self.view.metadata();
-        let groups = self.driver.inspect(move |node| node.observe(first)).await;
+        let groups = self.driver.inspect_shards(move |node| node.observe(first)).await;
         let named = |group: GroupStatus| {
             let assignment = metadata.assignment(group.group)?;
             let topic = metadata.topic_of(group.group).map_or_else(String::new, |t| t.name.clone());
             Some(PartitionStatus { topic, partition: assignment.partition, group })
         };
-        groups.unwrap_or_default().into_iter().filter_map(named).collect()
+        merge_statuses(groups.unwrap_or_default()).into_iter().filter_map(named).collect()
     }
 
     /// Returns the backlog behind a cursor; `None` if its subscription was deleted.
@@ -78,7 +79,7 @@ impl Engine {
             let shards = node.metadata().coordinators();
             shards.filter_map(|id| node.group(id)?.consumer_groups("")).flatten().collect()
         };
-        self.driver.inspect(coordinated).await.unwrap_or_default()
+        self.driver.collect(coordinated).await.unwrap_or_default()
     }
 
     /// Counts the bytes that retention has deleted since the last scrape.
@@ -92,7 +93,7 @@ impl Engine {
                 }
             }
         };
-        let _ = self.driver.update(count).await;
+        let _ = self.driver.update_shards(count).await;
     }
 
     /// Counts the groups without a leader that have a replica here. The controller also counts
@@ -122,7 +123,7 @@ impl Engine {
     /// Measures everything that metrics show. What the core knows is missing once it has stopped.
     pub(crate) async fn measure(&self) -> BrokerStatus {
         self.count_deleted().await;
-        if let Ok(count) = self.driver.inspect(Node::unrepaired_entries).await {
+        if let Ok(count) = self.driver.sum(Node::unrepaired_entries).await {
             self.metrics.store.unrepaired_entries.set(count as i64);
         }
         let mut partitions = Vec::new();
@@ -133,10 +134,11 @@ impl Engine {
             }
             partitions.push((partition, backlogs));
         }
-        let read =
-            |node: &Node| (node.clock_offsets(), node.is_slow(), node.is_skewed(), node.asleep());
-        let (clock_offsets, has_slow_disk, has_wrong_clock, asleep) =
+        let read = |node: &Node| (node.clock_offsets(), node.is_slow(), node.is_skewed());
+        let (clock_offsets, has_slow_disk, has_wrong_clock) =
             self.driver.inspect(read).await.unwrap_or_default();
+        let transactions = self.driver.inspect_shards(Node::transaction_counts).await;
+        let asleep = self.driver.sum(Node::asleep).await.unwrap_or_default();
         let groups = self.coordinated_groups().await;
         let view = &self.view;
         let metadata = self.view.metadata();
@@ -155,7 +157,7 @@ impl Engine {
             broker: view.broker,
             partitions,
             groups,
-            transactions: self.driver.inspect(Node::transaction_counts).await.unwrap_or_default(),
+            transactions: merge_transaction_counts(transactions.unwrap_or_default()),
             balance: self.balance_here().await.unwrap_or_default(),
             log_ms: view.stamp_ms(),
             group_lags: self.group_lags().await,

@@ -80,7 +80,11 @@ pub async fn publish(
     let reports = stamp.origin().is_some() && origin.producer().id.is_multiple_of(REPORTED_EVERY);
     if reports {
         let target = engine.find_partition(topic, partition)?.group;
-        engine.driver.update(move |node| node.report_settled(origin.source, target)).await?;
+        let source = RaftGroupId(origin.source.group);
+        engine
+            .driver
+            .update_group(source, move |node| node.report_settled(origin.source, target))
+            .await?;
     }
     let stamp = to_stamp(stamp);
     let bytes = records::batch_bytes_max(&records);

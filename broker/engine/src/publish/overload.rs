@@ -36,8 +36,9 @@ async fn stall(engine: &Engine) -> std::sync::mpsc::Sender<()> {
     let (resume, resumed) = std::sync::mpsc::channel();
     let (stalled, is_stalled) = oneshot::channel();
     let driver = engine.driver.clone();
+    let group = engine.find_partition("default/t", 0).unwrap().group;
     std::thread::spawn(move || {
-        drop(driver.update(move |_| stalled.send(()).map(|()| resumed.recv())));
+        drop(driver.update_group(group, move |_| stalled.send(()).map(|()| resumed.recv())));
     });
     is_stalled.await.unwrap();
     resume

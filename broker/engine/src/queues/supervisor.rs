@@ -55,8 +55,9 @@ impl Queues {
                 () = clock::pause(INTERVAL) => {}
                 () = self.owners.ended.notified() => reviewed = None,
             }
-            let read = |node: &Node| (node.overflowed_queues().clone(), node.is_any_disk_low());
-            let (full, is_low) = self.engine.driver.inspect(read).await.unwrap_or_default();
+            let overflowed = |node: &Node| node.overflowed_queues().iter().copied().collect();
+            let full = self.engine.driver.collect(overflowed).await.unwrap_or_default();
+            let is_low = self.engine.driver.inspect(Node::is_any_disk_low).await.unwrap_or(false);
             self.is_any_disk_low.store(is_low, Ordering::Relaxed);
             let Ok(meta) = self.engine.view.recent_metadata() else { continue };
 

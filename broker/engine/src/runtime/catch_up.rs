@@ -144,15 +144,14 @@ async fn count_lacking(engine: &Engine, seen: &mut Seen) -> usize {
         .map(|leader| ask(leader, "commit indexes", engine.remote.committed(leader)));
     let answers = futures::future::join_all(questions).await;
     let committed: HashMap<RaftGroupId, u64> = answers.into_iter().flatten().collect();
-    // the metadata that belongs to the applied indexes: the published one may be older
-    let now = move |node: &weir_core::node::Node| {
-        let applied = open_now
-            .iter()
-            .filter_map(|g| Some((*g, node.group(*g)?.applied())))
-            .collect::<Vec<_>>();
-        (applied, node.metadata().clone())
+    let read = move |node: &weir_core::node::Node| {
+        open_now.iter().filter_map(|g| Some((*g, node.group(*g)?.applied()))).collect()
     };
-    let Ok((applied, meta)) = engine.driver.inspect(now).await else { return usize::MAX };
+    let Ok(applied) = engine.driver.collect(read).await else { return usize::MAX };
+    // the published metadata may be older than the applied indexes
+    let Ok(meta) = engine.driver.inspect(|node| node.metadata().clone()).await else {
+        return usize::MAX;
+    };
     for (group, applied) in applied {
         if let Some(committed) = committed.get(&group) {
             seen.learn(group, applied, *committed, Instant::now());

@@ -36,8 +36,9 @@ fn last_append_ms(replica: &Replica) -> u64 {
 
 /// Number of partitions whose last record is at least a day ahead of `now`, and the largest
 /// difference in days.
-fn ahead_of(now: Now, core: &Node) -> (usize, u64) {
-    let partitions = core.groups().filter(|replica| replica.id() != METADATA_GROUP);
+fn ahead_of(now: Now, shards: &[Node]) -> (usize, u64) {
+    let partitions =
+        shards.iter().flat_map(Node::groups).filter(|replica| replica.id() != METADATA_GROUP);
     let days = partitions.map(|r| last_append_ms(r).saturating_sub(now.log_ms) / DAY_MS);
     days.filter(|days| *days > 0).fold((0, 0), |(count, most), days| (count + 1, days.max(most)))
 }
@@ -128,8 +129,8 @@ impl Clock {
 
     /// Warns if records are dated after this clock. New records are then dated like the last one,
     /// so that a search by time finds them. Nothing shows which of the two times is wrong.
-    pub fn warn_of_later_records(&self, core: &Node) {
-        let (partitions, days) = ahead_of(self.now(), core);
+    pub fn warn_of_later_records(&self, shards: &[Node]) {
+        let (partitions, days) = ahead_of(self.now(), shards);
         if partitions > 0 {
             tracing::warn!(
                 partitions,
@@ -170,12 +171,15 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn records_that_are_days_ahead_of_the_clock_are_found() {
         let engine = testing::start().await;
-        engine.create_topic(1).await;
+        let group = engine.create_topic(1).await[0];
         engine.publish_value("x").await;
         let now = engine.view.now();
         let earlier = Now { log_ms: now.log_ms - 3 * DAY_MS - DAY_MS / 2, ..now };
-        let found = move |node: &Node| (ahead_of(now, node), ahead_of(earlier, node));
-        let (right, wrong) = engine.driver.inspect(found).await.unwrap();
+        let found = move |node: &Node| {
+            let shards = std::slice::from_ref(node);
+            (ahead_of(now, shards), ahead_of(earlier, shards))
+        };
+        let (right, wrong) = engine.driver.inspect_group(group, found).await.unwrap();
         assert_eq!((right, wrong), ((0, 0), (1, 3)));
     }
 

@@ -47,14 +47,21 @@ impl Engine {
     }
 }
 
+/// The shards take turns, so that one with much work does not keep the others waiting.
 async fn run_due_passes(engine: &Engine) -> Result<(), Error> {
-    while let Some(plan) = engine.driver.update(Node::plan_pass).await? {
-        run_pass(engine, plan).await?;
+    let mut has_worked = true;
+    while std::mem::take(&mut has_worked) {
+        for shard in 0..engine.driver.shards().count() {
+            if let Some(plan) = engine.driver.update_shard(shard, Node::plan_pass).await? {
+                run_pass(engine, shard, plan).await?;
+                has_worked = true;
+            }
+        }
     }
     Ok(())
 }
 
-async fn run_pass(engine: &Engine, plan: PassPlan) -> Result<(), Error> {
+async fn run_pass(engine: &Engine, shard: usize, plan: PassPlan) -> Result<(), Error> {
     let metrics = &engine.metrics.compaction;
     // Each `RandomState` is another key of SipHash.
     let mut pass = Pass::new(plan, weir_records::retain, RandomState::new());
@@ -70,12 +77,12 @@ async fn run_pass(engine: &Engine, plan: PassPlan) -> Result<(), Error> {
         let counts = step.counts;
         let is_last = step.cleaned.is_some();
         let worked = begun.elapsed();
-        await_space(engine, step.entries.as_deref().map_or(0, disk_bytes)).await?;
-        let first_index = engine.driver.update(move |node| node.rewrite(step)).await?;
+        await_space(engine, shard, step.entries.as_deref().map_or(0, disk_bytes)).await?;
+        let first_index = engine.driver.update_shard(shard, move |node| node.rewrite(step)).await?;
         // A pass takes at most half of a processor.
         let bytes = counts.read_bytes + counts.written_bytes;
         sleep(worked.max(Duration::from_micros(bytes * 1_000_000 / BYTES_PER_SECOND_MAX))).await;
-        while engine.driver.inspect(Node::awaits_rewrites).await? {
+        while engine.driver.update_shard(shard, |node| node.awaits_rewrites()).await? {
             sleep(SYNC_INTERVAL).await;
         }
         metrics.add(&counts, is_last);
@@ -85,10 +92,13 @@ async fn run_pass(engine: &Engine, plan: PassPlan) -> Result<(), Error> {
 }
 
 /// Waits until the garbage of earlier steps is freed, because a new pass would read the log again.
-async fn await_space(engine: &Engine, bytes: u64) -> Result<(), Error> {
+async fn await_space(engine: &Engine, shard: usize, bytes: u64) -> Result<(), Error> {
     let deadline = Instant::now() + SPACE_WAIT;
-    let has_space = move |node: &Node| node.has_space_to_rewrite(bytes);
-    while bytes > 0 && Instant::now() < deadline && !engine.driver.inspect(has_space).await? {
+    let has_space = move |node: &mut Node| node.has_space_to_rewrite(bytes);
+    while bytes > 0
+        && Instant::now() < deadline
+        && !engine.driver.update_shard(shard, has_space).await?
+    {
         sleep(PLAN_INTERVAL).await;
     }
     Ok(())

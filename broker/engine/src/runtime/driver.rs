@@ -6,12 +6,15 @@
 //! at once; another reads old entries for repairs and lagging followers. Only a small round that
 //! needs no sync is written inline, and only if the store does not block. The process exits after a
 //! failed write or sync, so that nothing is acknowledged after it.
+//!
+//! Each shard of the core has its own lock, inbox and threads. All of them share one store.
 
 mod core_loop;
 mod disk;
 mod event_log;
 mod event_text;
 mod handle;
+mod inspect;
 mod mailbox;
 mod replies;
 mod requests;
@@ -29,11 +32,14 @@ pub(crate) use unthreaded::Unthreaded;
 #[cfg(test)]
 mod tests {
     use super::mailbox::INLINE_EVENTS_MAX;
+    use super::requests::Event;
     use super::*;
+    use crate::Engine;
     use crate::error::ErrorKind;
     use crate::testing;
     use weir_core::batch::BatchHeader;
     use weir_core::entry::Control;
+    use weir_core::ids::RaftGroupId;
     use weir_records::{self as records, Record};
 
     #[tokio::test(flavor = "multi_thread")]
@@ -41,29 +47,70 @@ mod tests {
         let engine = testing::start().await;
         let group = engine.create_topic(1).await[0];
         let driver = &engine.driver;
-        let term = driver.inspect(move |node| node.group(group).unwrap().term()).await.unwrap();
+        let term = driver
+            .inspect_group(group, move |node| node.group(group).unwrap().term())
+            .await
+            .unwrap();
         let write = |term| driver.control(Leadership { group, term }, Control::default());
         write(term).await.unwrap();
         assert_eq!(write(term - 1).await.unwrap_err().kind, ErrorKind::NotLeader);
     }
 
-    #[tokio::test(flavor = "multi_thread")]
-    async fn batches_of_one_call_are_appended_in_their_order() {
-        let engine = testing::start().await;
-        let group = engine.create_topic(1).await[0];
+    /// Appends one record for each element, in one call.
+    fn append(engine: &Engine, groups: &[RaftGroupId]) -> Vec<Promise<Committed>> {
         let data = records::encode(&[Record::default()], Default::default(), None).unwrap();
         let header = BatchHeader::validate(&data).unwrap();
-        let (batches, outcomes): (Vec<_>, Vec<_>) = (0..2 * INLINE_EVENTS_MAX)
-            .map(|_| {
-                let (to, outcome) = AckTo::promise();
-                let permit = engine.try_reserve(group, data.len()).unwrap();
-                (Append { group, data: data.clone(), header, to, permit }, outcome)
-            })
-            .unzip();
+        let batch = |&group: &RaftGroupId| {
+            let (to, outcome) = AckTo::promise();
+            let permit = engine.try_reserve(group, data.len()).unwrap();
+            (Append { group, data: data.clone(), header, to, permit }, outcome)
+        };
+
+        let (batches, outcomes): (Vec<_>, Vec<_>) = groups.iter().map(batch).unzip();
         engine.driver.append(batches);
-        for (base_offset, outcome) in (0..).zip(outcomes) {
-            assert_eq!(outcome.await.unwrap().base_offset, base_offset);
+        outcomes
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn batches_of_one_call_are_appended_in_their_order() {
+        for shards in [1, 3] {
+            let engine = testing::start_sharded(shards).await;
+            let groups = engine.create_topic(8).await;
+            let outcomes = append(&engine, &groups.repeat(2 * INLINE_EVENTS_MAX));
+            for (at, outcome) in (0..).zip(outcomes) {
+                assert_eq!(outcome.await.unwrap().base_offset, at / 8);
+            }
         }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_status_has_the_groups_of_all_shards_in_order() {
+        let engine = testing::start_sharded(3).await;
+        let groups = engine.create_topic(8).await;
+        let described = engine.describe(groups[0]).await;
+        assert_eq!(Vec::from_iter(described.iter().map(|status| status.group.group)), groups);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_busy_shard_delays_the_stop_but_no_other_shard() {
+        let engine = testing::start_sharded(3).await;
+        let mut groups = engine.create_topic(8).await;
+        let driver = &engine.driver;
+
+        let (resume, resumed) = std::sync::mpsc::channel::<()>();
+        let (busy, is_busy) = tokio::sync::oneshot::channel();
+        let work = Event::Inspect(Box::new(move |_| _ = busy.send(()).map(|()| resumed.recv())));
+        driver.mailbox(2).send_and_wake([work]);
+        is_busy.await.unwrap();
+
+        groups.retain(|group| driver.shards().of(*group) != 2);
+        futures::future::try_join_all(append(&engine, &groups)).await.unwrap();
+
+        let mut stopped = driver.stop();
+        assert!(driver.inspect(|_| ()).await.is_err());
+        assert!(stopped.try_recv().is_err());
+        drop(resume);
+        stopped.await.unwrap();
     }
 
     #[tokio::test(flavor = "multi_thread")]

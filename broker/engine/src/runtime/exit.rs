@@ -71,7 +71,7 @@ mod tests {
         let Ok(victim) = std::env::var(VICTIM) else { return };
         weir_stderr::start();
         weir_stderr::line("more than a pipe holds ".repeat(10_000));
-        let engine = testing::start().await;
+        let engine = testing::start_sharded(2).await;
         match victim.as_str() {
             "caller" | "thread" => engine.driver.panic(victim == "thread"),
             "task" => drop(spawn("a task", async { panic!("injected fault") })),

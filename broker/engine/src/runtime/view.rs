@@ -243,6 +243,7 @@ pub struct BrokerView {
     pub stalled_ms: AtomicU64,
     /// See [`weir_core::node::Node::clock_correction_ms`].
     pub(crate) clock_correction_ms: AtomicI64,
+    pub(crate) doubts_controller: AtomicBool,
     /// Number of replicas here that have not yet applied everything that was committed before this
     /// broker started; see `catch_up.rs`.
     pub lacking: AtomicUsize,
@@ -296,6 +297,7 @@ impl BrokerView {
             broker,
             stalled_ms: AtomicU64::new(0),
             clock_correction_ms: AtomicI64::new(0),
+            doubts_controller: AtomicBool::new(false),
             lacking: AtomicUsize::new(usize::MAX),
             incarnation: AtomicU64::new(0),
             startup: RwLock::default(),
@@ -415,13 +417,26 @@ impl BrokerView {
         self.is_current.load(Ordering::Acquire)
     }
 
+    #[cfg(test)]
     pub(crate) fn set_metadata(
         &self,
         metadata: Arc<Metadata>,
         is_outdated: bool,
         is_current: bool,
     ) {
+        self.set_metadata_with(metadata, is_outdated, is_current, || {});
+    }
+
+    /// Publishes metadata. Its readers wait while `meanwhile` runs.
+    pub(crate) fn set_metadata_with(
+        &self,
+        metadata: Arc<Metadata>,
+        is_outdated: bool,
+        is_current: bool,
+        meanwhile: impl FnOnce(),
+    ) {
         self.metadata.send_modify(|current| {
+            meanwhile();
             self.is_outdated.store(is_outdated, Ordering::Relaxed);
             *current = metadata;
             self.is_current.store(is_current, Ordering::Release);
@@ -507,6 +522,11 @@ impl BrokerView {
     /// Leader of the metadata group, if it is known.
     pub fn controller(&self) -> Option<BrokerId> {
         self.leader(METADATA_GROUP)
+    }
+
+    /// See [`weir_core::replica::Replica::doubts_leader`], for the metadata group.
+    pub fn doubts_controller(&self) -> bool {
+        self.doubts_controller.load(Ordering::Acquire)
     }
 
     pub(crate) fn set_leader(

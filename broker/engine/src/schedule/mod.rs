@@ -291,7 +291,7 @@ impl Scheduler {
             return;
         }
         let read = move |node: &Node| node.group(group).map_or(0, |g| g.kept_bytes());
-        let kept = self.engine.driver.inspect(read).await;
+        let kept = self.engine.driver.inspect_group(group, read).await;
         if kept.unwrap_or(0) < RENEW_BYTES_MIN {
             return;
         }

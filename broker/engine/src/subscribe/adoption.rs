@@ -67,7 +67,7 @@ impl Engine {
     /// Moves a cursor to the offset of its group. Returns the number of members, unless the cursor
     /// does not exist yet, could not be moved, or has never been compared with the offset.
     async fn follow_group(&self, key: Key, group: Option<&GroupPositions>) -> Option<(Key, usize)> {
-        let cursor = self.driver.inspect(move |node| read_cursor(node, key)).await;
+        let cursor = self.driver.inspect_group(key.0, move |node| read_cursor(node, key)).await;
         let (term, position, end) = cursor.ok()??;
         // A client may commit any offset, and a cursor must be within the log.
         let seek = group.and_then(|group| group.offsets.get(&key.0)).map(|at| end.min(*at));

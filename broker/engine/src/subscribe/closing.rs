@@ -57,7 +57,7 @@ fn is_open(meta: &Metadata, id: SubscriptionId, attempt: u64) -> bool {
 pub(super) async fn check_seal_is_known(engine: &Engine, group: RaftGroupId) -> Result<(), Error> {
     engine.led_partition(group).await?;
     let read = move |node: &Node| Some(node.group(group)?.machine().partition()?.sealed_by);
-    let seal = engine.driver.inspect(read).await?.unwrap_or(0);
+    let seal = engine.driver.inspect_group(group, read).await?.unwrap_or(0);
     if seal > engine.view.metadata().last_id {
         return Err(Error::new(ErrorKind::Starting, "the queue's leader is starting; retry"));
     }

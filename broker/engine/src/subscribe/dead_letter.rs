@@ -645,7 +645,7 @@ mod tests {
         let cursors = vec![CursorUpdate { subscription: id, seek: Some(10), ..Default::default() }];
         let control = Control { cursors, ..Default::default() };
         let seek = move |node: &mut Node| node.control(Ticket::NO_REPLY, group, &control);
-        engine.driver.update(seek).await.unwrap();
+        engine.driver.update_group(group, seek).await.unwrap();
         for offset in 20..1_000 {
             assert!(is_stored(message(), offset).await); // some of these cause a report
         }

@@ -245,7 +245,7 @@ impl Expiry {
                 })
                 .sum::<Option<u64>>()
         };
-        self.engine.driver.inspect(count).await.ok().flatten()
+        self.engine.driver.sum(count).await.ok().flatten()
     }
 
     /// Counts the backlogs of the subscriptions that have expired.

@@ -72,7 +72,7 @@ pub(super) async fn cursor_with_reservations(
                 applied.then(|| state.cursors.get(subscription.0).map(with_reservations)),
             ))
         };
-        let seen = engine.driver.inspect(read).await?;
+        let seen = engine.driver.inspect_group(group, read).await?;
         upto = seen.as_ref().map(|(at, _)| *at);
         match seen.map(|((term, _), cursor)| (term, cursor.flatten())) {
             None if !engine.view.leads(group) => return Err(engine.view.not_leader(group)),
@@ -122,7 +122,8 @@ impl Engine {
     /// Returns the partitions led here in which a subscription has a position. For an adopted
     /// group, the coordinator must also have answered with the committed offset.
     pub async fn positioned_here(&self, id: SubscriptionId) -> Result<Vec<RaftGroupId>, Error> {
-        let mut groups = self.driver.inspect(move |node| node.positioned(id)).await?;
+        let mut groups = self.driver.collect(move |node| node.positioned(id)).await?;
+        groups.sort_unstable();
         if self.view.metadata().subscription_by_id(id).is_some_and(|s| s.spec.group.is_some()) {
             groups.retain(|group| self.consumer_counts.members((*group, id)).is_some());
         }
@@ -162,7 +163,7 @@ mod tests {
         let spec = SubscriptionSpec { topic: "default/t".to_owned(), ..Default::default() };
         let change = ApplySubscription { name: name.clone(), spec, ..Default::default() };
         let snapshot = TakeSnapshot { subscription: name.clone(), name: "x".to_owned() };
-        let positioned = async |id| engine.driver.inspect(move |n| n.positioned(id)).await.unwrap();
+        let positioned = async |id| engine.positioned_here(id).await.unwrap();
         broker.apply_subscription(session, change).await.unwrap();
         let id = engine.view.metadata().subscriptions[&name].id;
         assert_eq!(positioned(SubscriptionId(id)).await, groups);

@@ -62,7 +62,7 @@ impl Subscriptions {
 
         // The core would do this only at its next check. The call fails if the broker stops.
         for group in sealed {
-            let _ = self.engine.driver.update(move |node| node.lift_seal(group)).await;
+            let _ = self.engine.driver.update_group(group, move |node| node.lift_seal(group)).await;
         }
     }
 

@@ -143,11 +143,16 @@ impl Survey {
         &self,
         places: Vec<Place>,
     ) -> Result<Vec<Option<QueueCounts>>, Error> {
+        let mut counts = vec![None; places.len()];
         let read = move |node: &Node| {
-            Vec::from_iter(places.iter().map(|place| (*place, backlog(node, *place))))
+            let places = places.iter().enumerate();
+            places.filter_map(|(at, place)| Some((at, *place, backlog(node, *place)?))).collect()
         };
-        let backlogs = self.engine.driver.inspect(read).await?;
-        Ok(backlogs.into_iter().map(|(place, backlog)| self.measure(place, backlog?)).collect())
+
+        for (at, place, backlog) in self.engine.driver.collect(read).await? {
+            counts[at] = self.measure(place, backlog);
+        }
+        Ok(counts)
     }
 
     /// Reads the meter of a place that is led here, and completes its counts.

@@ -56,7 +56,7 @@ impl Follower {
         let settings = leader.settings.clone();
         let engine = Engine::new(
             view,
-            Driver::default(),
+            Driver::new(Default::default()),
             Arc::default(),
             link.clone(),
             settings,

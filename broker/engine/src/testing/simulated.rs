@@ -1,7 +1,7 @@
 //! A broker in a simulation. It has no threads, and its time is that of the runtime, whose clock is
 //! paused: one seed gives one schedule.
 
-use super::{Alone, Others, open, unreachable, when_ready};
+use super::{Alone, Others, open, shards, unreachable, when_ready};
 use crate::Engine;
 use crate::memory::unpack::Unpacker;
 use crate::metrics::Metrics;
@@ -50,10 +50,11 @@ pub(crate) async fn simulate(
     if is_slow {
         limits.tail_bytes_max = 1 << 10;
     }
-    let (node, view) = open(&store, limits, dice.roll(u64::MAX), Clock::simulated(log_ms));
-    let (driver, metrics) = (Driver::default(), Arc::new(Metrics::default()));
+    let (nodes, view) =
+        open(&store, limits, shards(), dice.roll(u64::MAX), Clock::simulated(log_ms));
+    let (driver, metrics) = (Driver::new(shards()), Arc::new(Metrics::default()));
     metrics.audit.redirect(Box::new(|_| {}));
-    let core = Unthreaded::start(&driver, node, store, view.clone(), metrics.clone(), Alone);
+    let core = Unthreaded::start(&driver, nodes, &store, &view, &metrics, |_| Alone);
     tokio::spawn(async move {
         loop {
             tokio::time::sleep(Duration::from_millis(1 + dice.roll(8))).await;

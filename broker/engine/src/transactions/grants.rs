@@ -53,7 +53,7 @@ impl Transactions {
     ) -> Result<(), Error> {
         let name = name.to_owned();
         let read = move |node: &Node| Some(node.served_transactions(coordinator)?.authored(&name));
-        let served = self.engine.driver.inspect(read).await?;
+        let served = self.engine.driver.inspect_group(coordinator, read).await?;
         let served = served.filter(|_| !self.engine.access.awaits_policies());
         let Some(open) = served.ok_or(TransactionError::Starting)? else { return Ok(()) };
 
@@ -106,7 +106,9 @@ impl Transactions {
             let read = move |node: &Node| {
                 Some(Vec::from_iter(node.served_transactions(coordinator)?.authored_of_kafka()))
             };
-            for open in self.engine.driver.inspect(read).await?.unwrap_or_default() {
+            for open in
+                self.engine.driver.inspect_group(coordinator, read).await?.unwrap_or_default()
+            {
                 tokio::task::coop::consume_budget().await;
                 let Some(lost) = self.lost_grant(&meta, &open) else { continue };
                 found.insert(open.name.clone());
@@ -114,7 +116,9 @@ impl Transactions {
                     self.audit_loss(&lost, "transaction aborted");
                     self.engine
                         .driver
-                        .update(move |node| node.abort_if_open(coordinator, open))
+                        .update_group(coordinator, move |node| {
+                            node.abort_if_open(coordinator, open)
+                        })
                         .await?;
                 }
             }

@@ -125,6 +125,10 @@ impl Transactions {
         let group = found.of_topic(at.topic_id)?.group;
         self.engine.led_partition(group).await?;
         let read = move |node: &Node| Some(node.group(group)?.machine().partition()?.clients());
-        self.engine.driver.inspect(read).await?.ok_or_else(|| self.engine.view.not_leader(group))
+        self.engine
+            .driver
+            .inspect_group(group, read)
+            .await?
+            .ok_or_else(|| self.engine.view.not_leader(group))
     }
 }

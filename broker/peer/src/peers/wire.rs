@@ -3,7 +3,7 @@
 use super::*;
 use prost::Message as _;
 use weir_core::balance::report::ReportMessage;
-use weir_core::effects::CleanedReplica;
+use weir_core::effects::{CleanedReplica, PacedPulse};
 use weir_core::machine::channel::ChannelMessage;
 use weir_core::repair::message::RepairMessage;
 
@@ -15,6 +15,12 @@ pub(super) fn pulse_to_wire(pulse: Pulse) -> v1::BrokerPulse {
 pub(super) fn pulse_from_wire(pulse: v1::BrokerPulse) -> Pulse {
     let v1::BrokerPulse { incarnation, log_ms, sync_ms, slow, is_damaged } = pulse;
     Pulse { incarnation: Incarnation(incarnation), log_ms, sync_ms, slow, is_damaged }
+}
+
+fn paced_from_wire(paced: v1::PacedPulse) -> Option<PacedPulse> {
+    let v1::PacedPulse { pulse, leaders_hash, is_disk_full, pause_ticks, wants_reply } = paced;
+    let pulse = pulse_from_wire(pulse?);
+    Some(PacedPulse { pulse, leaders_hash, is_disk_full, pause_ticks, wants_reply })
 }
 
 pub(super) fn direct_to_wire(message: PeerMessage) -> v1::PeerFrame {
@@ -31,9 +37,21 @@ pub(super) fn direct_to_wire(message: PeerMessage) -> v1::PeerFrame {
                 takes_part: a.takes_part,
                 version: a.version,
                 members: a.members.iter().map(|b| b.0).collect(),
+                witnesses: a.witnesses.iter().map(|b| b.0).collect(),
                 rebuild: a.rebuild,
                 rolled_back: a.rolled_back.iter().map(|b| b.0).collect(),
                 log_ms: a.log_ms,
+            });
+        }
+        PeerMessage::PacedPulse(paced) => {
+            let PacedPulse { pulse, leaders_hash, is_disk_full, pause_ticks, wants_reply } = paced;
+            let pulse = Some(pulse_to_wire(pulse));
+            frame.paced_pulse = Some(v1::PacedPulse {
+                pulse,
+                leaders_hash,
+                is_disk_full,
+                pause_ticks,
+                wants_reply,
             });
         }
         PeerMessage::Cleaned(list) => {
@@ -70,6 +88,7 @@ pub(super) fn answer_from_wire(a: v1::IncarnationAnswer) -> IncarnationAnswer {
         takes_part: a.takes_part,
         version: a.version,
         members: brokers(a.members),
+        witnesses: brokers(a.witnesses),
         rebuild: a.rebuild,
         rolled_back: brokers(a.rolled_back),
         log_ms: a.log_ms,
@@ -93,7 +112,7 @@ pub(super) fn damaged_to_wire(damaged: &DamagedReplica) -> v1::DamagedReplica {
 }
 
 /// Converts a frame to messages for the core.
-pub fn from_frame(frame: v1::PeerFrame) -> Vec<PeerMessage> {
+pub(super) fn from_frame(frame: v1::PeerFrame) -> Vec<PeerMessage> {
     let disk = match frame.disk() {
         v1::DiskState::Unspecified => None,
         state => Some(PeerMessage::DiskFull(state == v1::DiskState::Full)),
@@ -102,6 +121,11 @@ pub fn from_frame(frame: v1::PeerFrame) -> Vec<PeerMessage> {
     // the query comes first: once the sender takes part, it reports a newer incarnation
     out.extend(frame.incarnation_query.map(|q| PeerMessage::IncarnationQuery(query_from_wire(q))));
     out.extend(frame.pulse.map(|p| PeerMessage::Pulse(pulse_from_wire(p))));
+    if let Some(mut paced) = frame.paced_pulse.and_then(paced_from_wire) {
+        // in a combined frame, the hash may be from before or after these
+        paced.leaders_hash.take_if(|_| !frame.leaders.is_empty() || frame.leader_list.is_some());
+        out.push(PeerMessage::PacedPulse(paced));
+    }
     out.extend(
         frame.incarnation_answer.map(|a| PeerMessage::IncarnationAnswer(answer_from_wire(a))),
     );

@@ -148,7 +148,10 @@ impl Broker {
         let engine = &self.engine;
         let group = engine.find_partition(&of.topic, of.partition)?.of_topic(of.topic_id)?.group;
         engine.led_partition(group).await?;
-        let read = engine.driver.inspect(move |node| cursors_after(node, group, after)).await?;
+        let read = engine
+            .driver
+            .inspect_group(group, move |node| cursors_after(node, group, after))
+            .await?;
         let (cursors, has_more) = read.ok_or_else(|| engine.view.not_leader(group))?;
         let next = cursors.last().map(|(id, _)| *id).filter(|_| has_more);
         let meta = engine.view.metadata();
@@ -175,7 +178,8 @@ impl Broker {
         let engine = &self.engine;
         let group = engine.find_partition(&of.topic, of.partition)?.of_topic(of.topic_id)?.group;
         let mut partition = engine.led_partition(group).await?;
-        let applied = engine.driver.inspect(move |node| Some(node.group(group)?.applied()));
+        let applied =
+            engine.driver.inspect_group(group, move |node| Some(node.group(group)?.applied()));
         let applied = applied.await?.ok_or_else(|| engine.view.not_leader(group))?;
 
         let PartitionReader { tail, store, .. } = partition.clone();

@@ -2,7 +2,8 @@
 
 use super::event_log::{EventLog, log_lost_contact};
 use super::event_text::EventText;
-use super::requests::{AckTo, Append, Event, PendingRequest};
+use super::mailbox::Driver;
+use super::requests::{AckTo, Append, Event, PendingRequest, Stopping};
 use crate::metrics::Metrics;
 use crate::runtime::exit::{fail_stop, too_old};
 use crate::runtime::view::BrokerView;
@@ -10,26 +11,24 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::thread::JoinHandle;
-use tokio::sync::oneshot;
 use weir_core::effects::{Effects, Fetch, ReplicaEvent, Round};
 use weir_core::ids::Ticket;
 use weir_core::node::Node;
 use weir_core::repair::reads::RepairRead;
 use weir_core::replica::Replica;
+use weir_core::shards::{FIRST_SHARD, Handoff};
 use weir_core::storage::{Store, WriteOp};
 
-/// Label of the only core and disk thread in their metrics.
-pub(super) const SHARD: [&str; 1] = ["0"];
 /// Limit of a round that is written inline, in bytes.
 const ROUND_BYTES_MAX: usize = 64 << 10;
 
-/// Sends messages to peers.
+/// Sends the messages of one shard to peers.
 pub trait PeerSender: Send + 'static {
     /// Queues messages for other brokers, and drops those that do not fit, as a network may do.
     fn send(&mut self, effects: &mut Effects);
 }
 
-/// The core with its connections.
+/// A shard of the core with its connections.
 pub(super) struct CoreLoop {
     pub(super) node: Node,
     pub(super) store: Arc<dyn Store>,
@@ -41,7 +40,7 @@ pub(super) struct CoreLoop {
     pub(super) waiting: HashMap<Ticket, PendingRequest>,
     pub(super) event_log: EventLog,
     pub(super) last_ticket: u64,
-    pub(super) stop: Option<oneshot::Sender<()>>,
+    pub(super) stop: Option<Arc<Stopping>>,
 }
 
 impl CoreLoop {
@@ -54,9 +53,7 @@ impl CoreLoop {
         }
         drop(self.disk);
         let _ = disk_thread.join();
-        if let Some(stopped) = self.stop {
-            let _ = stopped.send(());
-        }
+        drop(self.stop);
     }
 
     pub(super) fn handle(&mut self, event: Event, ticket: Ticket) {
@@ -64,9 +61,12 @@ impl CoreLoop {
         match event {
             Event::Peer(from, messages) => messages.into_iter().for_each(|m| node.peer(from, m)),
             Event::LostContact(with) => {
-                log_lost_contact(EventText::of(node), with, &self.metrics.log_limiter);
+                if node.shard() == FIRST_SHARD {
+                    log_lost_contact(EventText::of(node), with, &self.metrics.log_limiter);
+                }
                 node.lost_contact(with);
             }
+            Event::Handoff(handoff) => node.take_handoff(*handoff),
             Event::Append(Append { group, data, header, to, permit }) => {
                 self.waiting.insert(ticket, PendingRequest::Append(group, to, permit));
                 node.publish(ticket, group, data, &header);
@@ -136,7 +136,7 @@ impl CoreLoop {
     }
 
     /// Executes the core's effects. Returns true if a round was written inline.
-    pub(super) fn execute_effects(&mut self) -> bool {
+    pub(super) fn execute_effects(&mut self, driver: &Driver) -> bool {
         let mut effects = self.node.take_effects();
         if let Some(unsupported) = effects.fatal {
             too_old(unsupported);
@@ -209,7 +209,9 @@ impl CoreLoop {
             self.view.set_leader(group, leader, serving);
         }
         if effects.metadata.take().is_some() {
-            self.publish_metadata();
+            self.publish_metadata(|| hand_off(driver, &mut effects.handoffs));
+        } else if !effects.handoffs.is_empty() {
+            hand_off(driver, &mut effects.handoffs);
         }
         self.metrics.zones.replicated(self.node.metadata(), self.view.broker, &effects.messages);
         self.peers.send(&mut effects);
@@ -224,10 +226,18 @@ impl CoreLoop {
         true
     }
 
-    fn publish_metadata(&self) {
+    /// Gives new metadata to the view and to the other shards at one moment. So a shard never
+    /// handles a request with older metadata than its caller has seen, and nobody finds the
+    /// results of a shard before the metadata that they follow from.
+    fn publish_metadata(&self, tell_shards: impl FnOnce()) {
         let node = &self.node;
-        let metadata = self.node.metadata().clone();
-        self.view.set_metadata(metadata, node.has_outdated_metadata(), node.has_current_metadata());
+        let metadata = node.metadata().clone();
+        self.view.set_metadata_with(
+            metadata,
+            node.has_outdated_metadata(),
+            node.has_current_metadata(),
+            tell_shards,
+        );
     }
 
     /// Writes a round inline if it needs no sync, is small, no other round is pending, and the
@@ -244,6 +254,13 @@ impl CoreLoop {
         self.store
             .try_write(&round.ops)
             .unwrap_or_else(|error| fail_stop(&format!("a write failed: {error}")))
+    }
+}
+
+/// Leaves the receivers to their own threads, so that no thread holds the locks of two shards.
+fn hand_off(driver: &Driver, handoffs: &mut Vec<(usize, Handoff)>) {
+    for (shard, handoff) in handoffs.drain(..) {
+        driver.mailbox(shard).send_and_wake([Event::Handoff(Box::new(handoff))]);
     }
 }
 

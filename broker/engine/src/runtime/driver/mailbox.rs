@@ -1,15 +1,17 @@
-//! The queue of events, and the choice of the thread that runs the next turn of the core.
+//! Each shard's queue of events, and the choice of the thread that runs its next turn.
 
 use super::core_loop::CoreLoop;
 use super::requests::Event;
 use crate::runtime::exit::{EndOnPanic, fail_stop};
 use std::collections::VecDeque;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, TryLockError};
 use std::thread::Thread;
 use std::time::Instant;
-use weir_core::ids::Ticket;
+use weir_core::ids::{METADATA_GROUP, Ticket};
 use weir_core::node::incarnation::Startup;
+use weir_core::replica::Replica;
+use weir_core::shards::{FIRST_SHARD, Shards};
 
 /// With more pending events than this, the core's own thread handles them.
 pub(super) const INLINE_EVENTS_MAX: usize = 4;
@@ -22,21 +24,21 @@ pub(super) struct Inbox {
     pub(super) ended: bool,
 }
 
+/// One shard. The alignment keeps the locks of two shards out of one cache line.
 #[derive(Default)]
+#[repr(align(128))]
 pub(super) struct Mailbox {
-    pub(super) inbox: parking_lot::Mutex<Inbox>,
+    inbox: parking_lot::Mutex<Inbox>,
     /// `None` before the core starts and after it has ended; poisoned if it has panicked
     pub(super) core: Mutex<Option<CoreLoop>>,
     pub(super) thread: OnceLock<Thread>,
+    /// see [`weir_core::node::Node::stalled_for_ms`]
+    stalled_ms: AtomicU64,
 }
 
-/// Sends requests to the core, and runs it on the calling thread if it is idle.
-#[derive(Clone, Default)]
-pub struct Driver(pub(super) Arc<Mailbox>);
-
-impl Driver {
+impl Mailbox {
     pub(super) fn inbox(&self) -> parking_lot::MutexGuard<'_, Inbox> {
-        self.0.inbox.lock()
+        self.inbox.lock()
     }
 
     /// Adds events. Returns the number of pending events, or 0 if the core has ended.
@@ -49,21 +51,55 @@ impl Driver {
         inbox.events.len()
     }
 
-    /// Adds an event for the core's own thread.
-    pub(super) fn send_and_wake(&self, event: Event) {
-        if self.enqueue([event]) > 0 {
+    /// Adds events for the shard's own thread.
+    pub(super) fn send_and_wake(&self, events: impl IntoIterator<Item = Event>) {
+        if self.enqueue(events) > 0 {
             self.wake();
         }
     }
 
+    /// Wakes the shard's thread for events that arrived while the shard was running here.
+    fn wake_if_pending(&self) {
+        if !self.inbox().events.is_empty() {
+            self.wake();
+        }
+    }
+
+    fn wake(&self) {
+        if let Some(thread) = self.thread.get() {
+            thread.unpark();
+        }
+    }
+}
+
+/// Sends requests to the shards of the core, and runs an idle shard on the calling thread.
+#[derive(Clone)]
+pub struct Driver(Arc<[Mailbox]>);
+
+impl Driver {
+    /// Creates the driver of a core that has not started yet.
+    pub fn new(shards: Shards) -> Self {
+        Self((0..shards.count()).map(|_| Mailbox::default()).collect())
+    }
+
+    /// The division of the groups among the shards.
+    pub fn shards(&self) -> Shards {
+        Shards::new(self.0.len())
+    }
+
+    pub(super) fn mailbox(&self, shard: usize) -> &Mailbox {
+        &self.0[shard]
+    }
+
     /// Sends events. A core that has stopped drops them together with the senders of their answers.
-    pub(super) fn send(&self, events: impl IntoIterator<Item = Event>) {
-        match self.enqueue(events) {
+    pub(super) fn send(&self, shard: usize, events: impl IntoIterator<Item = Event>) {
+        let mailbox = self.mailbox(shard);
+        match mailbox.enqueue(events) {
             0 => return,
             1..=INLINE_EVENTS_MAX => {}
-            _ => return self.wake(),
+            _ => return mailbox.wake(),
         }
-        match self.0.core.try_lock() {
+        match mailbox.core.try_lock() {
             Ok(mut core) => {
                 if let Some(core) = core.as_mut() {
                     core.turn(self);
@@ -73,29 +109,40 @@ impl Driver {
             Err(TryLockError::WouldBlock) => return,
             Err(TryLockError::Poisoned(_)) => fail_stop("the core panicked"),
         }
-        self.wake_if_pending();
+        mailbox.wake_if_pending();
+    }
+
+    /// Sends each shard the events that are made of its part, unless that is empty. The calling
+    /// thread runs only the last of these shards, so that they work in parallel.
+    pub(super) fn send_parts<T, E: IntoIterator<Item = Event>>(
+        &self,
+        parts: Vec<Vec<T>>,
+        events: impl Fn(Vec<T>) -> E,
+    ) {
+        let mut parts = parts.into_iter().enumerate().filter(|(_, part)| !part.is_empty());
+        let Some((last, last_part)) = parts.next_back() else { return };
+
+        for (shard, part) in parts {
+            self.mailbox(shard).send_and_wake(events(part));
+        }
+        self.send(last, events(last_part));
+    }
+
+    pub(super) fn empty_parts<T>(&self) -> Vec<Vec<T>> {
+        self.0.iter().map(|_| Vec::new()).collect()
+    }
+
+    pub(super) fn send_to_all(&self, event: impl Fn() -> Event) {
+        self.send_parts(self.0.iter().map(|_| vec![event()]).collect(), |events| events);
     }
 
     /// Adds an event at once, but lets the other runnable tasks add theirs before the turn. If the
     /// caller is cancelled, the event waits for the next turn, which a tick starts at the latest.
-    pub(super) fn send_with_others(&self, event: Event) -> impl Future<Output = ()> {
-        self.enqueue([event]);
-        async {
+    pub(super) fn send_with_others(&self, shard: usize, event: Event) -> impl Future<Output = ()> {
+        self.mailbox(shard).enqueue([event]);
+        async move {
             tokio::task::yield_now().await;
-            self.send([]);
-        }
-    }
-
-    /// Wakes the core's thread for events that arrived while the core was running here.
-    fn wake_if_pending(&self) {
-        if !self.inbox().events.is_empty() {
-            self.wake();
-        }
-    }
-
-    fn wake(&self) {
-        if let Some(thread) = self.0.thread.get() {
-            thread.unpark();
+            self.send(shard, []);
         }
     }
 }
@@ -103,34 +150,47 @@ impl Driver {
 impl CoreLoop {
     /// Handles all pending events in one round, advances time, and executes the effects.
     pub(super) fn turn(&mut self, driver: &Driver) {
+        let mailbox = driver.mailbox(self.node.shard());
+        let is_first = self.node.shard() == FIRST_SHARD;
         if self.stop.is_some() {
-            return driver.wake();
+            return mailbox.wake();
         }
         let _end = EndOnPanic("the core");
         let begun = Instant::now();
         let now = self.view.now();
         self.node.set_now(now);
         for _ in 0..TURN_EVENTS_MAX {
-            let Some(event) = driver.inbox().events.pop_front() else { break };
+            let Some(event) = mailbox.inbox().events.pop_front() else { break };
             self.last_ticket += 1;
             self.handle(event, Ticket(self.last_ticket));
             if self.stop.is_some() {
-                driver.wake();
+                mailbox.wake();
                 break;
             }
         }
         // after the events: if the previous turn was long, peers that sent messages meanwhile were
         // not silent
         self.node.tick(now);
-        // before a peer learns of it: see `peers::Link`
-        let takes_part = self.node.startup() == Startup::TakingPart;
-        let incarnation = if takes_part { self.node.incarnation().0 } else { 0 };
-        self.view.incarnation.store(incarnation, Ordering::Release);
+        if is_first {
+            // before a peer or another shard learns of it: see `peers/link.rs`
+            let takes_part = self.node.startup() == Startup::TakingPart;
+            let incarnation = if takes_part { self.node.incarnation().0 } else { 0 };
+            self.view.incarnation.store(incarnation, Ordering::Release);
+
+            let doubts = self.node.group(METADATA_GROUP).is_some_and(Replica::doubts_leader);
+            self.view.doubts_controller.store(doubts, Ordering::Release);
+        }
+
         // a round that was written inline has effects of its own
-        while self.execute_effects() {}
+        while self.execute_effects(driver) {}
         self.event_log.flush_if_due(now.mono_ms);
-        self.view.stalled_ms.store(self.node.stalled_for_ms(), Ordering::Relaxed);
-        self.view.clock_correction_ms.store(self.node.clock_correction_ms(), Ordering::Relaxed);
+
+        mailbox.stalled_ms.store(self.node.stalled_for_ms(), Ordering::Relaxed);
+        if is_first {
+            let stalls = driver.0.iter().map(|shard| shard.stalled_ms.load(Ordering::Relaxed));
+            self.view.stalled_ms.store(stalls.max().unwrap_or(0), Ordering::Relaxed);
+            self.view.clock_correction_ms.store(self.node.clock_correction_ms(), Ordering::Relaxed);
+        }
         self.busy_seconds.inc_by(begun.elapsed().as_secs_f64());
     }
 }

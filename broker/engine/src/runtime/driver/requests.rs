@@ -4,6 +4,7 @@ use crate::error::Error;
 use crate::memory::Reservation;
 use crate::quota::core_time::Turn;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::sync::oneshot;
 use weir_core::batch::BatchHeader;
@@ -19,6 +20,7 @@ use weir_core::machine::metadata::command::Command;
 use weir_core::node::Node;
 use weir_core::repair::reads::RepairOutcome;
 use weir_core::replica::restore::RestoredPart;
+use weir_core::shards::Handoff;
 use weir_core::storage::StoreError;
 
 /// A batch to append to a partition.
@@ -117,6 +119,8 @@ pub(super) enum Event {
     Peer(BrokerId, Vec<PeerMessage>),
     /// The connection from a peer broke.
     LostContact(BrokerId),
+    /// A message from a shard of this broker.
+    Handoff(Box<Handoff>),
     Append(Append),
     Control(Leadership, Control, ReplyTo<()>),
     DeleteRecords(RaftGroupId, u64, ReplyTo<()>),
@@ -143,7 +147,18 @@ pub(super) enum Event {
     Transfer(RaftGroupId, BrokerId),
     Inspect(Box<dyn FnOnce(&mut Node) + Send>),
     /// Stops the node: writes checkpoints, then ends the disk threads.
-    Stop(oneshot::Sender<()>),
+    Stop(Arc<Stopping>),
+}
+
+/// Notifies its receiver once the last shard has dropped it.
+pub(super) struct Stopping(pub(super) Option<oneshot::Sender<()>>);
+
+impl Drop for Stopping {
+    fn drop(&mut self) {
+        if let Some(stopped) = self.0.take() {
+            let _ = stopped.send(()); // the caller may have stopped waiting
+        }
+    }
 }
 
 /// A request without an answer.

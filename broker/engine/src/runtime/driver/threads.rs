@@ -1,7 +1,7 @@
-//! Starts the driver's threads, and runs the core's own thread.
+//! Starts the driver's threads, and runs each shard's own thread.
 
-use super::core_loop::{CoreLoop, Disk, PeerSender, Read, SHARD};
-use super::disk::{run_disk, run_reader};
+use super::core_loop::{CoreLoop, Disk, PeerSender};
+use super::disk::{Reader, Writer};
 use super::event_log::{EventLog, log_stall};
 use super::event_text::EventText;
 use super::mailbox::{Driver, Inbox};
@@ -9,84 +9,93 @@ use crate::metrics::Metrics;
 use crate::runtime::exit::{EndOnPanic, fail_stop};
 use crate::runtime::view::BrokerView;
 use std::collections::HashMap;
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::channel;
 use std::sync::{Arc, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
-use weir_core::effects::Round;
 use weir_core::node::Node;
 use weir_core::storage::Store;
 
 /// Time between two turns of the core's thread that is logged, ms. It has a turn with every tick.
 const STALL_MS: u64 = 1_000;
 
-/// Runs the core on its own thread and on those of its callers, until [`Driver::stop`].
-pub fn start(
+/// Runs each shard on its own thread and on those of its callers, until [`Driver::stop`]. `peers`
+/// returns the sender of a shard.
+pub fn start<P: PeerSender>(
     driver: &Driver,
-    node: Node,
-    store: Arc<dyn Store>,
-    view: Arc<BrokerView>,
-    metrics: Arc<Metrics>,
-    peers: impl PeerSender,
+    nodes: Vec<Node>,
+    store: &Arc<dyn Store>,
+    view: &Arc<BrokerView>,
+    metrics: &Arc<Metrics>,
+    peers: impl Fn(usize) -> P,
 ) -> std::io::Result<()> {
-    let thread = |name: &str| std::thread::Builder::new().name(name.into());
-    let to = store.clone();
-    let counted = metrics.clone();
-    let (to_write, to_read) = install(driver, node, store.clone(), view, metrics, peers);
-    let reader = driver.clone();
-    thread("weir-reader").spawn(move || run_reader(&*store, &to_read, &reader))?;
-    let writer = driver.clone();
-    let disk_thread =
-        thread("weir-disk").spawn(move || run_disk(&*to, &to_write, &writer, &counted))?;
-    let driver = driver.clone();
-    let (ready, is_ready) = channel::<()>();
-    thread("weir-node").spawn(move || {
-        let _ = driver.0.thread.set(std::thread::current());
-        drop(ready);
-        run(&driver, disk_thread);
-    })?;
-    let _ = is_ready.recv(); // the thread can be woken from now on
+    assert_eq!(nodes.len(), driver.shards().count(), "the driver has a mailbox for each shard");
+    for node in nodes {
+        let shard = node.shard();
+        let thread = |name: &str| std::thread::Builder::new().name(format!("{name}-{shard}"));
+        let (writer, reader) = install(driver, node, store, view, metrics, Box::new(peers(shard)));
+        thread("weir-reader").spawn(move || reader.run())?;
+        let disk_thread = thread("weir-disk").spawn(move || writer.run())?;
+
+        let driver = driver.clone();
+        let (ready, is_ready) = channel::<()>();
+        thread("weir-node").spawn(move || {
+            let _ = driver.mailbox(shard).thread.set(std::thread::current());
+            drop(ready);
+            run(&driver, shard, disk_thread);
+        })?;
+        let _ = is_ready.recv(); // the thread can be woken from now on
+    }
     Ok(())
 }
 
-/// Passes the core to the driver. Returns the rounds to write and the entries to read.
+/// Passes a shard to the driver. Returns the parts that access the disk for it.
 pub(super) fn install(
     driver: &Driver,
     node: Node,
-    store: Arc<dyn Store>,
-    view: Arc<BrokerView>,
-    metrics: Arc<Metrics>,
-    peers: impl PeerSender,
-) -> (Receiver<Round>, Receiver<Read>) {
+    store: &Arc<dyn Store>,
+    view: &Arc<BrokerView>,
+    metrics: &Arc<Metrics>,
+    peers: Box<dyn PeerSender>,
+) -> (Writer, Reader) {
+    let shard = node.shard();
+    let label = shard.to_string();
     let (rounds, to_write) = channel();
     let (reads, to_read) = channel();
-    let disk = Disk { rounds, reads, handed: 0, synced: 0 };
-    let peers = Box::new(peers);
-    let waiting = HashMap::new();
-    let busy_seconds = metrics.core_busy.with_label_values(&SHARD);
+
     let core = CoreLoop {
         node,
-        store,
-        view,
-        metrics,
-        busy_seconds,
+        store: store.clone(),
+        view: view.clone(),
+        metrics: metrics.clone(),
+        busy_seconds: metrics.core_busy.with_label_values(&[&label]),
         peers,
-        disk,
-        waiting,
+        disk: Disk { rounds, reads, handed: 0, synced: 0 },
+        waiting: HashMap::new(),
         event_log: EventLog::default(),
         last_ticket: 0,
         stop: None,
     };
-    *driver.0.core.lock().unwrap_or_else(PoisonError::into_inner) = Some(core);
-    (to_write, to_read)
+    *driver.mailbox(shard).core.lock().unwrap_or_else(PoisonError::into_inner) = Some(core);
+
+    let writer = Writer {
+        shard,
+        driver: driver.clone(),
+        store: store.clone(),
+        rounds: to_write,
+        metrics: metrics.clone(),
+        busy_seconds: metrics.disk_busy.with_label_values(&[&label]),
+    };
+    (writer, Reader { shard, driver: driver.clone(), store: store.clone(), reads: to_read })
 }
 
-/// Main loop of the core's own thread.
-fn run(driver: &Driver, disk_thread: JoinHandle<()>) {
+/// Main loop of a shard's own thread.
+fn run(driver: &Driver, shard: usize, disk_thread: JoinHandle<()>) {
+    let mailbox = driver.mailbox(shard);
     let _end = EndOnPanic("the core's thread");
     let mut last_turn_ms: Option<u64> = None;
     let ended = loop {
-        let mut place = driver.0.core.lock().unwrap_or_else(|_| fail_stop("the core panicked"));
+        let mut place = mailbox.core.lock().unwrap_or_else(|_| fail_stop("the core panicked"));
         let Some(core) = place.as_mut() else { return };
         core.turn(driver);
         if core.stop.is_some() {
@@ -101,13 +110,13 @@ fn run(driver: &Driver, disk_thread: JoinHandle<()>) {
 
         let pause_ms = core.node.next_tick_ms().saturating_sub(now_ms);
         drop(place);
-        if driver.inbox().events.is_empty() {
+        if mailbox.inbox().events.is_empty() {
             // at least 1 ms, so that other threads can take the lock
             std::thread::park_timeout(Duration::from_millis(pause_ms.max(1)));
         }
     };
     let inbox =
-        std::mem::replace(&mut *driver.inbox(), Inbox { ended: true, ..Default::default() });
+        std::mem::replace(&mut *mailbox.inbox(), Inbox { ended: true, ..Default::default() });
     drop(inbox); // callers waiting for an answer see that none will come
     if let Some(core) = ended {
         core.end(disk_thread);

@@ -90,7 +90,8 @@ impl World {
         let subscription = SubscriptionId(meta.subscriptions["default/s"].id);
         for (id, expected) in meta.topics["default/t"].groups.iter().zip(&mut self.partitions) {
             let key = (RaftGroupId(*id), subscription);
-            let cursor = engine.driver.inspect(move |node| read_cursor(node, key)).await;
+            let cursor =
+                engine.driver.inspect_group(key.0, move |node| read_cursor(node, key)).await;
             let (_, position, end) = cursor.unwrap().unwrap();
             let start = engine.view.partition(key.0).unwrap().tail.start_offset();
             let is_committed = expected.commits.iter().any(|offset| end.min(*offset) == position);

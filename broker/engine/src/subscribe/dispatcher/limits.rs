@@ -173,7 +173,7 @@ impl Limits {
             let replica = node.group(group)?;
             Some(replica.machine().partition()?.next_offset - replica.offset_of_last(quota.bytes))
         };
-        let kept = scope.engine.driver.inspect(read).await?.unwrap_or(u64::MAX);
+        let kept = scope.engine.driver.inspect_group(group, read).await?.unwrap_or(u64::MAX);
 
         let aborted_from = |start| partition.tail.aborted_in(OffsetRange { start, end });
         self.keep_from = start_of_last(kept, end, |start| {

@@ -180,7 +180,7 @@ impl Reservations {
             let pending = BTreeSet::from_iter(pending.flat_map(|range| range.start..range.end));
             Some((recorded, ended, pending))
         };
-        let found = scope.engine.driver.inspect(read).await?;
+        let found = scope.engine.driver.inspect_group(group, read).await?;
         let (recorded, ended, pending) =
             found.ok_or_else(|| scope.engine.view.not_leader(group))?;
         self.recorded = recorded;

@@ -144,7 +144,11 @@ impl<'a> Survivors<'a> {
     /// former voters, the new ones, or those of a step in between.
     fn has_majority(&self, group: u64, assignment: &Assignment) -> bool {
         let all = || assignment.replicas.iter().chain(&assignment.leaving);
-        let valid = || all().filter_map(|replica| Some((replica.id, self.valid(group, replica)?)));
+        // The log may already name a successor, and the first message to it deletes the replica.
+        let staying =
+            || all().filter(|old| all().all(|new| new.broker != old.broker || new.id <= old.id));
+        let valid =
+            || staying().filter_map(|replica| Some((replica.id, self.valid(group, replica)?)));
         let is_majority = |voters: &[u64]| {
             let can_vote = |voter: &&u64| valid().any(|(id, _)| id == **voter);
             2 * voters.iter().filter(can_vote).count() > voters.len()

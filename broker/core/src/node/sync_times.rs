@@ -5,6 +5,7 @@
 
 use crate::ids::BrokerId;
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Age of the syncs that count, ms.
 const WINDOW_MS: u64 = 1_500;
@@ -47,8 +48,9 @@ pub(super) struct Syncs {
     under_way: VecDeque<(u64, u64)>,
     /// Time for which the disk has worked on one round, with or without a sync, ms.
     pub(super) round_waiting_ms: u64,
-    /// End and duration of the last syncs, ms.
-    done: VecDeque<(u64, u32)>,
+    /// End and duration of the last syncs of all shards, ms. A shard that rarely syncs would
+    /// otherwise judge the disk by one past stall.
+    done: Arc<Mutex<VecDeque<(u64, u32)>>>,
     others: BTreeMap<BrokerId, Other>,
     /// Start of the period in which all syncs were slow, ms.
     since_ms: Option<u64>,
@@ -65,6 +67,15 @@ fn median(mut list: Vec<u32>) -> Option<u32> {
 }
 
 impl Syncs {
+    /// The same disk for another shard.
+    pub(super) fn for_shard(&self) -> Self {
+        Self { done: self.done.clone(), ..Self::default() }
+    }
+
+    fn done(&self) -> MutexGuard<'_, VecDeque<(u64, u32)>> {
+        self.done.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Records that the disk begins to sync a round.
     pub(super) fn begun(&mut self, round: u64, now_ms: u64) {
         self.under_way.push_back((round, now_ms));
@@ -76,18 +87,20 @@ impl Syncs {
             self.under_way.front().copied().filter(|(number, _)| *number <= round)
         {
             self.under_way.pop_front();
-            if self.done.len() == SAMPLES_MAX {
-                self.done.pop_front();
+            let mut done = self.done();
+            if done.len() == SAMPLES_MAX {
+                done.pop_front();
             }
             let took = now_ms.saturating_sub(since).min(u64::from(u32::MAX));
-            self.done.push_back((now_ms, took as u32));
+            done.push_back((now_ms, took as u32));
         }
     }
 
     /// Median duration of the last syncs, ms; `None` if there were too few.
     pub(super) fn median_ms(&self, now_ms: u64) -> Option<u32> {
+        let done = self.done();
         let within = |ms: u64| {
-            let done = self.done.iter().rev();
+            let done = done.iter().rev();
             done.take_while(move |(at, _)| now_ms.saturating_sub(*at) <= ms).map(|(_, took)| *took)
         };
         let mut list: Vec<u32> = within(WINDOW_MS).collect();
@@ -127,7 +140,7 @@ impl Syncs {
     /// Compares this disk with the others. Returns true if the result of [`Self::is_slow`] changed.
     pub(super) fn compare(&mut self, now_ms: u64) -> bool {
         let before = self.slow;
-        let last = self.done.back().map_or(0, |(ended_ms, _)| *ended_ms);
+        let last = self.done().back().map_or(0, |(ended_ms, _)| *ended_ms);
         let is_quiet = self.under_way.is_empty()
             && self.round_waiting_ms < WINDOW_MS
             && now_ms.saturating_sub(last) > WINDOW_MS;

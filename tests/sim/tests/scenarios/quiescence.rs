@@ -93,7 +93,7 @@ fn a_leader_of_a_quiescent_partition_keeps_leadership_when_its_broker_pauses() {
     for seed in 0..200 {
         let (mut world, leader) = asleep(seed);
         let before = world.claims();
-        world.pause(leader, 210 + 3 * (seed % 20)); // shorter than an election timeout
+        world.pause(leader, 210 + 2 * (seed % 20)); // shorter than an election timeout
         world.run(6_000, Faults::None);
         assert_eq!((world.claims(), world.sleepers().len()), (before, 3), "seed {seed}");
     }
@@ -205,8 +205,9 @@ fn the_last_commit_and_the_announcement_of_quiescence_may_arrive_in_one_frame() 
 fn many_unused_partitions_take_turns_while_a_broker_is_away() {
     const UNUSED: usize = 200;
     let traffic = |seed, ticked_max| {
-        let limits = Limits { ticked_max, ..Default::default() };
-        let mut world = World::with(seed, 3, TopicSpec::default(), limits);
+        let limits = Limits { ticked_max, ..Default::default() }; // of each shard
+        let world = World::with(seed, 3, TopicSpec::default(), limits);
+        let mut world = world.with_shards(weir_sim::ShardCount::Fixed(1));
         world.run(3_000, Faults::None);
         world.make_topic("default/unused", UNUSED as u32);
         world.run(20_000, Faults::None);

@@ -60,7 +60,7 @@ spec:
                       maxLength: 63
                       pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                       type: string
-                    maxItems: 100
+                    maxItems: 1000
                     type: array
                   id:
                     description: Names this loss, such as `outage-1`. Each id acts once.
@@ -202,9 +202,11 @@ spec:
                 type: object
               brokers:
                 default: 3
-                description: Number of brokers, each a pod with its own volume. Three brokers tolerate the loss of one.
+                description: |-
+                  Number of brokers, each a pod with its own volume. Three brokers tolerate the loss of one.
+                  Up to six are tested on Kubernetes; large clusters are only simulated.
                 format: int32
-                maximum: 99.0
+                maximum: 1000.0
                 minimum: 1.0
                 type: integer
               declare:
@@ -847,7 +849,7 @@ spec:
                 type: object
               probes:
                 description: |-
-                  Timing of the startup and liveness probes; a change replaces the pods one at a time. The
+                  Timing of the startup and liveness probes; a change rolls the pods. The
                   readiness probe is fixed, because evictions rely on it.
                 properties:
                   liveness:
@@ -1176,6 +1178,18 @@ spec:
                     description: 'Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
                     type: object
                 type: object
+              rollingUpdate:
+                description: Replacement of outdated pods.
+                properties:
+                  maxUnavailable:
+                    description: |-
+                      Most pods that a roll stops together. They are of one zone, and every partition keeps a
+                      majority in sync. Default: a third of the brokers, or 1 with fewer than three zones.
+                    format: int32
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                type: object
               serviceAccountTokens:
                 default:
                   outageGrace: 4h
@@ -1361,7 +1375,7 @@ spec:
                 type: object
               template:
                 description: |-
-                  Pod template that is merged over the operator's; a change replaces the pods one at a time.
+                  Pod template that is merged over the operator's; a change rolls the pods.
                   It cannot change the broker's image, command, ports, probes or volumes, nor the operator's
                   labels. The condition `TemplateIgnored` names such fields.
                 nullable: true
@@ -1596,6 +1610,11 @@ spec:
             description: Observed state of a cluster.
             nullable: true
             properties:
+              absentBrokers:
+                description: Brokers that have failed while no roll was under way. A roll does not wait for them.
+                items:
+                  type: string
+                type: array
               address:
                 description: Address for clients, `host:port`.
                 nullable: true
@@ -1954,9 +1973,9 @@ spec:
         - message: 'metadata.name is a part of the names of Services and pods: use at most 45 lowercase letters, digits and hyphens, and begin with a letter'
           optionalOldSelf: true
           rule: oldSelf.hasValue() || self.metadata.name.matches('^[a-z]([-a-z0-9]{0,43}[a-z0-9])?$')
-        - message: 'the names of the Services of an exposed listener would be too long: use at most 52 characters for metadata.name and the name of the listener together'
+        - message: 'the names of the Services of an exposed listener would be too long: use at most 52 characters for metadata.name and the name of the listener together, or 51 above 100 brokers'
           optionalOldSelf: true
-          rule: 'oldSelf.hasValue() || !has(self.spec.listeners) || self.spec.listeners.all(l, !has(l.exposure) || l.exposure.type == ''PortForward'' || size(self.metadata.name) + size(l.name) <= (self.spec.brokers > 10 || has(l.exposure.bootstrapHost) ? 52 : 53))'
+          rule: 'oldSelf.hasValue() || !has(self.spec.listeners) || self.spec.listeners.all(l, !has(l.exposure) || l.exposure.type == ''PortForward'' || size(self.metadata.name) + size(l.name) <= (self.spec.brokers > 100 ? 51 : self.spec.brokers > 10 || has(l.exposure.bootstrapHost) ? 52 : 53))'
     served: true
     storage: true
     subresources:

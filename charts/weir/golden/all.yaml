@@ -1084,6 +1084,106 @@ data:
          "legendFormat": "{{state}} half messages"
         }
        ]
+      },
+      {
+       "id": 19,
+       "type": "timeseries",
+       "title": "Busy share of the core, by shard",
+       "description": "Near 100%, the core of this shard limits its partitions.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 72,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "percentunit",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (pod, shard) (rate(weir_core_busy_seconds_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"}[$__rate_interval]))",
+         "legendFormat": "{{pod}} shard {{shard}}",
+         "interval": "15s"
+        }
+       ]
+      },
+      {
+       "id": 20,
+       "type": "timeseries",
+       "title": "Busy share of the disk thread, by shard",
+       "description": "Time spent writing and syncing. Near 100%, rounds grow.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 72,
+        "w": 12,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "percentunit",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (pod, shard) (rate(weir_disk_busy_seconds_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", pod=~\"$pod\"}[$__rate_interval]))",
+         "legendFormat": "{{pod}} shard {{shard}}",
+         "interval": "15s"
+        }
+       ]
       }
      ]
     }

@@ -6835,7 +6835,9 @@ type DescribeRequest struct {
 	// Topics to describe, at most 100000. Default: all.
 	Topics []string `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
 	// Token from the previous page; empty for the first page.
-	PageToken     string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	PageToken string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// Leaves out the partitions whose replicas all vote and are in sync. Older brokers ignore it.
+	OnlyUnhealthy bool `protobuf:"varint,3,opt,name=only_unhealthy,json=onlyUnhealthy,proto3" json:"only_unhealthy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6884,6 +6886,13 @@ func (x *DescribeRequest) GetPageToken() string {
 	return ""
 }
 
+func (x *DescribeRequest) GetOnlyUnhealthy() bool {
+	if x != nil {
+		return x.OnlyUnhealthy
+	}
+	return false
+}
+
 type DescribeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Id of the broker that answered.
@@ -6894,6 +6903,9 @@ type DescribeResponse struct {
 	Partitions []*PartitionStatus `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	// Empty on the last page.
 	NextPageToken string `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	// Digest of the groups, terms and replicas of the partitions that `only_unhealthy` has left out
+	// of this page (`weir_proto::digests`). Absent if the broker has not applied that field.
+	HealthyDigest *uint64 `protobuf:"fixed64,4,opt,name=healthy_digest,json=healthyDigest,proto3,oneof" json:"healthy_digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6947,6 +6959,13 @@ func (x *DescribeResponse) GetNextPageToken() string {
 		return x.NextPageToken
 	}
 	return ""
+}
+
+func (x *DescribeResponse) GetHealthyDigest() uint64 {
+	if x != nil && x.HealthyDigest != nil {
+		return *x.HealthyDigest
+	}
+	return 0
 }
 
 // Status of a partition, as its leader reports it.
@@ -7420,7 +7439,11 @@ type GetMetadataRequest struct {
 	// Topics to return, at most 100000. Default: all. Subscriptions are always returned.
 	Topics []string `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
 	// Token from the previous page; empty for the first page.
-	PageToken     string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	PageToken string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	// Version of an earlier answer to the same request, which the caller still has.
+	KnownVersion *uint64 `protobuf:"varint,3,opt,name=known_version,json=knownVersion,proto3,oneof" json:"known_version,omitempty"`
+	// Digest of what can change in that answer within a version (`weir_proto::digests`).
+	KnownDigest   uint64 `protobuf:"fixed64,4,opt,name=known_digest,json=knownDigest,proto3" json:"known_digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7469,6 +7492,20 @@ func (x *GetMetadataRequest) GetPageToken() string {
 	return ""
 }
 
+func (x *GetMetadataRequest) GetKnownVersion() uint64 {
+	if x != nil && x.KnownVersion != nil {
+		return *x.KnownVersion
+	}
+	return 0
+}
+
+func (x *GetMetadataRequest) GetKnownDigest() uint64 {
+	if x != nil {
+		return x.KnownDigest
+	}
+	return 0
+}
+
 type GetMetadataResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -7499,8 +7536,10 @@ type GetMetadataResponse struct {
 	FullBrokers []uint64 `protobuf:"varint,13,rep,packed,name=full_brokers,json=fullBrokers,proto3" json:"full_brokers,omitempty"`
 	// Ids of running brokers whose stores are damaged, and cannot be rebuilt from the others yet.
 	DamagedBrokers []uint64 `protobuf:"varint,14,rep,packed,name=damaged_brokers,json=damagedBrokers,proto3" json:"damaged_brokers,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// True if topics and subscriptions are left out, because those of `known_version` are current.
+	Unchanged     bool `protobuf:"varint,15,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetMetadataResponse) Reset() {
@@ -7629,6 +7668,13 @@ func (x *GetMetadataResponse) GetDamagedBrokers() []uint64 {
 		return x.DamagedBrokers
 	}
 	return nil
+}
+
+func (x *GetMetadataResponse) GetUnchanged() bool {
+	if x != nil {
+		return x.Unchanged
+	}
+	return false
 }
 
 type Broker struct {
@@ -7872,7 +7918,9 @@ type Partition struct {
 	Settled bool `protobuf:"varint,5,opt,name=settled,proto3" json:"settled,omitempty"`
 	// Raft term in which `leader` leads; 0 if no leader is known. Of two answers about the same
 	// group, the one with the higher epoch is newer.
-	LeaderEpoch   uint64 `protobuf:"varint,6,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
+	LeaderEpoch uint64 `protobuf:"varint,6,opt,name=leader_epoch,json=leaderEpoch,proto3" json:"leader_epoch,omitempty"`
+	// Broker ids of earlier replicas that may still vote, until the partition is settled.
+	Leaving       []uint64 `protobuf:"varint,7,rep,packed,name=leaving,proto3" json:"leaving,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7947,6 +7995,13 @@ func (x *Partition) GetLeaderEpoch() uint64 {
 		return x.LeaderEpoch
 	}
 	return 0
+}
+
+func (x *Partition) GetLeaving() []uint64 {
+	if x != nil {
+		return x.Leaving
+	}
+	return nil
 }
 
 // Specification of a topic. A number outside its bounds is refused with INVALID_ARGUMENT and a
@@ -13927,7 +13982,14 @@ type PeerFrame struct {
 	// Asks for the receiver's `leader_list`, because its hash was not the expected one.
 	LeaderQuery bool `protobuf:"varint,41,opt,name=leader_query,json=leaderQuery,proto3" json:"leader_query,omitempty"`
 	// The answer. It takes effect before `leaders`.
-	LeaderList    *LeaderList `protobuf:"bytes,42,opt,name=leader_list,json=leaderList,proto3" json:"leader_list,omitempty"`
+	LeaderList *LeaderList `protobuf:"bytes,42,opt,name=leader_list,json=leaderList,proto3" json:"leader_list,omitempty"`
+	// Replaces `pulse` in a large cluster; feature level 11.
+	PacedPulse *PacedPulse `protobuf:"bytes,43,opt,name=paced_pulse,json=pacedPulse,proto3" json:"paced_pulse,omitempty"`
+	// Incarnation of the sender's data, if it has changed since the last frame of this stream.
+	Incarnation uint64 `protobuf:"varint,44,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// With the hello: a random number that all streams of the sender's process share; 0 if it has
+	// only one stream to each peer.
+	Process       uint64 `protobuf:"varint,45,opt,name=process,proto3" json:"process,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -14081,6 +14143,108 @@ func (x *PeerFrame) GetLeaderList() *LeaderList {
 	return nil
 }
 
+func (x *PeerFrame) GetPacedPulse() *PacedPulse {
+	if x != nil {
+		return x.PacedPulse
+	}
+	return nil
+}
+
+func (x *PeerFrame) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *PeerFrame) GetProcess() uint64 {
+	if x != nil {
+		return x.Process
+	}
+	return 0
+}
+
+// A pulse for one receiver, which says when the next one is due.
+type PacedPulse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Pulse *BrokerPulse           `protobuf:"bytes,1,opt,name=pulse,proto3" json:"pulse,omitempty"`
+	// As in `PeerFrame`.
+	LeadersHash *uint64 `protobuf:"fixed64,2,opt,name=leaders_hash,json=leadersHash,proto3,oneof" json:"leaders_hash,omitempty"`
+	// True if the sender's disk is too full for publishers' batches.
+	IsDiskFull bool `protobuf:"varint,3,opt,name=is_disk_full,json=isDiskFull,proto3" json:"is_disk_full,omitempty"`
+	// Ticks for which the receiver may get no further pulse; 0 if it gets every one.
+	PauseTicks uint32 `protobuf:"varint,4,opt,name=pause_ticks,json=pauseTicks,proto3" json:"pause_ticks,omitempty"`
+	// True if the sender misses the receiver's pulse, and asks for one.
+	WantsReply    bool `protobuf:"varint,5,opt,name=wants_reply,json=wantsReply,proto3" json:"wants_reply,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PacedPulse) Reset() {
+	*x = PacedPulse{}
+	mi := &file_weir_v1_weir_proto_msgTypes[191]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PacedPulse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PacedPulse) ProtoMessage() {}
+
+func (x *PacedPulse) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[191]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PacedPulse.ProtoReflect.Descriptor instead.
+func (*PacedPulse) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{191}
+}
+
+func (x *PacedPulse) GetPulse() *BrokerPulse {
+	if x != nil {
+		return x.Pulse
+	}
+	return nil
+}
+
+func (x *PacedPulse) GetLeadersHash() uint64 {
+	if x != nil && x.LeadersHash != nil {
+		return *x.LeadersHash
+	}
+	return 0
+}
+
+func (x *PacedPulse) GetIsDiskFull() bool {
+	if x != nil {
+		return x.IsDiskFull
+	}
+	return false
+}
+
+func (x *PacedPulse) GetPauseTicks() uint32 {
+	if x != nil {
+		return x.PauseTicks
+	}
+	return 0
+}
+
+func (x *PacedPulse) GetWantsReply() bool {
+	if x != nil {
+		return x.WantsReply
+	}
+	return false
+}
+
 // States that a replica has durably removed all records that are superseded by one before `offset`.
 type CleanedReplica struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -14093,7 +14257,7 @@ type CleanedReplica struct {
 
 func (x *CleanedReplica) Reset() {
 	*x = CleanedReplica{}
-	mi := &file_weir_v1_weir_proto_msgTypes[191]
+	mi := &file_weir_v1_weir_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14105,7 +14269,7 @@ func (x *CleanedReplica) String() string {
 func (*CleanedReplica) ProtoMessage() {}
 
 func (x *CleanedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[191]
+	mi := &file_weir_v1_weir_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14118,7 +14282,7 @@ func (x *CleanedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanedReplica.ProtoReflect.Descriptor instead.
 func (*CleanedReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{191}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *CleanedReplica) GetGroup() uint64 {
@@ -14161,7 +14325,7 @@ type BrokerPulse struct {
 
 func (x *BrokerPulse) Reset() {
 	*x = BrokerPulse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[192]
+	mi := &file_weir_v1_weir_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14173,7 +14337,7 @@ func (x *BrokerPulse) String() string {
 func (*BrokerPulse) ProtoMessage() {}
 
 func (x *BrokerPulse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[192]
+	mi := &file_weir_v1_weir_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14186,7 +14350,7 @@ func (x *BrokerPulse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerPulse.ProtoReflect.Descriptor instead.
 func (*BrokerPulse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{192}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *BrokerPulse) GetIncarnation() uint64 {
@@ -14238,7 +14402,7 @@ type IncarnationQuery struct {
 
 func (x *IncarnationQuery) Reset() {
 	*x = IncarnationQuery{}
-	mi := &file_weir_v1_weir_proto_msgTypes[193]
+	mi := &file_weir_v1_weir_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14250,7 +14414,7 @@ func (x *IncarnationQuery) String() string {
 func (*IncarnationQuery) ProtoMessage() {}
 
 func (x *IncarnationQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[193]
+	mi := &file_weir_v1_weir_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14263,7 +14427,7 @@ func (x *IncarnationQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncarnationQuery.ProtoReflect.Descriptor instead.
 func (*IncarnationQuery) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{193}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *IncarnationQuery) GetIncarnation() uint64 {
@@ -14297,14 +14461,16 @@ type IncarnationAnswer struct {
 	// Ids of the brokers whose volumes were rolled back.
 	RolledBack []uint64 `protobuf:"varint,7,rep,packed,name=rolled_back,json=rolledBack,proto3" json:"rolled_back,omitempty"`
 	// Log time of the sender, ms since the epoch.
-	LogMs         uint64 `protobuf:"varint,8,opt,name=log_ms,json=logMs,proto3" json:"log_ms,omitempty"`
+	LogMs uint64 `protobuf:"varint,8,opt,name=log_ms,json=logMs,proto3" json:"log_ms,omitempty"`
+	// In a large cluster, ids of the brokers that store every incarnation of the querying broker.
+	Witnesses     []uint64 `protobuf:"varint,9,rep,packed,name=witnesses,proto3" json:"witnesses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *IncarnationAnswer) Reset() {
 	*x = IncarnationAnswer{}
-	mi := &file_weir_v1_weir_proto_msgTypes[194]
+	mi := &file_weir_v1_weir_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14316,7 +14482,7 @@ func (x *IncarnationAnswer) String() string {
 func (*IncarnationAnswer) ProtoMessage() {}
 
 func (x *IncarnationAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[194]
+	mi := &file_weir_v1_weir_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14329,7 +14495,7 @@ func (x *IncarnationAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncarnationAnswer.ProtoReflect.Descriptor instead.
 func (*IncarnationAnswer) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{194}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *IncarnationAnswer) GetNonce() uint64 {
@@ -14388,6 +14554,13 @@ func (x *IncarnationAnswer) GetLogMs() uint64 {
 	return 0
 }
 
+func (x *IncarnationAnswer) GetWitnesses() []uint64 {
+	if x != nil {
+		return x.Witnesses
+	}
+	return nil
+}
+
 // A group that becomes quiescent. All its replicas have the whole log.
 type Asleep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -14403,7 +14576,7 @@ type Asleep struct {
 
 func (x *Asleep) Reset() {
 	*x = Asleep{}
-	mi := &file_weir_v1_weir_proto_msgTypes[195]
+	mi := &file_weir_v1_weir_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14415,7 +14588,7 @@ func (x *Asleep) String() string {
 func (*Asleep) ProtoMessage() {}
 
 func (x *Asleep) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[195]
+	mi := &file_weir_v1_weir_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14428,7 +14601,7 @@ func (x *Asleep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Asleep.ProtoReflect.Descriptor instead.
 func (*Asleep) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{195}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *Asleep) GetGroup() uint64 {
@@ -14468,7 +14641,7 @@ type PeerHello struct {
 
 func (x *PeerHello) Reset() {
 	*x = PeerHello{}
-	mi := &file_weir_v1_weir_proto_msgTypes[196]
+	mi := &file_weir_v1_weir_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14480,7 +14653,7 @@ func (x *PeerHello) String() string {
 func (*PeerHello) ProtoMessage() {}
 
 func (x *PeerHello) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[196]
+	mi := &file_weir_v1_weir_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14493,7 +14666,7 @@ func (x *PeerHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerHello.ProtoReflect.Descriptor instead.
 func (*PeerHello) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{196}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{197}
 }
 
 func (x *PeerHello) GetClusterId() string {
@@ -14541,7 +14714,7 @@ type LeaderAnnouncement struct {
 
 func (x *LeaderAnnouncement) Reset() {
 	*x = LeaderAnnouncement{}
-	mi := &file_weir_v1_weir_proto_msgTypes[197]
+	mi := &file_weir_v1_weir_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14553,7 +14726,7 @@ func (x *LeaderAnnouncement) String() string {
 func (*LeaderAnnouncement) ProtoMessage() {}
 
 func (x *LeaderAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[197]
+	mi := &file_weir_v1_weir_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14566,7 +14739,7 @@ func (x *LeaderAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderAnnouncement.ProtoReflect.Descriptor instead.
 func (*LeaderAnnouncement) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{197}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *LeaderAnnouncement) GetGroup() uint64 {
@@ -14614,7 +14787,7 @@ type LeaderList struct {
 
 func (x *LeaderList) Reset() {
 	*x = LeaderList{}
-	mi := &file_weir_v1_weir_proto_msgTypes[198]
+	mi := &file_weir_v1_weir_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14626,7 +14799,7 @@ func (x *LeaderList) String() string {
 func (*LeaderList) ProtoMessage() {}
 
 func (x *LeaderList) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[198]
+	mi := &file_weir_v1_weir_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14639,7 +14812,7 @@ func (x *LeaderList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderList.ProtoReflect.Descriptor instead.
 func (*LeaderList) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{198}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *LeaderList) GetLeaders() []*LeaderAnnouncement {
@@ -14662,7 +14835,7 @@ type DamagedReplica struct {
 
 func (x *DamagedReplica) Reset() {
 	*x = DamagedReplica{}
-	mi := &file_weir_v1_weir_proto_msgTypes[199]
+	mi := &file_weir_v1_weir_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14674,7 +14847,7 @@ func (x *DamagedReplica) String() string {
 func (*DamagedReplica) ProtoMessage() {}
 
 func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[199]
+	mi := &file_weir_v1_weir_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14687,7 +14860,7 @@ func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedReplica.ProtoReflect.Descriptor instead.
 func (*DamagedReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{199}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *DamagedReplica) GetGroup() uint64 {
@@ -14730,7 +14903,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_weir_v1_weir_proto_msgTypes[200]
+	mi := &file_weir_v1_weir_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14742,7 +14915,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[200]
+	mi := &file_weir_v1_weir_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14755,7 +14928,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{200}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *RaftMessage) GetGroup() uint64 {
@@ -14883,7 +15056,7 @@ type RaftEntry struct {
 
 func (x *RaftEntry) Reset() {
 	*x = RaftEntry{}
-	mi := &file_weir_v1_weir_proto_msgTypes[201]
+	mi := &file_weir_v1_weir_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14895,7 +15068,7 @@ func (x *RaftEntry) String() string {
 func (*RaftEntry) ProtoMessage() {}
 
 func (x *RaftEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[201]
+	mi := &file_weir_v1_weir_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14908,7 +15081,7 @@ func (x *RaftEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftEntry.ProtoReflect.Descriptor instead.
 func (*RaftEntry) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{201}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{202}
 }
 
 func (x *RaftEntry) GetKind() uint32 {
@@ -14954,7 +15127,7 @@ type PeerDone struct {
 
 func (x *PeerDone) Reset() {
 	*x = PeerDone{}
-	mi := &file_weir_v1_weir_proto_msgTypes[202]
+	mi := &file_weir_v1_weir_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14966,7 +15139,7 @@ func (x *PeerDone) String() string {
 func (*PeerDone) ProtoMessage() {}
 
 func (x *PeerDone) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[202]
+	mi := &file_weir_v1_weir_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14979,7 +15152,7 @@ func (x *PeerDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerDone.ProtoReflect.Descriptor instead.
 func (*PeerDone) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{202}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{203}
 }
 
 var File_weir_v1_weir_proto protoreflect.FileDescriptor
@@ -15527,17 +15700,20 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"_partition\"6\n" +
 	"\fSeekResponse\x12\x1b\n" +
 	"\x06offset\x18\x01 \x01(\x04H\x00R\x06offset\x88\x01\x01B\t\n" +
-	"\a_offset\"H\n" +
+	"\a_offset\"o\n" +
 	"\x0fDescribeRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x02 \x01(\tR\tpageToken\"\x8c\x01\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\x12%\n" +
+	"\x0eonly_unhealthy\x18\x03 \x01(\bR\ronlyUnhealthy\"\xcb\x01\n" +
 	"\x10DescribeResponse\x12\x16\n" +
 	"\x06broker\x18\x01 \x01(\x04R\x06broker\x128\n" +
 	"\n" +
 	"partitions\x18\x02 \x03(\v2\x18.weir.v1.PartitionStatusR\n" +
 	"partitions\x12&\n" +
-	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\"\xc0\x03\n" +
+	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\x12*\n" +
+	"\x0ehealthy_digest\x18\x04 \x01(\x06H\x00R\rhealthyDigest\x88\x01\x01B\x11\n" +
+	"\x0f_healthy_digest\"\xc0\x03\n" +
 	"\x0fPartitionStatus\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x14\n" +
@@ -15589,11 +15765,14 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x06paused\x18' \x01(\bR\x06pausedB\f\n" +
 	"\n" +
 	"_oldest_msB\x10\n" +
-	"\x0e_push_error_ms\"K\n" +
+	"\x0e_push_error_ms\"\xaa\x01\n" +
 	"\x12GetMetadataRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x02 \x01(\tR\tpageToken\"\xc1\x04\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\x12(\n" +
+	"\rknown_version\x18\x03 \x01(\x04H\x00R\fknownVersion\x88\x01\x01\x12!\n" +
+	"\fknown_digest\x18\x04 \x01(\x06R\vknownDigestB\x10\n" +
+	"\x0e_known_version\"\xdf\x04\n" +
 	"\x13GetMetadataResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x18\n" +
@@ -15613,7 +15792,8 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\rfeature_level\x18\v \x01(\rR\ffeatureLevel\x12\x1c\n" +
 	"\tnamespace\x18\f \x01(\tR\tnamespace\x12!\n" +
 	"\ffull_brokers\x18\r \x03(\x04R\vfullBrokers\x12'\n" +
-	"\x0fdamaged_brokers\x18\x0e \x03(\x04R\x0edamagedBrokers\"\x91\x02\n" +
+	"\x0fdamaged_brokers\x18\x0e \x03(\x04R\x0edamagedBrokers\x12\x1c\n" +
+	"\tunchanged\x18\x0f \x01(\bR\tunchanged\"\x91\x02\n" +
 	"\x06Broker\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12%\n" +
@@ -15637,14 +15817,15 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"generation\x12\x1a\n" +
 	"\binternal\x18\a \x01(\bR\binternal\x12#\n" +
 	"\rscheduled_for\x18\b \x01(\tR\fscheduledFor\x12\x1c\n" +
-	"\ttemporary\x18\t \x01(\bR\ttemporary\"\xb0\x01\n" +
+	"\ttemporary\x18\t \x01(\bR\ttemporary\"\xca\x01\n" +
 	"\tPartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\x04R\x05group\x12\x16\n" +
 	"\x06leader\x18\x03 \x01(\x04R\x06leader\x12\x1a\n" +
 	"\breplicas\x18\x04 \x03(\x04R\breplicas\x12\x18\n" +
 	"\asettled\x18\x05 \x01(\bR\asettled\x12!\n" +
-	"\fleader_epoch\x18\x06 \x01(\x04R\vleaderEpoch\"\xa4\x04\n" +
+	"\fleader_epoch\x18\x06 \x01(\x04R\vleaderEpoch\x12\x18\n" +
+	"\aleaving\x18\a \x03(\x04R\aleaving\"\xa4\x04\n" +
 	"\tTopicSpec\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x01 \x01(\rR\n" +
@@ -16129,7 +16310,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x05hello\x18\x02 \x01(\v2\x12.weir.v1.PeerHelloR\x05hello\"C\n" +
 	"\x0fProposeResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x18\n" +
-	"\aversion\x18\x02 \x01(\x04R\aversion\"\x8c\x06\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\"\xfe\x06\n" +
 	"\tPeerFrame\x12(\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.PeerHelloR\x05hello\x12(\n" +
 	"\x04raft\x18\x02 \x03(\v2\x14.weir.v1.RaftMessageR\x04raft\x125\n" +
@@ -16149,7 +16330,22 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\fleaders_hash\x18( \x01(\x06H\x00R\vleadersHash\x88\x01\x01\x12!\n" +
 	"\fleader_query\x18) \x01(\bR\vleaderQuery\x124\n" +
 	"\vleader_list\x18* \x01(\v2\x13.weir.v1.LeaderListR\n" +
-	"leaderListB\x0f\n" +
+	"leaderList\x124\n" +
+	"\vpaced_pulse\x18+ \x01(\v2\x13.weir.v1.PacedPulseR\n" +
+	"pacedPulse\x12 \n" +
+	"\vincarnation\x18, \x01(\x04R\vincarnation\x12\x18\n" +
+	"\aprocess\x18- \x01(\x04R\aprocessB\x0f\n" +
+	"\r_leaders_hash\"\xd5\x01\n" +
+	"\n" +
+	"PacedPulse\x12*\n" +
+	"\x05pulse\x18\x01 \x01(\v2\x14.weir.v1.BrokerPulseR\x05pulse\x12&\n" +
+	"\fleaders_hash\x18\x02 \x01(\x06H\x00R\vleadersHash\x88\x01\x01\x12 \n" +
+	"\fis_disk_full\x18\x03 \x01(\bR\n" +
+	"isDiskFull\x12\x1f\n" +
+	"\vpause_ticks\x18\x04 \x01(\rR\n" +
+	"pauseTicks\x12\x1f\n" +
+	"\vwants_reply\x18\x05 \x01(\bR\n" +
+	"wantsReplyB\x0f\n" +
 	"\r_leaders_hash\"X\n" +
 	"\x0eCleanedReplica\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x18\n" +
@@ -16164,7 +16360,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"is_damaged\x18\x05 \x01(\bR\tisDamaged\"J\n" +
 	"\x10IncarnationQuery\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x14\n" +
-	"\x05nonce\x18\x02 \x01(\x04R\x05nonce\"\xe6\x01\n" +
+	"\x05nonce\x18\x02 \x01(\x04R\x05nonce\"\x84\x02\n" +
 	"\x11IncarnationAnswer\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\x12\x16\n" +
 	"\x06newest\x18\x02 \x01(\x04R\x06newest\x12\x1d\n" +
@@ -16175,7 +16371,8 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\arebuild\x18\x06 \x01(\bR\arebuild\x12\x1f\n" +
 	"\vrolled_back\x18\a \x03(\x04R\n" +
 	"rolledBack\x12\x15\n" +
-	"\x06log_ms\x18\b \x01(\x04R\x05logMs\"H\n" +
+	"\x06log_ms\x18\b \x01(\x04R\x05logMs\x12\x1c\n" +
+	"\twitnesses\x18\t \x03(\x04R\twitnesses\"H\n" +
 	"\x06Asleep\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x14\n" +
@@ -16370,7 +16567,7 @@ func file_weir_v1_weir_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_weir_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_weir_v1_weir_proto_msgTypes = make([]protoimpl.MessageInfo, 207)
+var file_weir_v1_weir_proto_msgTypes = make([]protoimpl.MessageInfo, 208)
 var file_weir_v1_weir_proto_goTypes = []any{
 	(MessageState)(0),                      // 0: weir.v1.MessageState
 	(CleanupPolicy)(0),                     // 1: weir.v1.CleanupPolicy
@@ -16568,22 +16765,23 @@ var file_weir_v1_weir_proto_goTypes = []any{
 	(*ProposeRequest)(nil),                 // 193: weir.v1.ProposeRequest
 	(*ProposeResponse)(nil),                // 194: weir.v1.ProposeResponse
 	(*PeerFrame)(nil),                      // 195: weir.v1.PeerFrame
-	(*CleanedReplica)(nil),                 // 196: weir.v1.CleanedReplica
-	(*BrokerPulse)(nil),                    // 197: weir.v1.BrokerPulse
-	(*IncarnationQuery)(nil),               // 198: weir.v1.IncarnationQuery
-	(*IncarnationAnswer)(nil),              // 199: weir.v1.IncarnationAnswer
-	(*Asleep)(nil),                         // 200: weir.v1.Asleep
-	(*PeerHello)(nil),                      // 201: weir.v1.PeerHello
-	(*LeaderAnnouncement)(nil),             // 202: weir.v1.LeaderAnnouncement
-	(*LeaderList)(nil),                     // 203: weir.v1.LeaderList
-	(*DamagedReplica)(nil),                 // 204: weir.v1.DamagedReplica
-	(*RaftMessage)(nil),                    // 205: weir.v1.RaftMessage
-	(*RaftEntry)(nil),                      // 206: weir.v1.RaftEntry
-	(*PeerDone)(nil),                       // 207: weir.v1.PeerDone
-	nil,                                    // 208: weir.v1.Queue.ArgumentsEntry
-	nil,                                    // 209: weir.v1.QueueDefinition.ArgumentsEntry
-	nil,                                    // 210: weir.v1.QueuePolicySpec.DefinitionEntry
-	nil,                                    // 211: weir.v1.GroupPositions.OffsetsEntry
+	(*PacedPulse)(nil),                     // 196: weir.v1.PacedPulse
+	(*CleanedReplica)(nil),                 // 197: weir.v1.CleanedReplica
+	(*BrokerPulse)(nil),                    // 198: weir.v1.BrokerPulse
+	(*IncarnationQuery)(nil),               // 199: weir.v1.IncarnationQuery
+	(*IncarnationAnswer)(nil),              // 200: weir.v1.IncarnationAnswer
+	(*Asleep)(nil),                         // 201: weir.v1.Asleep
+	(*PeerHello)(nil),                      // 202: weir.v1.PeerHello
+	(*LeaderAnnouncement)(nil),             // 203: weir.v1.LeaderAnnouncement
+	(*LeaderList)(nil),                     // 204: weir.v1.LeaderList
+	(*DamagedReplica)(nil),                 // 205: weir.v1.DamagedReplica
+	(*RaftMessage)(nil),                    // 206: weir.v1.RaftMessage
+	(*RaftEntry)(nil),                      // 207: weir.v1.RaftEntry
+	(*PeerDone)(nil),                       // 208: weir.v1.PeerDone
+	nil,                                    // 209: weir.v1.Queue.ArgumentsEntry
+	nil,                                    // 210: weir.v1.QueueDefinition.ArgumentsEntry
+	nil,                                    // 211: weir.v1.QueuePolicySpec.DefinitionEntry
+	nil,                                    // 212: weir.v1.GroupPositions.OffsetsEntry
 }
 var file_weir_v1_weir_proto_depIdxs = []int32{
 	6,   // 0: weir.v1.Message.headers:type_name -> weir.v1.Header
@@ -16658,7 +16856,7 @@ var file_weir_v1_weir_proto_depIdxs = []int32{
 	104, // 69: weir.v1.Subscription.policy:type_name -> weir.v1.PolicyEffect
 	108, // 70: weir.v1.PolicyEffect.spec:type_name -> weir.v1.SubscriptionSpec
 	105, // 71: weir.v1.PolicyEffect.queue:type_name -> weir.v1.Queue
-	208, // 72: weir.v1.Queue.arguments:type_name -> weir.v1.Queue.ArgumentsEntry
+	209, // 72: weir.v1.Queue.arguments:type_name -> weir.v1.Queue.ArgumentsEntry
 	107, // 73: weir.v1.Queue.dead_letters:type_name -> weir.v1.DeadLetterExchange
 	106, // 74: weir.v1.Queue.earlier_lifetimes:type_name -> weir.v1.EarlierLifetime
 	2,   // 75: weir.v1.SubscriptionSpec.mode:type_name -> weir.v1.SubscriptionMode
@@ -16695,208 +16893,210 @@ var file_weir_v1_weir_proto_depIdxs = []int32{
 	158, // 106: weir.v1.DeclareDefinitionsRequest.queues:type_name -> weir.v1.QueueDefinition
 	148, // 107: weir.v1.DeclareDefinitionsRequest.bindings:type_name -> weir.v1.Binding
 	146, // 108: weir.v1.ExchangeDefinition.spec:type_name -> weir.v1.ExchangeSpec
-	209, // 109: weir.v1.QueueDefinition.arguments:type_name -> weir.v1.QueueDefinition.ArgumentsEntry
+	210, // 109: weir.v1.QueueDefinition.arguments:type_name -> weir.v1.QueueDefinition.ArgumentsEntry
 	160, // 110: weir.v1.QueuePolicy.spec:type_name -> weir.v1.QueuePolicySpec
-	210, // 111: weir.v1.QueuePolicySpec.definition:type_name -> weir.v1.QueuePolicySpec.DefinitionEntry
+	211, // 111: weir.v1.QueuePolicySpec.definition:type_name -> weir.v1.QueuePolicySpec.DefinitionEntry
 	159, // 112: weir.v1.ApplyQueuePolicyRequest.policy:type_name -> weir.v1.QueuePolicy
 	159, // 113: weir.v1.ApplyQueuePolicyRequest.preceding:type_name -> weir.v1.QueuePolicy
 	159, // 114: weir.v1.ListQueuePoliciesResponse.policies:type_name -> weir.v1.QueuePolicy
-	201, // 115: weir.v1.SurveyRequest.hello:type_name -> weir.v1.PeerHello
-	201, // 116: weir.v1.ForwardedSession.hello:type_name -> weir.v1.PeerHello
-	201, // 117: weir.v1.PassReplyRequest.hello:type_name -> weir.v1.PeerHello
+	202, // 115: weir.v1.SurveyRequest.hello:type_name -> weir.v1.PeerHello
+	202, // 116: weir.v1.ForwardedSession.hello:type_name -> weir.v1.PeerHello
+	202, // 117: weir.v1.PassReplyRequest.hello:type_name -> weir.v1.PeerHello
 	5,   // 118: weir.v1.PassReplyRequest.message:type_name -> weir.v1.Message
-	201, // 119: weir.v1.CommittedRequest.hello:type_name -> weir.v1.PeerHello
+	202, // 119: weir.v1.CommittedRequest.hello:type_name -> weir.v1.PeerHello
 	171, // 120: weir.v1.CommittedResponse.groups:type_name -> weir.v1.CommittedGroup
-	201, // 121: weir.v1.ReportDemandRequest.hello:type_name -> weir.v1.PeerHello
+	202, // 121: weir.v1.ReportDemandRequest.hello:type_name -> weir.v1.PeerHello
 	173, // 122: weir.v1.ReportDemandRequest.demands:type_name -> weir.v1.QuotaDemand
-	201, // 123: weir.v1.PositionedRequest.hello:type_name -> weir.v1.PeerHello
-	201, // 124: weir.v1.AwaitVersionRequest.hello:type_name -> weir.v1.PeerHello
-	201, // 125: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
+	202, // 123: weir.v1.PositionedRequest.hello:type_name -> weir.v1.PeerHello
+	202, // 124: weir.v1.AwaitVersionRequest.hello:type_name -> weir.v1.PeerHello
+	202, // 125: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
 	181, // 126: weir.v1.GroupPositionsResponse.groups:type_name -> weir.v1.GroupPositions
-	211, // 127: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
-	201, // 128: weir.v1.TransactRequest.hello:type_name -> weir.v1.PeerHello
-	201, // 129: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
+	212, // 127: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
+	202, // 128: weir.v1.TransactRequest.hello:type_name -> weir.v1.PeerHello
+	202, // 129: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
 	188, // 130: weir.v1.HelloResponse.members:type_name -> weir.v1.PeerMember
-	201, // 131: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
-	201, // 132: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
-	201, // 133: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
-	205, // 134: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
-	202, // 135: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
+	202, // 131: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
+	202, // 132: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
+	202, // 133: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
+	206, // 134: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
+	203, // 135: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
 	4,   // 136: weir.v1.PeerFrame.disk:type_name -> weir.v1.DiskState
-	200, // 137: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
-	197, // 138: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
-	198, // 139: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
-	199, // 140: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
-	204, // 141: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
-	196, // 142: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
-	203, // 143: weir.v1.PeerFrame.leader_list:type_name -> weir.v1.LeaderList
-	202, // 144: weir.v1.LeaderList.leaders:type_name -> weir.v1.LeaderAnnouncement
-	206, // 145: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
-	7,   // 146: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
-	21,  // 147: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
-	9,   // 148: weir.v1.Publisher.PublishMessages:input_type -> weir.v1.PublishMessagesRequest
-	17,  // 149: weir.v1.Publisher.PublishToExchange:input_type -> weir.v1.PublishToExchangeRequest
-	19,  // 150: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
-	24,  // 151: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
-	32,  // 152: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
-	32,  // 153: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
-	26,  // 154: weir.v1.Log.Read:input_type -> weir.v1.ReadRequest
-	35,  // 155: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
-	37,  // 156: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
-	28,  // 157: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
-	30,  // 158: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
-	75,  // 159: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
-	49,  // 160: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
-	52,  // 161: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
-	55,  // 162: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
-	56,  // 163: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
-	57,  // 164: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
-	60,  // 165: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
-	64,  // 166: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
-	61,  // 167: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
-	66,  // 168: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
-	68,  // 169: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
-	89,  // 170: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
-	87,  // 171: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
-	39,  // 172: weir.v1.Subscriber.ListConsumers:input_type -> weir.v1.ListConsumersRequest
-	42,  // 173: weir.v1.Subscriber.DescribeMessage:input_type -> weir.v1.MessageRequest
-	44,  // 174: weir.v1.Subscriber.Skip:input_type -> weir.v1.SkipRequest
-	42,  // 175: weir.v1.Subscriber.Redrive:input_type -> weir.v1.MessageRequest
-	46,  // 176: weir.v1.Connections.ListConnections:input_type -> weir.v1.ListConnectionsRequest
-	96,  // 177: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
-	91,  // 178: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
-	118, // 179: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
-	120, // 180: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
-	122, // 181: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
-	124, // 182: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
-	126, // 183: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
-	128, // 184: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
-	130, // 185: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
-	132, // 186: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
-	137, // 187: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
-	131, // 188: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
-	133, // 189: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
-	137, // 190: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
-	134, // 191: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
-	134, // 192: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
-	135, // 193: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
-	138, // 194: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
-	140, // 195: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
-	141, // 196: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
-	142, // 197: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
-	144, // 198: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
-	149, // 199: weir.v1.Exchanges.ApplyExchange:input_type -> weir.v1.ApplyExchangeRequest
-	137, // 200: weir.v1.Exchanges.DeleteExchange:input_type -> weir.v1.DeleteRequest
-	148, // 201: weir.v1.Exchanges.Bind:input_type -> weir.v1.Binding
-	148, // 202: weir.v1.Exchanges.Unbind:input_type -> weir.v1.Binding
-	150, // 203: weir.v1.Exchanges.GetExchange:input_type -> weir.v1.GetExchangeRequest
-	151, // 204: weir.v1.Exchanges.ListExchanges:input_type -> weir.v1.ListExchangesRequest
-	153, // 205: weir.v1.Exchanges.ListBindings:input_type -> weir.v1.ListBindingsRequest
-	156, // 206: weir.v1.Queues.DeclareDefinitions:input_type -> weir.v1.DeclareDefinitionsRequest
-	161, // 207: weir.v1.Queues.ApplyQueuePolicy:input_type -> weir.v1.ApplyQueuePolicyRequest
-	137, // 208: weir.v1.Queues.DeleteQueuePolicy:input_type -> weir.v1.DeleteRequest
-	162, // 209: weir.v1.Queues.GetQueuePolicy:input_type -> weir.v1.GetQueuePolicyRequest
-	163, // 210: weir.v1.Queues.ListQueuePolicies:input_type -> weir.v1.ListQueuePoliciesRequest
-	186, // 211: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
-	189, // 212: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
-	189, // 213: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
-	191, // 214: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
-	193, // 215: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
-	195, // 216: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
-	184, // 217: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
-	168, // 218: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
-	169, // 219: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
-	175, // 220: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
-	179, // 221: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
-	172, // 222: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
-	182, // 223: weir.v1.Peer.Transact:input_type -> weir.v1.TransactRequest
-	177, // 224: weir.v1.Peer.AwaitVersion:input_type -> weir.v1.AwaitVersionRequest
-	165, // 225: weir.v1.Peer.Survey:input_type -> weir.v1.SurveyRequest
-	15,  // 226: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
-	22,  // 227: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
-	12,  // 228: weir.v1.Publisher.PublishMessages:output_type -> weir.v1.PublishMessagesResponse
-	18,  // 229: weir.v1.Publisher.PublishToExchange:output_type -> weir.v1.PublishToExchangeResponse
-	20,  // 230: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
-	25,  // 231: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
-	33,  // 232: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
-	33,  // 233: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
-	27,  // 234: weir.v1.Log.Read:output_type -> weir.v1.ReadResponse
-	36,  // 235: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
-	38,  // 236: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
-	29,  // 237: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
-	31,  // 238: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
-	81,  // 239: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
-	50,  // 240: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
-	53,  // 241: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
-	58,  // 242: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
-	58,  // 243: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
-	58,  // 244: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
-	63,  // 245: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
-	65,  // 246: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
-	62,  // 247: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
-	67,  // 248: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
-	71,  // 249: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
-	90,  // 250: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
-	88,  // 251: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
-	40,  // 252: weir.v1.Subscriber.ListConsumers:output_type -> weir.v1.ListConsumersResponse
-	43,  // 253: weir.v1.Subscriber.DescribeMessage:output_type -> weir.v1.DescribeMessageResponse
-	45,  // 254: weir.v1.Subscriber.Skip:output_type -> weir.v1.SkipResponse
-	62,  // 255: weir.v1.Subscriber.Redrive:output_type -> weir.v1.AcknowledgeWithPublishResponse
-	47,  // 256: weir.v1.Connections.ListConnections:output_type -> weir.v1.ListConnectionsResponse
-	97,  // 257: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
-	92,  // 258: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
-	119, // 259: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
-	121, // 260: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
-	123, // 261: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
-	125, // 262: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
-	127, // 263: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
-	129, // 264: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
-	145, // 265: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
-	145, // 266: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
-	145, // 267: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
-	145, // 268: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
-	145, // 269: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
-	145, // 270: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
-	145, // 271: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
-	145, // 272: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
-	136, // 273: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
-	139, // 274: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
-	145, // 275: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
-	145, // 276: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
-	143, // 277: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
-	145, // 278: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
-	145, // 279: weir.v1.Exchanges.ApplyExchange:output_type -> weir.v1.ApplyResponse
-	145, // 280: weir.v1.Exchanges.DeleteExchange:output_type -> weir.v1.ApplyResponse
-	145, // 281: weir.v1.Exchanges.Bind:output_type -> weir.v1.ApplyResponse
-	145, // 282: weir.v1.Exchanges.Unbind:output_type -> weir.v1.ApplyResponse
-	147, // 283: weir.v1.Exchanges.GetExchange:output_type -> weir.v1.Exchange
-	152, // 284: weir.v1.Exchanges.ListExchanges:output_type -> weir.v1.ListExchangesResponse
-	154, // 285: weir.v1.Exchanges.ListBindings:output_type -> weir.v1.ListBindingsResponse
-	145, // 286: weir.v1.Queues.DeclareDefinitions:output_type -> weir.v1.ApplyResponse
-	145, // 287: weir.v1.Queues.ApplyQueuePolicy:output_type -> weir.v1.ApplyResponse
-	145, // 288: weir.v1.Queues.DeleteQueuePolicy:output_type -> weir.v1.ApplyResponse
-	159, // 289: weir.v1.Queues.GetQueuePolicy:output_type -> weir.v1.QueuePolicy
-	164, // 290: weir.v1.Queues.ListQueuePolicies:output_type -> weir.v1.ListQueuePoliciesResponse
-	187, // 291: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
-	190, // 292: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
-	190, // 293: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
-	192, // 294: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
-	194, // 295: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
-	207, // 296: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
-	185, // 297: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
-	129, // 298: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
-	170, // 299: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
-	176, // 300: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
-	180, // 301: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
-	174, // 302: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
-	183, // 303: weir.v1.Peer.Transact:output_type -> weir.v1.TransactResponse
-	178, // 304: weir.v1.Peer.AwaitVersion:output_type -> weir.v1.AwaitVersionResponse
-	166, // 305: weir.v1.Peer.Survey:output_type -> weir.v1.SurveyResponse
-	226, // [226:306] is the sub-list for method output_type
-	146, // [146:226] is the sub-list for method input_type
-	146, // [146:146] is the sub-list for extension type_name
-	146, // [146:146] is the sub-list for extension extendee
-	0,   // [0:146] is the sub-list for field type_name
+	201, // 137: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
+	198, // 138: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
+	199, // 139: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
+	200, // 140: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
+	205, // 141: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
+	197, // 142: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
+	204, // 143: weir.v1.PeerFrame.leader_list:type_name -> weir.v1.LeaderList
+	196, // 144: weir.v1.PeerFrame.paced_pulse:type_name -> weir.v1.PacedPulse
+	198, // 145: weir.v1.PacedPulse.pulse:type_name -> weir.v1.BrokerPulse
+	203, // 146: weir.v1.LeaderList.leaders:type_name -> weir.v1.LeaderAnnouncement
+	207, // 147: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
+	7,   // 148: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
+	21,  // 149: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
+	9,   // 150: weir.v1.Publisher.PublishMessages:input_type -> weir.v1.PublishMessagesRequest
+	17,  // 151: weir.v1.Publisher.PublishToExchange:input_type -> weir.v1.PublishToExchangeRequest
+	19,  // 152: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
+	24,  // 153: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
+	32,  // 154: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
+	32,  // 155: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
+	26,  // 156: weir.v1.Log.Read:input_type -> weir.v1.ReadRequest
+	35,  // 157: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
+	37,  // 158: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
+	28,  // 159: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
+	30,  // 160: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
+	75,  // 161: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
+	49,  // 162: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
+	52,  // 163: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
+	55,  // 164: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
+	56,  // 165: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
+	57,  // 166: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
+	60,  // 167: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
+	64,  // 168: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
+	61,  // 169: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
+	66,  // 170: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
+	68,  // 171: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
+	89,  // 172: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
+	87,  // 173: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
+	39,  // 174: weir.v1.Subscriber.ListConsumers:input_type -> weir.v1.ListConsumersRequest
+	42,  // 175: weir.v1.Subscriber.DescribeMessage:input_type -> weir.v1.MessageRequest
+	44,  // 176: weir.v1.Subscriber.Skip:input_type -> weir.v1.SkipRequest
+	42,  // 177: weir.v1.Subscriber.Redrive:input_type -> weir.v1.MessageRequest
+	46,  // 178: weir.v1.Connections.ListConnections:input_type -> weir.v1.ListConnectionsRequest
+	96,  // 179: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
+	91,  // 180: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
+	118, // 181: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
+	120, // 182: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
+	122, // 183: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
+	124, // 184: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
+	126, // 185: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
+	128, // 186: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
+	130, // 187: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
+	132, // 188: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
+	137, // 189: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
+	131, // 190: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
+	133, // 191: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
+	137, // 192: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
+	134, // 193: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
+	134, // 194: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
+	135, // 195: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
+	138, // 196: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
+	140, // 197: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
+	141, // 198: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
+	142, // 199: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
+	144, // 200: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
+	149, // 201: weir.v1.Exchanges.ApplyExchange:input_type -> weir.v1.ApplyExchangeRequest
+	137, // 202: weir.v1.Exchanges.DeleteExchange:input_type -> weir.v1.DeleteRequest
+	148, // 203: weir.v1.Exchanges.Bind:input_type -> weir.v1.Binding
+	148, // 204: weir.v1.Exchanges.Unbind:input_type -> weir.v1.Binding
+	150, // 205: weir.v1.Exchanges.GetExchange:input_type -> weir.v1.GetExchangeRequest
+	151, // 206: weir.v1.Exchanges.ListExchanges:input_type -> weir.v1.ListExchangesRequest
+	153, // 207: weir.v1.Exchanges.ListBindings:input_type -> weir.v1.ListBindingsRequest
+	156, // 208: weir.v1.Queues.DeclareDefinitions:input_type -> weir.v1.DeclareDefinitionsRequest
+	161, // 209: weir.v1.Queues.ApplyQueuePolicy:input_type -> weir.v1.ApplyQueuePolicyRequest
+	137, // 210: weir.v1.Queues.DeleteQueuePolicy:input_type -> weir.v1.DeleteRequest
+	162, // 211: weir.v1.Queues.GetQueuePolicy:input_type -> weir.v1.GetQueuePolicyRequest
+	163, // 212: weir.v1.Queues.ListQueuePolicies:input_type -> weir.v1.ListQueuePoliciesRequest
+	186, // 213: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
+	189, // 214: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
+	189, // 215: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
+	191, // 216: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
+	193, // 217: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
+	195, // 218: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
+	184, // 219: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
+	168, // 220: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
+	169, // 221: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
+	175, // 222: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
+	179, // 223: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
+	172, // 224: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
+	182, // 225: weir.v1.Peer.Transact:input_type -> weir.v1.TransactRequest
+	177, // 226: weir.v1.Peer.AwaitVersion:input_type -> weir.v1.AwaitVersionRequest
+	165, // 227: weir.v1.Peer.Survey:input_type -> weir.v1.SurveyRequest
+	15,  // 228: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
+	22,  // 229: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
+	12,  // 230: weir.v1.Publisher.PublishMessages:output_type -> weir.v1.PublishMessagesResponse
+	18,  // 231: weir.v1.Publisher.PublishToExchange:output_type -> weir.v1.PublishToExchangeResponse
+	20,  // 232: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
+	25,  // 233: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
+	33,  // 234: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
+	33,  // 235: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
+	27,  // 236: weir.v1.Log.Read:output_type -> weir.v1.ReadResponse
+	36,  // 237: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
+	38,  // 238: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
+	29,  // 239: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
+	31,  // 240: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
+	81,  // 241: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
+	50,  // 242: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
+	53,  // 243: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
+	58,  // 244: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
+	58,  // 245: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
+	58,  // 246: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
+	63,  // 247: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
+	65,  // 248: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
+	62,  // 249: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
+	67,  // 250: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
+	71,  // 251: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
+	90,  // 252: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
+	88,  // 253: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
+	40,  // 254: weir.v1.Subscriber.ListConsumers:output_type -> weir.v1.ListConsumersResponse
+	43,  // 255: weir.v1.Subscriber.DescribeMessage:output_type -> weir.v1.DescribeMessageResponse
+	45,  // 256: weir.v1.Subscriber.Skip:output_type -> weir.v1.SkipResponse
+	62,  // 257: weir.v1.Subscriber.Redrive:output_type -> weir.v1.AcknowledgeWithPublishResponse
+	47,  // 258: weir.v1.Connections.ListConnections:output_type -> weir.v1.ListConnectionsResponse
+	97,  // 259: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
+	92,  // 260: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
+	119, // 261: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
+	121, // 262: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
+	123, // 263: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
+	125, // 264: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
+	127, // 265: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
+	129, // 266: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
+	145, // 267: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
+	145, // 268: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
+	145, // 269: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
+	145, // 270: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
+	145, // 271: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
+	145, // 272: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
+	145, // 273: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
+	145, // 274: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
+	136, // 275: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
+	139, // 276: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
+	145, // 277: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
+	145, // 278: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
+	143, // 279: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
+	145, // 280: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
+	145, // 281: weir.v1.Exchanges.ApplyExchange:output_type -> weir.v1.ApplyResponse
+	145, // 282: weir.v1.Exchanges.DeleteExchange:output_type -> weir.v1.ApplyResponse
+	145, // 283: weir.v1.Exchanges.Bind:output_type -> weir.v1.ApplyResponse
+	145, // 284: weir.v1.Exchanges.Unbind:output_type -> weir.v1.ApplyResponse
+	147, // 285: weir.v1.Exchanges.GetExchange:output_type -> weir.v1.Exchange
+	152, // 286: weir.v1.Exchanges.ListExchanges:output_type -> weir.v1.ListExchangesResponse
+	154, // 287: weir.v1.Exchanges.ListBindings:output_type -> weir.v1.ListBindingsResponse
+	145, // 288: weir.v1.Queues.DeclareDefinitions:output_type -> weir.v1.ApplyResponse
+	145, // 289: weir.v1.Queues.ApplyQueuePolicy:output_type -> weir.v1.ApplyResponse
+	145, // 290: weir.v1.Queues.DeleteQueuePolicy:output_type -> weir.v1.ApplyResponse
+	159, // 291: weir.v1.Queues.GetQueuePolicy:output_type -> weir.v1.QueuePolicy
+	164, // 292: weir.v1.Queues.ListQueuePolicies:output_type -> weir.v1.ListQueuePoliciesResponse
+	187, // 293: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
+	190, // 294: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
+	190, // 295: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
+	192, // 296: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
+	194, // 297: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
+	208, // 298: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
+	185, // 299: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
+	129, // 300: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
+	170, // 301: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
+	176, // 302: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
+	180, // 303: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
+	174, // 304: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
+	183, // 305: weir.v1.Peer.Transact:output_type -> weir.v1.TransactResponse
+	178, // 306: weir.v1.Peer.AwaitVersion:output_type -> weir.v1.AwaitVersionResponse
+	166, // 307: weir.v1.Peer.Survey:output_type -> weir.v1.SurveyResponse
+	228, // [228:308] is the sub-list for method output_type
+	148, // [148:228] is the sub-list for method input_type
+	148, // [148:148] is the sub-list for extension type_name
+	148, // [148:148] is the sub-list for extension extendee
+	0,   // [0:148] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_weir_proto_init() }
@@ -16965,7 +17165,9 @@ func file_weir_v1_weir_proto_init() {
 		(*SeekRequest_Snapshot)(nil),
 	}
 	file_weir_v1_weir_proto_msgTypes[85].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[87].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[90].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[91].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[96].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[97].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[98].OneofWrappers = []any{}
@@ -16978,14 +17180,15 @@ func file_weir_v1_weir_proto_init() {
 	file_weir_v1_weir_proto_msgTypes[127].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[128].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[190].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[197].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[191].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[198].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_weir_proto_rawDesc), len(file_weir_v1_weir_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   207,
+			NumMessages:   208,
 			NumExtensions: 0,
 			NumServices:   11,
 		},

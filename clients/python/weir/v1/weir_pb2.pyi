@@ -1105,22 +1105,26 @@ class SeekResponse(_message.Message):
     def __init__(self, offset: _Optional[int] = ...) -> None: ...
 
 class DescribeRequest(_message.Message):
-    __slots__ = ("topics", "page_token")
+    __slots__ = ("topics", "page_token", "only_unhealthy")
     TOPICS_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    ONLY_UNHEALTHY_FIELD_NUMBER: _ClassVar[int]
     topics: _containers.RepeatedScalarFieldContainer[str]
     page_token: str
-    def __init__(self, topics: _Optional[_Iterable[str]] = ..., page_token: _Optional[str] = ...) -> None: ...
+    only_unhealthy: bool
+    def __init__(self, topics: _Optional[_Iterable[str]] = ..., page_token: _Optional[str] = ..., only_unhealthy: bool = ...) -> None: ...
 
 class DescribeResponse(_message.Message):
-    __slots__ = ("broker", "partitions", "next_page_token")
+    __slots__ = ("broker", "partitions", "next_page_token", "healthy_digest")
     BROKER_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    HEALTHY_DIGEST_FIELD_NUMBER: _ClassVar[int]
     broker: int
     partitions: _containers.RepeatedCompositeFieldContainer[PartitionStatus]
     next_page_token: str
-    def __init__(self, broker: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[PartitionStatus, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+    healthy_digest: int
+    def __init__(self, broker: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[PartitionStatus, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., healthy_digest: _Optional[int] = ...) -> None: ...
 
 class PartitionStatus(_message.Message):
     __slots__ = ("topic", "partition", "group", "term", "start_offset", "high_watermark", "log_bytes", "replicas", "subscriptions", "slowed_percent", "held_back", "unrepaired_entries")
@@ -1213,15 +1217,19 @@ class SubscriptionStatus(_message.Message):
     def __init__(self, subscription: _Optional[str] = ..., position: _Optional[int] = ..., backlog: _Optional[int] = ..., acked_above: _Optional[int] = ..., oldest_ms: _Optional[int] = ..., backlog_bytes: _Optional[int] = ..., push_refusal: _Optional[str] = ..., consumers: _Optional[int] = ..., backlog_full: bool = ..., expired: _Optional[int] = ..., overflowed: _Optional[int] = ..., stalled_by: _Optional[str] = ..., filter_warning: _Optional[str] = ..., filter_failures: _Optional[int] = ..., push_error: _Optional[str] = ..., push_error_ms: _Optional[int] = ..., push_failing: bool = ..., skipped: _Optional[int] = ..., in_flight: _Optional[int] = ..., oldest_failures: _Optional[int] = ..., undecodable: _Optional[int] = ..., paused: bool = ...) -> None: ...
 
 class GetMetadataRequest(_message.Message):
-    __slots__ = ("topics", "page_token")
+    __slots__ = ("topics", "page_token", "known_version", "known_digest")
     TOPICS_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    KNOWN_VERSION_FIELD_NUMBER: _ClassVar[int]
+    KNOWN_DIGEST_FIELD_NUMBER: _ClassVar[int]
     topics: _containers.RepeatedScalarFieldContainer[str]
     page_token: str
-    def __init__(self, topics: _Optional[_Iterable[str]] = ..., page_token: _Optional[str] = ...) -> None: ...
+    known_version: int
+    known_digest: int
+    def __init__(self, topics: _Optional[_Iterable[str]] = ..., page_token: _Optional[str] = ..., known_version: _Optional[int] = ..., known_digest: _Optional[int] = ...) -> None: ...
 
 class GetMetadataResponse(_message.Message):
-    __slots__ = ("cluster_id", "version", "brokers", "topics", "subscriptions", "answered_by", "controller", "metadata_group", "rolled_back_brokers", "next_page_token", "feature_level", "namespace", "full_brokers", "damaged_brokers")
+    __slots__ = ("cluster_id", "version", "brokers", "topics", "subscriptions", "answered_by", "controller", "metadata_group", "rolled_back_brokers", "next_page_token", "feature_level", "namespace", "full_brokers", "damaged_brokers", "unchanged")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     BROKERS_FIELD_NUMBER: _ClassVar[int]
@@ -1236,6 +1244,7 @@ class GetMetadataResponse(_message.Message):
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     FULL_BROKERS_FIELD_NUMBER: _ClassVar[int]
     DAMAGED_BROKERS_FIELD_NUMBER: _ClassVar[int]
+    UNCHANGED_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     version: int
     brokers: _containers.RepeatedCompositeFieldContainer[Broker]
@@ -1250,7 +1259,8 @@ class GetMetadataResponse(_message.Message):
     namespace: str
     full_brokers: _containers.RepeatedScalarFieldContainer[int]
     damaged_brokers: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, cluster_id: _Optional[str] = ..., version: _Optional[int] = ..., brokers: _Optional[_Iterable[_Union[Broker, _Mapping]]] = ..., topics: _Optional[_Iterable[_Union[Topic, _Mapping]]] = ..., subscriptions: _Optional[_Iterable[_Union[Subscription, _Mapping]]] = ..., answered_by: _Optional[int] = ..., controller: _Optional[int] = ..., metadata_group: _Optional[_Union[Partition, _Mapping]] = ..., rolled_back_brokers: _Optional[_Iterable[int]] = ..., next_page_token: _Optional[str] = ..., feature_level: _Optional[int] = ..., namespace: _Optional[str] = ..., full_brokers: _Optional[_Iterable[int]] = ..., damaged_brokers: _Optional[_Iterable[int]] = ...) -> None: ...
+    unchanged: bool
+    def __init__(self, cluster_id: _Optional[str] = ..., version: _Optional[int] = ..., brokers: _Optional[_Iterable[_Union[Broker, _Mapping]]] = ..., topics: _Optional[_Iterable[_Union[Topic, _Mapping]]] = ..., subscriptions: _Optional[_Iterable[_Union[Subscription, _Mapping]]] = ..., answered_by: _Optional[int] = ..., controller: _Optional[int] = ..., metadata_group: _Optional[_Union[Partition, _Mapping]] = ..., rolled_back_brokers: _Optional[_Iterable[int]] = ..., next_page_token: _Optional[str] = ..., feature_level: _Optional[int] = ..., namespace: _Optional[str] = ..., full_brokers: _Optional[_Iterable[int]] = ..., damaged_brokers: _Optional[_Iterable[int]] = ..., unchanged: bool = ...) -> None: ...
 
 class Broker(_message.Message):
     __slots__ = ("id", "name", "client_address", "admin_address", "rack", "phase", "rebuilt_because", "version", "feature_level_max")
@@ -1297,20 +1307,22 @@ class Topic(_message.Message):
     def __init__(self, name: _Optional[str] = ..., id: _Optional[int] = ..., spec: _Optional[_Union[TopicSpec, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[Partition, _Mapping]]] = ..., owner_uid: _Optional[str] = ..., generation: _Optional[int] = ..., internal: bool = ..., scheduled_for: _Optional[str] = ..., temporary: bool = ...) -> None: ...
 
 class Partition(_message.Message):
-    __slots__ = ("partition", "group", "leader", "replicas", "settled", "leader_epoch")
+    __slots__ = ("partition", "group", "leader", "replicas", "settled", "leader_epoch", "leaving")
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
     REPLICAS_FIELD_NUMBER: _ClassVar[int]
     SETTLED_FIELD_NUMBER: _ClassVar[int]
     LEADER_EPOCH_FIELD_NUMBER: _ClassVar[int]
+    LEAVING_FIELD_NUMBER: _ClassVar[int]
     partition: int
     group: int
     leader: int
     replicas: _containers.RepeatedScalarFieldContainer[int]
     settled: bool
     leader_epoch: int
-    def __init__(self, partition: _Optional[int] = ..., group: _Optional[int] = ..., leader: _Optional[int] = ..., replicas: _Optional[_Iterable[int]] = ..., settled: bool = ..., leader_epoch: _Optional[int] = ...) -> None: ...
+    leaving: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, partition: _Optional[int] = ..., group: _Optional[int] = ..., leader: _Optional[int] = ..., replicas: _Optional[_Iterable[int]] = ..., settled: bool = ..., leader_epoch: _Optional[int] = ..., leaving: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class TopicSpec(_message.Message):
     __slots__ = ("partitions", "replicas", "retention_ms", "retention_bytes", "message_bytes_max", "quorum_memory", "publish_bytes_per_second", "cleanup", "log_append_time", "memory", "until_acknowledged")
@@ -2293,7 +2305,7 @@ class ProposeResponse(_message.Message):
     def __init__(self, number: _Optional[int] = ..., version: _Optional[int] = ...) -> None: ...
 
 class PeerFrame(_message.Message):
-    __slots__ = ("hello", "raft", "leaders", "disk", "asleep", "pulse", "incarnation_query", "incarnation_answer", "damaged", "continued", "cleaned", "channels", "repairs", "reports", "leaders_hash", "leader_query", "leader_list")
+    __slots__ = ("hello", "raft", "leaders", "disk", "asleep", "pulse", "incarnation_query", "incarnation_answer", "damaged", "continued", "cleaned", "channels", "repairs", "reports", "leaders_hash", "leader_query", "leader_list", "paced_pulse", "incarnation", "process")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     RAFT_FIELD_NUMBER: _ClassVar[int]
     LEADERS_FIELD_NUMBER: _ClassVar[int]
@@ -2311,6 +2323,9 @@ class PeerFrame(_message.Message):
     LEADERS_HASH_FIELD_NUMBER: _ClassVar[int]
     LEADER_QUERY_FIELD_NUMBER: _ClassVar[int]
     LEADER_LIST_FIELD_NUMBER: _ClassVar[int]
+    PACED_PULSE_FIELD_NUMBER: _ClassVar[int]
+    INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    PROCESS_FIELD_NUMBER: _ClassVar[int]
     hello: PeerHello
     raft: _containers.RepeatedCompositeFieldContainer[RaftMessage]
     leaders: _containers.RepeatedCompositeFieldContainer[LeaderAnnouncement]
@@ -2328,7 +2343,24 @@ class PeerFrame(_message.Message):
     leaders_hash: int
     leader_query: bool
     leader_list: LeaderList
-    def __init__(self, hello: _Optional[_Union[PeerHello, _Mapping]] = ..., raft: _Optional[_Iterable[_Union[RaftMessage, _Mapping]]] = ..., leaders: _Optional[_Iterable[_Union[LeaderAnnouncement, _Mapping]]] = ..., disk: _Optional[_Union[DiskState, str]] = ..., asleep: _Optional[_Iterable[_Union[Asleep, _Mapping]]] = ..., pulse: _Optional[_Union[BrokerPulse, _Mapping]] = ..., incarnation_query: _Optional[_Union[IncarnationQuery, _Mapping]] = ..., incarnation_answer: _Optional[_Union[IncarnationAnswer, _Mapping]] = ..., damaged: _Optional[_Iterable[_Union[DamagedReplica, _Mapping]]] = ..., continued: bool = ..., cleaned: _Optional[_Iterable[_Union[CleanedReplica, _Mapping]]] = ..., channels: _Optional[_Iterable[bytes]] = ..., repairs: _Optional[_Iterable[bytes]] = ..., reports: _Optional[_Iterable[bytes]] = ..., leaders_hash: _Optional[int] = ..., leader_query: bool = ..., leader_list: _Optional[_Union[LeaderList, _Mapping]] = ...) -> None: ...
+    paced_pulse: PacedPulse
+    incarnation: int
+    process: int
+    def __init__(self, hello: _Optional[_Union[PeerHello, _Mapping]] = ..., raft: _Optional[_Iterable[_Union[RaftMessage, _Mapping]]] = ..., leaders: _Optional[_Iterable[_Union[LeaderAnnouncement, _Mapping]]] = ..., disk: _Optional[_Union[DiskState, str]] = ..., asleep: _Optional[_Iterable[_Union[Asleep, _Mapping]]] = ..., pulse: _Optional[_Union[BrokerPulse, _Mapping]] = ..., incarnation_query: _Optional[_Union[IncarnationQuery, _Mapping]] = ..., incarnation_answer: _Optional[_Union[IncarnationAnswer, _Mapping]] = ..., damaged: _Optional[_Iterable[_Union[DamagedReplica, _Mapping]]] = ..., continued: bool = ..., cleaned: _Optional[_Iterable[_Union[CleanedReplica, _Mapping]]] = ..., channels: _Optional[_Iterable[bytes]] = ..., repairs: _Optional[_Iterable[bytes]] = ..., reports: _Optional[_Iterable[bytes]] = ..., leaders_hash: _Optional[int] = ..., leader_query: bool = ..., leader_list: _Optional[_Union[LeaderList, _Mapping]] = ..., paced_pulse: _Optional[_Union[PacedPulse, _Mapping]] = ..., incarnation: _Optional[int] = ..., process: _Optional[int] = ...) -> None: ...
+
+class PacedPulse(_message.Message):
+    __slots__ = ("pulse", "leaders_hash", "is_disk_full", "pause_ticks", "wants_reply")
+    PULSE_FIELD_NUMBER: _ClassVar[int]
+    LEADERS_HASH_FIELD_NUMBER: _ClassVar[int]
+    IS_DISK_FULL_FIELD_NUMBER: _ClassVar[int]
+    PAUSE_TICKS_FIELD_NUMBER: _ClassVar[int]
+    WANTS_REPLY_FIELD_NUMBER: _ClassVar[int]
+    pulse: BrokerPulse
+    leaders_hash: int
+    is_disk_full: bool
+    pause_ticks: int
+    wants_reply: bool
+    def __init__(self, pulse: _Optional[_Union[BrokerPulse, _Mapping]] = ..., leaders_hash: _Optional[int] = ..., is_disk_full: bool = ..., pause_ticks: _Optional[int] = ..., wants_reply: bool = ...) -> None: ...
 
 class CleanedReplica(_message.Message):
     __slots__ = ("group", "replica", "offset")
@@ -2363,7 +2395,7 @@ class IncarnationQuery(_message.Message):
     def __init__(self, incarnation: _Optional[int] = ..., nonce: _Optional[int] = ...) -> None: ...
 
 class IncarnationAnswer(_message.Message):
-    __slots__ = ("nonce", "newest", "takes_part", "version", "members", "rebuild", "rolled_back", "log_ms")
+    __slots__ = ("nonce", "newest", "takes_part", "version", "members", "rebuild", "rolled_back", "log_ms", "witnesses")
     NONCE_FIELD_NUMBER: _ClassVar[int]
     NEWEST_FIELD_NUMBER: _ClassVar[int]
     TAKES_PART_FIELD_NUMBER: _ClassVar[int]
@@ -2372,6 +2404,7 @@ class IncarnationAnswer(_message.Message):
     REBUILD_FIELD_NUMBER: _ClassVar[int]
     ROLLED_BACK_FIELD_NUMBER: _ClassVar[int]
     LOG_MS_FIELD_NUMBER: _ClassVar[int]
+    WITNESSES_FIELD_NUMBER: _ClassVar[int]
     nonce: int
     newest: int
     takes_part: bool
@@ -2380,7 +2413,8 @@ class IncarnationAnswer(_message.Message):
     rebuild: bool
     rolled_back: _containers.RepeatedScalarFieldContainer[int]
     log_ms: int
-    def __init__(self, nonce: _Optional[int] = ..., newest: _Optional[int] = ..., takes_part: bool = ..., version: _Optional[int] = ..., members: _Optional[_Iterable[int]] = ..., rebuild: bool = ..., rolled_back: _Optional[_Iterable[int]] = ..., log_ms: _Optional[int] = ...) -> None: ...
+    witnesses: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, nonce: _Optional[int] = ..., newest: _Optional[int] = ..., takes_part: bool = ..., version: _Optional[int] = ..., members: _Optional[_Iterable[int]] = ..., rebuild: bool = ..., rolled_back: _Optional[_Iterable[int]] = ..., log_ms: _Optional[int] = ..., witnesses: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Asleep(_message.Message):
     __slots__ = ("group", "term", "index")

@@ -63,7 +63,7 @@ pub struct Children {
 }
 
 impl Children {
-    /// Returns true if the budget lets a pod be evicted.
+    /// Returns true if the budget lets one of the pods that it selects be evicted.
     pub fn allows_disruption(&self) -> bool {
         let max = self.budget.spec.as_ref().and_then(|s| s.max_unavailable.clone());
         max != Some(IntOrString::Int(0))

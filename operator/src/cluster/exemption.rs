@@ -13,6 +13,12 @@ use std::collections::BTreeSet;
 
 const POD_NAME_LABEL: &str = "statefulset.kubernetes.io/pod-name";
 
+/// Returns the pod that stays exempt while a plan is carried out. Any other exemption ends before
+/// the first step, or begins after the last.
+pub(super) fn kept<'a>(seen: Option<&'a str>, wanted: Option<&str>) -> Option<&'a str> {
+    seen.filter(|pod| wanted == Some(*pod))
+}
+
 /// Returns the selector of the budget.
 pub(super) fn selector(names: &Names, exempt: Option<&str>) -> LabelSelector {
     let other_than = |pod: &str| LabelSelectorRequirement {
@@ -38,7 +44,7 @@ pub(super) async fn read(context: &Context, names: &Names) -> Result<Option<Stri
     Ok(pod.filter(|pod| found == selector(names, Some(pod))).cloned())
 }
 
-/// Ends the exemption in a cluster whose budget is no longer kept up to date.
+/// Ends the exemption and leaves the rest of the budget as it is.
 pub(super) async fn withdraw(context: &Context, names: &Names) -> Result<(), ClusterError> {
     if read(context, names).await?.is_none() {
         return Ok(());
@@ -58,5 +64,18 @@ pub(super) async fn cordoned_nodes(context: &Context) -> BTreeSet<String> {
             tracing::debug!(%error, "cannot list the cordoned nodes");
             BTreeSet::new()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::kept;
+
+    #[test]
+    fn only_an_unchanged_exemption_holds_while_a_plan_is_carried_out() {
+        assert_eq!(kept(Some("a"), Some("a")), Some("a"));
+        assert_eq!(kept(Some("a"), Some("b")), None);
+        assert_eq!(kept(Some("a"), None), None);
+        assert_eq!(kept(None, Some("a")), None);
     }
 }

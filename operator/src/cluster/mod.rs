@@ -158,6 +158,10 @@ async fn execute_plan(
     if let Err(invalid) = cluster.spec.validate() {
         plan.report_blocked(Reason::Invalid, &invalid.to_string());
     }
+    let exempt = exemption::kept(seen.exempt.as_deref(), plan.wanted.exempt.as_deref());
+    if seen.exempt.as_deref() != exempt {
+        exemption::withdraw(context, names).await?;
+    }
     let settings = &context.settings;
     let is_open = security.is_open();
     let mut children =
@@ -173,7 +177,9 @@ async fn execute_plan(
     }
     let has_template = merge_template(cluster, &mut children, plan);
     if !children.allows_disruption() {
-        foreign.apply_unless(context, &children.budget, "applying the PodDisruptionBudget").await?;
+        let mut budget = children.budget.clone();
+        budget.spec.get_or_insert_default().selector = Some(exemption::selector(names, exempt));
+        foreign.apply_unless(context, &budget, "applying the PodDisruptionBudget").await?;
     }
     // before the StatefulSet, so that a new broker has its key
     let waits_for_brokers = security.apply(seen, plan).await.map_err(|error| match error {
@@ -218,7 +224,7 @@ async fn execute_plan(
     }
     // applied last, so that evictions stay forbidden if the operator ends before this point
     let mut has_changed = false;
-    if children.allows_disruption() {
+    if children.allows_disruption() || plan.wanted.exempt.as_deref() != exempt {
         has_changed = !is_still_allowed(context, cluster, names, plan).await?;
         if !has_changed {
             foreign
@@ -336,7 +342,8 @@ async fn is_still_allowed(
     }
     let seen = observe(context, cluster, names).await?;
     let again = plan::plan(cluster, names, &seen, Timestamp::now());
-    Ok(again.wanted.disruption == plan.wanted.disruption)
+    Ok(again.wanted.disruption == plan.wanted.disruption
+        && again.wanted.exempt == plan.wanted.exempt)
 }
 
 /// Carries out only the part of a plan that concerns certificates, which expire also in a pause.

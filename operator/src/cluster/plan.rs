@@ -23,7 +23,7 @@ use self::conditions::{conditions, explain};
 use self::disruption::{disruption, exemption};
 use self::health::Health;
 use self::membership::{drain_replaced, known_brokers, racks, scale};
-use self::roll::roll;
+use self::roll::{lacks_only_excused, roll};
 use super::balance;
 use super::claims::{self, Claims};
 use super::kstatus::Outlook;
@@ -142,7 +142,8 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     let is_current = seen.template_observed && seen.pods.iter().all(|pod| pod.current);
     let has_all_pods = is_current && health.ready == pods && wanted.set == SetStep::Apply;
     let outlook = Outlook { cause, has_all_pods };
-    let is_rolled_out = is_current && health.complete;
+    let is_rolled_out =
+        (is_current && health.complete) || lacks_only_excused(names, seen, pods, now);
     let mut plan = Plan {
         wanted,
         calls,

@@ -4,7 +4,8 @@
 use super::{Plan, plan};
 use crate::brokers::ClusterSnapshot;
 use crate::cluster::names::Names;
-use crate::cluster::seen::{PodSeen, Seen};
+use crate::cluster::seen::{ClaimSeen, PodSeen, Seen};
+use crate::reason::Reason;
 use k8s_openapi::jiff::Timestamp;
 use proptest::prelude::*;
 use proptest::sample::subsequence;
@@ -365,5 +366,38 @@ fn an_absent_broker_holds_back_only_the_restarts_and_evictions_that_concern_it()
 
         model.seen.pods[broker].asks_restart = true;
         assert_eq!(model.plan().replace.len(), usize::from(may_stop));
+    }
+}
+
+#[test]
+fn an_unready_broker_that_votes_is_kept_if_it_shares_a_partition_with_an_absent_one() {
+    for (broker, may_stop) in [(2, false), (11, true)] {
+        let mut model = Model::in_rows(12);
+        model.kill(1);
+        model.change_template();
+        model.run(1);
+
+        model.set_ready(broker, false);
+        model.seconds += 60;
+        assert_eq!(model.plan().replace.len(), usize::from(may_stop));
+        model.down.insert(broker);
+        assert_eq!(model.plan().replace.len(), 1);
+    }
+}
+
+#[test]
+fn a_roll_of_a_large_cluster_ends_without_a_broker_whose_node_is_gone() {
+    for (brokers, is_lost, ends) in [(12, true, true), (12, false, false), (3, true, false)] {
+        let mut model = Model::in_rows(brokers);
+        model.kill(1);
+        model.run(10);
+        let lost_node = is_lost.then(|| "1".to_owned());
+        model.seen.claims.push(ClaimSeen { ordinal: 1, lost_node, ..Default::default() });
+
+        let plan = model.plan();
+        assert_eq!(plan.is_rolled_out, ends);
+        if brokers > 3 {
+            assert_eq!(plan.conditions.iter().any(|c| c.reason == Reason::RollStuck), !ends);
+        }
     }
 }

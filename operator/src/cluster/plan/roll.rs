@@ -4,7 +4,8 @@ use super::health::Health;
 use super::steps::Wanted;
 use super::wave::{is_excused, wave};
 use crate::cluster::names::Names;
-use crate::cluster::outage::is_large;
+use crate::cluster::outage::{Outage, is_large};
+use crate::cluster::redundancy::{check_give_up, groups};
 use crate::cluster::seen::{BROKEN_AFTER_SECONDS, PodSeen, Seen};
 use k8s_openapi::jiff::Timestamp;
 use weir_crds::StreamCluster;
@@ -20,7 +21,7 @@ pub(super) enum Roll {
 }
 
 /// Returns the outdated pods to replace now. Pods that serve are replaced only if the cluster can
-/// do without them. A broken pod is replaced at once.
+/// do without them. A broken pod is replaced at once, unless it votes in place of an absent one.
 pub(super) fn roll(
     cluster: &StreamCluster,
     names: &Names,
@@ -38,8 +39,10 @@ pub(super) fn roll(
     let wait = |waits_for: &str| (Vec::new(), running(waits_for));
 
     let absent_before = cluster.status.as_ref().map_or(&[][..], |status| &status.absent_brokers);
-    let counts = |p: &&PodSeen| old.is_empty() || !is_excused(p, absent_before, names, seen, now);
-    let awaited: Vec<&PodSeen> = seen.pods.iter().filter(counts).collect();
+    // Once no pod is outdated, the status also lists the victims of the last wave.
+    let failed_earlier = if old.is_empty() { &[][..] } else { absent_before };
+    let has_excuse = |p: &PodSeen| is_excused(p, failed_earlier, names, seen, now);
+    let awaited: Vec<&PodSeen> = seen.pods.iter().filter(|p| !has_excuse(p)).collect();
 
     // A pod that cannot start serves nobody, and the new pods may need it to become ready. It is
     // kept if the new template fails, too.
@@ -64,7 +67,16 @@ pub(super) fn roll(
     let new_are_ready = awaited.iter().all(|p| p.ready || !p.current);
     // a broker that is too old cannot recover, so waiting would only keep the cluster degraded
     let is_broken = |p: &PodSeen| p.too_old.is_some() || unready(p) > BROKEN_AFTER_SECONDS;
-    if let Some(broken) = old.iter().find(|p| all_there && new_are_ready && is_broken(p)) {
+    // An unready broker that responds may still vote. Outdated ones do not hold back each other,
+    // since they may all need the new template.
+    let is_passed =
+        |p: &PodSeen| has_excuse(p) && (p.current || p.terminating || !responds(seen, p));
+    let passes_any = seen.pods.iter().any(is_passed);
+    let is_needed = |p: &PodSeen| {
+        passes_any && responds(seen, p) && check_give_up(names, seen, &p.name).is_err()
+    };
+    let may_go = |p: &PodSeen| all_there && new_are_ready && is_broken(p) && !is_needed(p);
+    if let Some(broken) = old.iter().find(|p| may_go(p)) {
         return replace(broken, &broken.name);
     }
 
@@ -95,4 +107,34 @@ pub(super) fn roll(
         Ok(pods) => (pods, running("replicas to be in sync again")),
         Err(why) => wait(&format!("a pod that can stop; {why}")),
     }
+}
+
+fn responds(seen: &Seen, pod: &PodSeen) -> bool {
+    let Some(snapshot) = seen.snapshot.as_deref() else { return false };
+    snapshot
+        .metadata
+        .brokers
+        .iter()
+        .any(|b| b.name == pod.name && snapshot.answered.contains(&b.id))
+}
+
+/// Returns true if a roll is complete except for pods that stay terminating or have lost their node.
+pub(super) fn lacks_only_excused(names: &Names, seen: &Seen, pods: i32, now: Timestamp) -> bool {
+    let Some(snapshot) = seen.snapshot.as_deref() else { return false };
+    let has_excuse = |p: &PodSeen| is_excused(p, &[], names, seen, now);
+    let is_done =
+        |p: &PodSeen| (p.current || p.terminating) && (seen.serves(&p.name) || has_excuse(p));
+    let may_lag =
+        |id: u64| snapshot.name(id).and_then(|name| seen.pod(name)).is_some_and(has_excuse);
+
+    seen.template_observed
+        && seen.pods.len() as i32 == pods
+        && seen.pods.iter().any(has_excuse)
+        && seen.pods.iter().all(is_done)
+        && Outage::of(seen, now).is_ok()
+        && groups(snapshot).all(|(_, group)| {
+            let in_sync = snapshot.in_sync(group);
+            group.leader != 0
+                && group.replicas.iter().all(|id| in_sync.contains(id) || may_lag(*id))
+        })
 }

@@ -62,7 +62,7 @@ pub struct Plan {
     pub conditions: Vec<ConditionUpdate>,
     /// What the conditions `Reconciling` and `Stalled` need besides the others.
     pub outlook: Outlook,
-    /// All pods have the template that was observed, and all replicas are in sync.
+    /// All pods but excused ones have the observed template, and their replicas are in sync.
     pub is_rolled_out: bool,
     /// Messages about brokers that have started with an empty disk since the last status.
     pub rebuilt: Vec<String>,

@@ -155,12 +155,12 @@ pullSecrets: []
 openshift: auto
 # Whether a Job applies the resource definitions before an installation or upgrade. auto: if those in the cluster differ from the chart's.
 upgradeDefinitions: auto
-# Format of the logs of the operator and of the default cluster: text or json. A change replaces the brokers one at a time.
+# Format of the logs of the operator and of the default cluster: text or json. A change rolls the brokers.
 logFormat: text
 
-# Labels of all objects of the chart, and of all pods. A change replaces the brokers one at a time.
+# Labels of all objects of the chart, and of all pods. A change rolls the brokers.
 commonLabels: {}
-# Annotations of all objects of the chart, and of all pods. A change replaces the brokers one at a time.
+# Annotations of all objects of the chart, and of all pods. A change rolls the brokers.
 commonAnnotations: {}
 # Labels of all pods: the operator, the hooks, and the brokers of the default cluster.
 podLabels: {}

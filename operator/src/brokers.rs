@@ -139,6 +139,12 @@ impl ClusterSnapshot {
     pub fn partitions(&self) -> impl Iterator<Item = &v1::Partition> {
         self.metadata.topics.iter().flat_map(|t| &t.partitions)
     }
+
+    /// Sets [`Self::catching_up`] from that of the previous snapshot.
+    pub fn note_progress(&mut self, before: CatchingUp, now: Timestamp) {
+        self.catching_up =
+            catch_up::update(before, &self.metadata, &self.statuses, &self.answered, now);
+    }
 }
 
 type Kept = Option<(Instant, Arc<ClusterSnapshot>)>;
@@ -456,8 +462,7 @@ impl Brokers {
         let ClusterSnapshot { statuses, answered, .. } = &snapshot;
         snapshot.last_in_sync =
             in_sync::update(&before.last_in_sync, statuses, answered, Instant::now());
-        snapshot.catching_up =
-            catch_up::update(before.catching_up.clone(), &snapshot, Timestamp::now());
+        snapshot.note_progress(before.catching_up.clone(), Timestamp::now());
 
         let snapshot = Arc::new(snapshot);
         let next = Previous { snapshot: snapshot.clone(), figures_read_at };

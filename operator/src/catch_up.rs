@@ -1,9 +1,9 @@
 //! Notes when each broker whose replicas are behind has last made progress. The functions are pure.
 
-use crate::brokers::ClusterSnapshot;
 use crate::in_sync::is_in_sync;
 use k8s_openapi::jiff::Timestamp;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use weir_proto::v1;
 
 /// Time without progress after which a broker is no longer expected to catch up. Its replicas may
 /// have to wait for those of other brokers.
@@ -29,13 +29,20 @@ impl Progress {
 }
 
 /// Adds what a new snapshot shows to the previous result.
-pub fn update(mut brokers: CatchingUp, snapshot: &ClusterSnapshot, now: Timestamp) -> CatchingUp {
+pub fn update(
+    mut brokers: CatchingUp,
+    metadata: &v1::GetMetadataResponse,
+    statuses: &HashMap<u64, v1::PartitionStatus>,
+    answered: &BTreeSet<u64>,
+    now: Timestamp,
+) -> CatchingUp {
     let mut behind = BTreeSet::new();
-    for partition in snapshot.partitions().chain(&snapshot.metadata.metadata_group) {
+    let partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
+    for partition in partitions.chain(&metadata.metadata_group) {
         // only a leader knows which replicas are in sync
-        let Some(status) = snapshot.statuses.get(&partition.group) else { continue };
+        let Some(status) = statuses.get(&partition.group) else { continue };
 
-        for id in partition.replicas.iter().filter(|id| snapshot.answered.contains(id)) {
+        for id in partition.replicas.iter().filter(|id| answered.contains(id)) {
             let lacking = match status.replicas.iter().find(|replica| replica.broker == *id) {
                 Some(replica) if is_in_sync(partition.group, replica) => 0,
                 Some(replica) => replica.entries_behind.max(1),

@@ -1,8 +1,7 @@
 //! Values that cross the boundary of the core: messages between brokers, replies to requests, and
 //! [`Effects`], which state when each output may take effect.
 
-use crate::balance::report::ReportMessage;
-use crate::balance::reporter::Sample;
+use crate::balance::report::{ReportMessage, Sample};
 use crate::features::Unsupported;
 use crate::ids::{BrokerId, Incarnation, RaftGroupId, ReplicaId, Ticket};
 use crate::machine::channel::ChannelMessage;

@@ -1,7 +1,6 @@
 //! Named bounds of the core.
 
 use crate::features::{FeatureLevel, LEVEL_MAX};
-use crate::machine::metadata::neighbours::FULL_MESH_BROKERS_MAX;
 pub use weir_limits as fields;
 
 /// Default of [`Limits::behind_bytes_min`].
@@ -9,6 +8,9 @@ pub const BEHIND_BYTES_MIN: u64 = 64 << 20;
 
 /// Default of [`Limits::catch_up_bytes_per_second`].
 pub const CATCH_UP_BYTES_PER_SECOND: u64 = 96 << 20;
+
+/// Up to this many brokers, it costs little if all of them are neighbours.
+pub const FULL_MESH_BROKERS_MAX: usize = 32;
 
 /// Named bounds of a node.
 #[derive(Clone, Debug)]

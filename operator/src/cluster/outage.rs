@@ -3,7 +3,6 @@
 //! Only the groups of a broker decide whether it may stop. In a cluster of three, every broker has
 //! every group, and `redundancy` simply asks for a complete cluster.
 
-use super::redundancy::groups;
 use super::seen::Seen;
 use crate::brokers::ClusterSnapshot;
 use k8s_openapi::jiff::Timestamp;
@@ -14,6 +13,13 @@ use weir_proto::{levels, v1};
 const SMALL_BROKERS_MAX: usize = 3;
 /// One of this many brokers may be absent. More point to a common cause, which stops would worsen.
 const BROKERS_PER_ABSENT: usize = 10;
+
+/// Returns every partition with the name of its topic, and the metadata group.
+pub(super) fn groups(snapshot: &ClusterSnapshot) -> impl Iterator<Item = (&str, &v1::Partition)> {
+    let metadata = snapshot.metadata.metadata_group.iter().map(|group| ("the metadata", group));
+    let topics = snapshot.metadata.topics.iter();
+    topics.flat_map(|t| t.partitions.iter().map(|p| (t.name.as_str(), p))).chain(metadata)
+}
 
 fn joined(snapshot: &ClusterSnapshot) -> impl Iterator<Item = &v1::Broker> {
     snapshot.metadata.brokers.iter().filter(|b| matches!(b.phase.as_str(), "active" | "draining"))

@@ -1,7 +1,7 @@
 //! Decides whether a cluster can do without one of its brokers. The functions are pure.
 
 use super::names::Names;
-use super::outage::{Outage, is_large};
+use super::outage::{Outage, groups, is_large};
 use super::seen::Seen;
 use crate::brokers::ClusterSnapshot;
 use k8s_openapi::jiff::Timestamp;
@@ -45,13 +45,6 @@ pub(super) fn check_others(
         Err(_) if is_large(seen) && Outage::of(seen, now).is_ok() => Ok(()),
         checked => checked,
     }
-}
-
-/// Returns every partition with the name of its topic, and the metadata group.
-pub(super) fn groups(snapshot: &ClusterSnapshot) -> impl Iterator<Item = (&str, &v1::Partition)> {
-    let metadata = snapshot.metadata.metadata_group.iter().map(|group| ("the metadata", group));
-    let topics = snapshot.metadata.topics.iter();
-    topics.flat_map(|t| t.partitions.iter().map(|p| (t.name.as_str(), p))).chain(metadata)
 }
 
 /// Returns true if a majority of a group is in sync on brokers that serve, other than `name`.

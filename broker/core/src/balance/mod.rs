@@ -6,7 +6,7 @@
 //! | `usage.rs`, `average.rs` | what the controller knows from these reports |
 //! | `situation.rs` | the inputs of all decisions, and the room that brokers have for moves |
 //! | `model.rs`, `search.rs` | the cluster as numbers, and the steps that even them out |
-//! | `slices.rs` | the share of a search that one turn does |
+//! | `slices.rs`, `work.rs` | the share of a search that one turn does |
 //! | `planner.rs` | when to plan, and which planned moves begin |
 //! | `creation.rs`, `manual.rs` | the brokers of new partitions; the checks of manual moves |
 //! | `status.rs`, `progress.rs` | what administrators set and see |
@@ -24,6 +24,7 @@ pub(crate) mod situation;
 mod slices;
 pub mod status;
 pub(crate) mod usage;
+mod work;
 
 #[cfg(test)]
 mod tests;

@@ -2,10 +2,11 @@
 //! done, and every partition counts as led by its preferred leader.
 
 use super::situation::{Disk, Room, Situation};
-use super::slices::SLICE_GROUPS;
 use super::usage::{Usage, Weight};
+use super::work::SLICE_GROUPS;
 use crate::ids::{BrokerId, TopicId};
-use crate::machine::metadata::neighbours::{FULL_MESH_BROKERS_MAX, Neighbours};
+use crate::limits::FULL_MESH_BROKERS_MAX;
+use crate::machine::metadata::neighbours::Neighbours;
 use crate::machine::metadata::outages::Outage;
 use crate::machine::metadata::placement::keeps_spread;
 use crate::machine::metadata::state::{Assignment, MoveReason};

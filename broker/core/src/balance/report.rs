@@ -68,3 +68,27 @@ pub(crate) struct ReplicaReport {
     #[prost(uint64, tag = "7")]
     pub(crate) epoch: u64,
 }
+
+/// What a replica does. Its rates are measured anew when that changes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Role {
+    Leader,
+    #[default]
+    Follower,
+    Joining,
+    InMemory,
+}
+
+/// The counters of a replica.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Sample {
+    pub(crate) group: u64,
+    pub(crate) epoch: u64,
+    pub(crate) role: Role,
+    /// Number of the group's assigned replicas.
+    pub(crate) replicas: u64,
+    pub(crate) bytes: u64,
+    pub(crate) written: u64,
+    pub(crate) read: u64,
+    pub(crate) remaining_bytes: Option<u64>,
+}

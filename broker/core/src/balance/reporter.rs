@@ -1,7 +1,7 @@
 //! Turns the counters of a broker's replicas into its reports.
 
 use super::average::Average;
-use super::report::{ReplicaReport, Report};
+use super::report::{ReplicaReport, Report, Role, Sample};
 use crate::hash::mix;
 use crate::limits::BalanceLimits;
 use std::collections::{BTreeMap, VecDeque};
@@ -10,30 +10,6 @@ use std::collections::{BTreeMap, VecDeque};
 const PRECISION: u64 = 20;
 /// A figure counts as 0 if this many of its size stay below the floor.
 const NEGLIGIBLE: u64 = 1_024;
-
-/// What a replica does. Its rates are measured anew when that changes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Role {
-    Leader,
-    #[default]
-    Follower,
-    Joining,
-    InMemory,
-}
-
-/// The counters of a replica.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Sample {
-    pub(crate) group: u64,
-    pub(crate) epoch: u64,
-    pub(crate) role: Role,
-    /// Number of the group's assigned replicas.
-    pub(crate) replicas: u64,
-    pub(crate) bytes: u64,
-    pub(crate) written: u64,
-    pub(crate) read: u64,
-    pub(crate) remaining_bytes: Option<u64>,
-}
 
 #[derive(Default)]
 struct Meter {

@@ -3,8 +3,8 @@
 
 use super::model::{Model, Partition, Step};
 use super::situation::{FILL_MAX, FILL_TARGET};
-use super::slices::Work;
 use super::status::{MoveReason, UnmetCause, UnmetGoal};
+use super::work::Work;
 use crate::hash::mix;
 use crate::ids::RaftGroupId;
 use crate::limits::BalanceLimits;

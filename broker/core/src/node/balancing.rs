@@ -2,8 +2,8 @@
 
 use crate::balance::creation::Creations;
 use crate::balance::planner::Planner;
-use crate::balance::report::{Report, ReportMessage};
-use crate::balance::reporter::{Reporter, Role, Sample};
+use crate::balance::report::{Report, ReportMessage, Role, Sample};
+use crate::balance::reporter::Reporter;
 use crate::balance::situation::Situation;
 use crate::balance::status::{BalanceSettings, BalanceStatus, ManualMove, MoveRefusal};
 use crate::balance::{manual, progress};

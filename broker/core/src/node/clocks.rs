@@ -3,7 +3,7 @@
 //! schedules would depend on it.
 
 use crate::ids::BrokerId;
-use crate::machine::metadata::neighbours::FULL_MESH_BROKERS_MAX;
+use crate::limits::FULL_MESH_BROKERS_MAX;
 use std::collections::{BTreeMap, VecDeque};
 
 /// Samples kept of each broker. A delayed message makes the sender's clock appear late, so the

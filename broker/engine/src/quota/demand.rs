@@ -6,7 +6,7 @@ use crate::engine::Engine;
 use tokio::time::{MissedTickBehavior, timeout};
 use weir_core::features::LEVEL_NEIGHBOURS;
 use weir_core::ids::BrokerId;
-use weir_core::machine::metadata::neighbours::FULL_MESH_BROKERS_MAX;
+use weir_core::limits::FULL_MESH_BROKERS_MAX;
 use weir_core::machine::metadata::state::{Broker, Phase};
 
 impl Engine {

@@ -394,7 +394,7 @@ fn a_pod_whose_replicas_catch_up_is_neither_stuck_nor_broken() {
     (s.pods[2].ready, s.pods[2].unready_since) = (false, ago(STUCK_AFTER_SECONDS + 1));
     assert_eq!(reason(&decide(3, &s), "Progressing"), "RollStuck", "its broker does not respond");
     behind.answered = [10, 12].into();
-    behind.catching_up = catch_up::update(Default::default(), &behind, ago(0).unwrap());
+    behind.note_progress(Default::default(), ago(0).unwrap());
     s.snapshot = Some(Arc::new(behind));
     assert_eq!(reason(&decide(3, &s), "Progressing"), "Settled");
     assert_eq!(reason(&decide(3, &s), "Degraded"), "UnderReplicated");
@@ -415,8 +415,7 @@ fn a_broker_may_catch_up_for_any_time_while_it_makes_progress() {
         for (lag, seconds) in lags.into_iter().zip([9_000, catch_up::STALLED_AFTER_SECONDS, 60]) {
             let replica = &mut behind.statuses.get_mut(&7).unwrap().replicas[2];
             (replica.in_sync, replica.entries_behind) = (false, lag);
-            behind.catching_up =
-                catch_up::update(behind.catching_up.clone(), &behind, ago(seconds).unwrap());
+            behind.note_progress(behind.catching_up.clone(), ago(seconds).unwrap());
         }
 
         let mut seen = seen(3, behind);

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::balance::planner::CHECKED_GROUPS_MAX;
-use crate::balance::slices::SLICE_GROUPS;
+use crate::balance::work::SLICE_GROUPS;
 
 impl Cluster {
     /// The mean and the largest number of neighbours. Also compares the index with its definition.

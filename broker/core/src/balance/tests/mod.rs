@@ -6,7 +6,8 @@ mod reports;
 mod requests;
 
 use super::planner::Planner;
-use super::reporter::{Reporter, Role, Sample};
+use super::report::{Role, Sample};
+use super::reporter::Reporter;
 use super::situation::{MOVES_MAX, Situation};
 use super::status::*;
 use crate::features::LEVEL_MAX;

@@ -4,9 +4,6 @@
 use crate::ids::BrokerId;
 use std::collections::BTreeMap;
 
-/// Up to this many brokers, it costs little if all of them are neighbours.
-pub const FULL_MESH_BROKERS_MAX: usize = 32;
-
 /// The share by which a broker may be a worse choice than the best, if that spares new neighbours.
 pub(crate) const LEEWAY: f64 = 0.08;
 

@@ -1,10 +1,11 @@
 //! Choice of brokers for replicas. Brokers with an outage come last. Among the others, replicas are
 //! spread over racks first, and then follow the order of the goals of balancing. Pure.
 
-use super::neighbours::{FULL_MESH_BROKERS_MAX, LEEWAY, Neighbours, count_leeway};
+use super::neighbours::{LEEWAY, Neighbours, count_leeway};
 use super::outages::Outages;
 use super::state::{Assignment, MetadataState, Phase};
 use crate::ids::BrokerId;
+use crate::limits::FULL_MESH_BROKERS_MAX;
 use imbl::OrdMap;
 use std::collections::BTreeMap;
 use std::sync::Arc;

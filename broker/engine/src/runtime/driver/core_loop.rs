@@ -2,7 +2,6 @@
 
 use super::event_log::{EventLog, log_lost_contact};
 use super::event_text::EventText;
-use super::mailbox::Driver;
 use super::requests::{AckTo, Append, Event, PendingRequest, Stopping};
 use crate::metrics::Metrics;
 use crate::runtime::exit::{fail_stop, too_old};
@@ -136,7 +135,10 @@ impl CoreLoop {
     }
 
     /// Executes the core's effects. Returns true if a round was written inline.
-    pub(super) fn execute_effects(&mut self, driver: &Driver) -> bool {
+    pub(super) fn execute_effects(
+        &mut self,
+        hand_off: impl Fn(&mut Vec<(usize, Handoff)>),
+    ) -> bool {
         let mut effects = self.node.take_effects();
         if let Some(unsupported) = effects.fatal {
             too_old(unsupported);
@@ -209,9 +211,9 @@ impl CoreLoop {
             self.view.set_leader(group, leader, serving);
         }
         if effects.metadata.take().is_some() {
-            self.publish_metadata(|| hand_off(driver, &mut effects.handoffs));
+            self.publish_metadata(|| hand_off(&mut effects.handoffs));
         } else if !effects.handoffs.is_empty() {
-            hand_off(driver, &mut effects.handoffs);
+            hand_off(&mut effects.handoffs);
         }
         self.metrics.zones.replicated(self.node.metadata(), self.view.broker, &effects.messages);
         self.peers.send(&mut effects);
@@ -254,13 +256,6 @@ impl CoreLoop {
         self.store
             .try_write(&round.ops)
             .unwrap_or_else(|error| fail_stop(&format!("a write failed: {error}")))
-    }
-}
-
-/// Leaves the receivers to their own threads, so that no thread holds the locks of two shards.
-fn hand_off(driver: &Driver, handoffs: &mut Vec<(usize, Handoff)>) {
-    for (shard, handoff) in handoffs.drain(..) {
-        driver.mailbox(shard).send_and_wake([Event::Handoff(Box::new(handoff))]);
     }
 }
 

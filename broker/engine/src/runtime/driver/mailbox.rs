@@ -11,7 +11,7 @@ use std::time::Instant;
 use weir_core::ids::{METADATA_GROUP, Ticket};
 use weir_core::node::incarnation::Startup;
 use weir_core::replica::Replica;
-use weir_core::shards::{FIRST_SHARD, Shards};
+use weir_core::shards::{FIRST_SHARD, Handoff, Shards};
 
 /// With more pending events than this, the core's own thread handles them.
 pub(super) const INLINE_EVENTS_MAX: usize = 4;
@@ -128,6 +128,13 @@ impl Driver {
         self.send(last, events(last_part));
     }
 
+    /// Leaves the receivers to their own threads, so that no thread holds the locks of two shards.
+    fn hand_off(&self, handoffs: &mut Vec<(usize, Handoff)>) {
+        for (shard, handoff) in handoffs.drain(..) {
+            self.mailbox(shard).send_and_wake([Event::Handoff(Box::new(handoff))]);
+        }
+    }
+
     pub(super) fn empty_parts<T>(&self) -> Vec<Vec<T>> {
         self.0.iter().map(|_| Vec::new()).collect()
     }
@@ -182,7 +189,7 @@ impl CoreLoop {
         }
 
         // a round that was written inline has effects of its own
-        while self.execute_effects(driver) {}
+        while self.execute_effects(|handoffs| driver.hand_off(handoffs)) {}
         self.event_log.flush_if_due(now.mono_ms);
 
         mailbox.stalled_ms.store(self.node.stalled_for_ms(), Ordering::Relaxed);

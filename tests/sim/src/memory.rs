@@ -98,14 +98,33 @@ impl World {
         node.publish(ticket, group, data.into(), &header);
         self.pump(at);
 
-        let Some(node) = self.node(at) else { return };
+        if self.node(at).is_some() {
+            self.check_memory_limit(at, before);
+        }
+    }
+
+    fn check_memory_limit(&self, at: BrokerId, before: u64) {
+        let node = self.hosts[&at].node().expect("it runs");
         let bytes = node.memory_topics_bytes();
         let groups = node.metadata().groups.values();
         let replicas = groups.filter(|a| a.is_volatile && a.replica_on(at).is_some()).count();
 
+        // Until its shard removes it, a deleted queue counts as another namespace. That leaves an
+        // eighth of the limit to the others, however large it is.
+        let holds_deleted = self.hosts[&at].nodes().any(|shard| {
+            let mut known = shard.metadata().groups.iter();
+            known.any(|(id, a)| {
+                a.is_volatile
+                    && shard.group(RaftGroupId(*id)).is_some()
+                    && !node.metadata().groups.contains_key(id)
+            })
+        });
+        let limit = self.limits.memory_topics_bytes_max;
+        let limit = if holds_deleted { limit + limit / 8 } else { limit };
+
         // The limit refuses publishes, but not the entries that each replica writes for itself.
         let writers = if bytes > before { 1 } else { replicas.max(1) as u64 };
-        let bytes_max = self.limits.memory_topics_bytes_max + writers * OWN_ENTRIES_BYTES;
+        let bytes_max = limit + writers * OWN_ENTRIES_BYTES;
         assert!(bytes < bytes_max, "{bytes} bytes after {before}, in {replicas} replicas at {at}");
     }
 

@@ -406,6 +406,8 @@ pub(crate) enum HandoffKind {
     Summary(Arc<Summary>),
     /// The disk has confirmed the first shard's rounds up to this one.
     Confirmed(u64),
+    /// A further shard has synced this incarnation, which the first one tells the other brokers.
+    Marked(Incarnation),
     /// A shard's [`Effects::announce`].
     Announce(Vec<LeaderAnnouncement>),
     /// A shard's [`Effects::damaged_replicas`].

@@ -25,8 +25,6 @@ pub(super) struct FirstShard {
     metadata_round: u64,
     /// Rounds with metadata whose confirmation the others have not been told.
     unconfirmed_rounds: VecDeque<u64>,
-    /// The others' [`Vitals::sync_count`] at the last mark for them.
-    marked_syncs: u64,
     /// The tick in which brokers were lately asked for their leaders.
     queried: BTreeMap<BrokerId, u64>,
 }
@@ -34,8 +32,6 @@ pub(super) struct FirstShard {
 /// What a shard other than the first remembers.
 #[derive(Default)]
 pub(super) struct FurtherShard {
-    /// See [`Vitals::sync_count`].
-    sync_count: u64,
     held: HeldRounds,
     /// Whether the shard has begun to take part, and its stream has not named the incarnation.
     owes_pulse: bool,
@@ -72,6 +68,7 @@ impl Node {
             HandoffKind::Turn => {}
             HandoffKind::Summary(summary) => self.take_summary(&summary),
             HandoffKind::Confirmed(round) => self.further.held.confirmed_round = round,
+            HandoffKind::Marked(incarnation) => self.guard.adopt(incarnation, self.now.mono_ms),
             HandoffKind::Announce(list) => self.announce_for_shard(list),
             HandoffKind::Damaged(list) => self.report_for_shard(list),
             HandoffKind::LeaderQuery(to) => self.out.direct.push((to, PeerMessage::LeaderQuery)),
@@ -145,7 +142,6 @@ impl Node {
         let was_slow = self.is_slow();
         let vitals = Vitals {
             sync_ms: self.syncs.median_ms(now_ms),
-            sync_count: self.further.sync_count,
             is_slow: self.syncs.is_slow(),
             has_damaged_store: self.has_damaged_store(self.broker),
             catching_up: self.catch_up.take_activity().into(),
@@ -161,14 +157,6 @@ impl Node {
 
         self.set_balancing(self.balancing.settings);
         self.repairs.share_budget(others.repairing + 1, &self.limits, now_ms);
-
-        // A copy of the volume from before the others' writes must count as rolled back, too.
-        if self.is_first_shard()
-            && others.sync_count > self.first.marked_syncs
-            && self.guard.try_mark(now_ms, &mut self.ops)
-        {
-            self.first.marked_syncs = others.sync_count;
-        }
     }
 }
 
@@ -261,7 +249,7 @@ impl Node {
         }
 
         let took_part = self.takes_part();
-        self.guard.follow(summary.startup, summary.incarnation);
+        self.guard.follow(summary.startup, summary.incarnation, self.now.mono_ms);
         if self.takes_part() && !took_part {
             self.further.owes_pulse = true;
             self.take_part();
@@ -270,7 +258,6 @@ impl Node {
 
     fn hold_round(&mut self, out: &mut Effects) {
         if let Some(round) = out.round.take() {
-            self.further.sync_count += u64::from(round.sync);
             self.further.held.push(round);
             out.round = self.further.held.release();
         }

@@ -239,23 +239,18 @@ impl Guard {
         out.startup = Some(self.startup);
     }
 
-    /// Makes this the copy of the guard of the first shard, which alone asks, decides and marks.
-    pub(super) fn follow(&mut self, startup: Startup, own: Incarnation) {
+    /// Makes this the copy of the guard of the first shard, which alone asks and decides.
+    pub(super) fn follow(&mut self, startup: Startup, own: Incarnation, now_ms: u64) {
         self.startup = startup;
-        self.own = own;
+        self.adopt(own, now_ms);
     }
 
-    /// Adds a mark to the writes for the rounds of other shards. Returns false if it is too early.
-    pub(super) fn try_mark(&mut self, now_ms: u64, ops: &mut Vec<WriteOp>) -> bool {
-        let is_due = self.takes_part()
-            && self.writing.is_none()
-            && now_ms >= self.marked_ms.saturating_add(MARK_EVERY_MS);
-        if is_due {
-            let incarnation = self.own.next_mark();
-            ops.push(WriteOp::Incarnation { broker: self.me, incarnation });
-            self.writing = Some((0, incarnation));
+    /// Continues from an incarnation that another shard has synced.
+    pub(super) fn adopt(&mut self, incarnation: Incarnation, now_ms: u64) {
+        if incarnation > self.own {
+            self.own = incarnation;
+            self.marked_ms = now_ms;
         }
-        is_due
     }
 
     /// Adds incarnations to a round: a new mark of this broker's own, and the newest ones of
@@ -275,7 +270,8 @@ impl Guard {
             return;
         }
         self.marked_ms = now_ms;
-        if self.writing.is_none() {
+        // On an empty disk, shards take part before the first one has stored the start.
+        if self.writing.is_none() && self.own != Incarnation::default() {
             let incarnation = self.own.next_mark();
             self.writing = Some((round.id, incarnation));
             round.ops.push(WriteOp::Incarnation { broker: self.me, incarnation });
@@ -287,7 +283,7 @@ impl Guard {
         let written = self.writing.filter(|(number, _)| *number != 0 && *number <= round);
         let Some((_, incarnation)) = written else { return false };
         self.writing = None;
-        self.own = incarnation;
+        self.own = self.own.max(incarnation);
         if self.startup != Startup::Recording {
             return false;
         }
@@ -374,7 +370,7 @@ impl Guard {
         }
     }
 
-    pub(super) fn write_others(&mut self, ops: &mut Vec<WriteOp>) {
+    fn write_others(&mut self, ops: &mut Vec<WriteOp>) {
         for broker in std::mem::take(&mut self.unwritten) {
             if let Some(incarnation) = self.newest.get(&broker).copied() {
                 ops.push(WriteOp::Incarnation { broker, incarnation });

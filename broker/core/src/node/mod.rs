@@ -65,7 +65,7 @@ mod transactions;
 mod vitals;
 mod volatile;
 
-use crate::effects::{Effects, Envelope, Fetch, Now};
+use crate::effects::{Effects, Envelope, Fetch, HandoffKind, Now};
 use crate::entry::entry_bytes;
 use crate::hash::{avalanche, mix};
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
@@ -425,8 +425,13 @@ impl Node {
         let parts = self.rounds.synced(round, self.now.mono_ms);
         self.syncs.ended(round, self.now.mono_ms);
         self.confirm(parts);
+
+        let before = self.incarnation();
         if self.guard.synced(round, &mut self.out) {
             self.take_part();
+        }
+        if !self.is_first_shard() && self.incarnation() > before {
+            self.hand(FIRST_SHARD, HandoffKind::Marked(self.incarnation()));
         }
     }
 
@@ -567,12 +572,8 @@ impl Node {
             return;
         }
         let mut round = self.rounds.begin(ops, parts, self.now.mono_ms);
-        if self.is_first_shard() {
-            self.guard.mark_round(&mut round, self.now.mono_ms);
-        } else if round.sync && self.takes_part() {
-            // An acknowledgement of this shard does not wait for a round of the first one.
-            self.guard.write_others(&mut round.ops);
-        }
+        // In every shard, because its acknowledgements wait for no round of another one.
+        self.guard.mark_round(&mut round, self.now.mono_ms);
         if round.sync {
             self.syncs.begun(round.id, self.now.mono_ms);
         }

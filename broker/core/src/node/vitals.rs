@@ -10,8 +10,6 @@ pub(super) const STALL_TICKS: u64 = 20;
 pub(super) struct Vitals {
     /// Median duration of the last syncs, ms; the longest of several shards.
     pub(super) sync_ms: Option<u32>,
-    /// Number of the rounds that have needed a sync.
-    pub(super) sync_count: u64,
     pub(super) is_slow: bool,
     pub(super) has_damaged_store: bool,
     /// Number of the shards that read old entries for followers.
@@ -24,7 +22,6 @@ impl Vitals {
     fn merge(self, other: Self) -> Self {
         Self {
             sync_ms: self.sync_ms.max(other.sync_ms),
-            sync_count: self.sync_count + other.sync_count,
             is_slow: self.is_slow || other.is_slow,
             has_damaged_store: self.has_damaged_store || other.has_damaged_store,
             catching_up: self.catching_up + other.catching_up,

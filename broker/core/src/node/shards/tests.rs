@@ -297,6 +297,27 @@ fn writes_of_any_shard_raise_the_incarnation_once() {
 }
 
 #[test]
+fn the_incarnation_rises_while_a_write_of_the_first_shard_hangs() {
+    let mut cluster = Cluster::new(&[1, 3]);
+    let group = cluster.group_in((1, 2));
+    cluster.run(60);
+    cluster.slow_disk = Some((1, FIRST_SHARD));
+    assert_eq!(cluster.publish(cluster.group_in((1, FIRST_SHARD)), 10), None);
+
+    for _ in 0..2 {
+        let copied = cluster.stored_incarnation(1, 1);
+        for _ in 0..25 {
+            cluster.append(group);
+        }
+        assert!(cluster.stored_incarnation(0, 1) > copied, "the peer would recognize a copy");
+    }
+
+    let newest = cluster.stored_incarnation(1, 1);
+    cluster.write_waiting_rounds();
+    assert_eq!(cluster.brokers[1][FIRST_SHARD].incarnation(), newest, "after its older mark");
+}
+
+#[test]
 fn replicas_are_created_and_removed_on_disk_only_after_their_metadata() {
     let mut cluster = Cluster::new(&[3]);
     cluster.slow_disk = Some((0, FIRST_SHARD));

@@ -11,6 +11,8 @@ use crate::hash::mix;
 use crate::ids::{BrokerId, METADATA_GROUP};
 use crate::limits::Limits;
 use crate::machine::metadata::index::Metadata;
+use crate::machine::metadata::state::Broker;
+use imbl::OrdMap;
 use std::collections::BTreeSet;
 
 /// Ticks between two checks that visit all brokers, at a broker that has distant ones.
@@ -18,12 +20,36 @@ const SURVEY_TICKS: u64 = 20;
 /// Limit of the pulses in [`Limits::distant_pulse_ticks`]. More brokers lengthen the interval.
 const DISTANT_PULSES_MAX: usize = 500;
 
-/// See the module.
+/// The parts of the metadata that decide which brokers are near. A comparison skips the brokers
+/// that two versions share.
+#[derive(PartialEq)]
+struct Topology {
+    has_level: bool,
+    brokers: OrdMap<u64, Broker>,
+    /// The epoch of the metadata group, and the last one that has settled.
+    voter_epochs: Option<(u64, u64)>,
+    neighbours: Vec<BrokerId>,
+}
+
+impl Topology {
+    fn new(meta: &Metadata, me: BrokerId) -> Self {
+        let group = meta.assignment(METADATA_GROUP);
+        Self {
+            has_level: meta.feature_level() >= LEVEL_NEIGHBOURS,
+            brokers: meta.brokers.clone(),
+            voter_epochs: group.map(|group| (group.epoch, group.settled_epoch)),
+            neighbours: meta.neighbours_of(me).collect(),
+        }
+    }
+}
+
+/// One broker's schedule of pulses.
 #[derive(Default)]
 pub(super) struct Neighbours {
     me: BrokerId,
-    /// Version of the metadata from which the sets were derived.
+    /// Version of the metadata from which `topology` was taken.
     version: u64,
+    topology: Option<Topology>,
     is_large: bool,
     voters: BTreeSet<BrokerId>,
     near: BTreeSet<BrokerId>,
@@ -40,16 +66,23 @@ impl Neighbours {
         Self { me, ..Self::default() }
     }
 
-    /// Follows the metadata. Returns true if it has changed.
+    /// Follows the metadata. Returns true if the [`Topology`] has changed.
     pub(super) fn update(&mut self, meta: &Metadata, limits: &Limits) -> bool {
         if std::mem::replace(&mut self.version, meta.version) == meta.version {
             return false;
         }
 
-        self.is_large = meta.feature_level() >= LEVEL_NEIGHBOURS
-            && meta.running_brokers().count() > limits.full_mesh_brokers_max;
+        let topology = Topology::new(meta, self.me);
+        let has_level = topology.has_level;
+        let before = self.topology.replace(topology);
+        if before == self.topology {
+            return false;
+        }
+
+        self.is_large = has_level && meta.running_brokers().count() > limits.full_mesh_brokers_max;
         if !self.is_large {
-            *self = Self { version: self.version, ..Self::new(self.me) };
+            let topology = self.topology.take();
+            *self = Self { version: self.version, topology, ..Self::new(self.me) };
             return true;
         }
 
@@ -59,13 +92,12 @@ impl Neighbours {
 
         let me = self.me;
         let votes = self.voters.contains(&me);
-        let neighbours = BTreeSet::from_iter(meta.neighbours_of(me));
         let were_near = std::mem::take(&mut self.near);
         let stretch = meta.brokers.len().div_ceil(DISTANT_PULSES_MAX) as u64;
         let interval = u64::from(limits.distant_pulse_ticks.max(1)) * stretch;
         self.slots = vec![Vec::new(); interval as usize];
         for other in meta.brokers.keys().map(|id| BrokerId(*id)).filter(|id| *id != me) {
-            if votes || self.voters.contains(&other) || neighbours.contains(&other) {
+            if votes || self.voters.contains(&other) || meta.are_neighbours(me, other) {
                 self.near.insert(other);
             } else {
                 self.slots[(mix(mix(me.0) ^ other.0) % interval) as usize].push(other);
@@ -141,7 +173,7 @@ fn stores_alone(meta: &Metadata, broker: BrokerId) -> bool {
 mod tests {
     use super::*;
     use crate::ids::Incarnation;
-    use crate::machine::metadata::state::{Assignment, Broker, MetadataState, ReplicaRecord};
+    use crate::machine::metadata::state::{Assignment, MetadataState, ReplicaRecord};
     use std::collections::BTreeMap;
 
     /// Brokers 1 to 5 vote.
@@ -194,6 +226,24 @@ mod tests {
                 assert_eq!(pauses, if is_near { vec![0; 200 / step as usize] } else { vec![200] });
             }
         }
+    }
+
+    #[test]
+    fn only_a_change_of_brokers_voters_level_or_own_neighbours_visits_all_brokers() {
+        let meta = cluster(40, 11, &[&[9, 10], &[11, 12]]);
+        let is_visited = |change: fn(&mut MetadataState)| {
+            let mut state = MetadataState::clone(meta.state());
+            state.version += 1;
+            change(&mut state);
+            seen_by(9, &meta).update(&meta.after(state.into()).0, &Limits::default())
+        };
+
+        assert!(!is_visited(|state| _ = state.groups.remove(&10_001)));
+        assert!(is_visited(|state| _ = state.groups.remove(&10_000)));
+        assert!(is_visited(|state| _ = state.brokers.remove(&40)));
+        assert!(is_visited(|state| state.groups[&METADATA_GROUP.0].epoch += 1));
+        assert!(is_visited(|state| state.groups[&METADATA_GROUP.0].settled_epoch += 1));
+        assert!(is_visited(|state| state.feature_level = 10));
     }
 
     #[test]

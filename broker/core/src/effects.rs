@@ -329,6 +329,14 @@ pub enum Alarm {
          missing there"
     )]
     CommittedLogLost { group: RaftGroupId, leader: BrokerId, follower: BrokerId, committed: u64 },
+    /// A broker of a large cluster cannot start, because none of its witnesses answers.
+    #[error(
+        "broker {broker} waits to start: none of the brokers {ids:?} answers, which know whether \
+         its volume was rolled back; start one of them, or if all are lost for good, see \
+         \"After a lost majority\" in the manual",
+        ids = Vec::from_iter(.witnesses.iter().map(|id| id.0))
+    )]
+    WitnessesSilent { broker: BrokerId, witnesses: Vec<BrokerId> },
 }
 
 /// A change at a replica of this broker, for the broker's log. No decision depends on it.

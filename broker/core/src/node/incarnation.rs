@@ -28,10 +28,12 @@ use crate::storage::WriteOp;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Conclusion from the answers so far.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 enum Judgement {
     /// More answers are needed.
     Wait,
+    /// More of these brokers have to answer.
+    WaitForWitnesses(Vec<BrokerId>),
     /// No broker knows a newer incarnation.
     Newest,
     /// A broker knows a newer incarnation.
@@ -65,12 +67,13 @@ fn judge(
     let members = newer.map_or(members, |a| &a.members[..]);
     let others: BTreeSet<BrokerId> = members.iter().copied().filter(|b| *b != me).collect();
 
-    let latest = answers.values().max_by_key(|a| a.version);
+    // Of equally new answers, that of a voter that stands in names one witness more.
+    let latest = answers.values().max_by_key(|a| (a.version, a.witnesses.len()));
     let witnesses = || latest.iter().flat_map(|a| &a.witnesses).filter(|b| others.contains(b));
     let answered = witnesses().filter(|b| answers.contains_key(b)).count();
     let is_witnessed = answered == witnesses().count() || waited && answered > 0;
     if !is_witnessed {
-        return Judgement::Wait;
+        return Judgement::WaitForWitnesses(witnesses().copied().collect());
     }
 
     let majority = others.len().div_ceil(2);
@@ -87,6 +90,8 @@ fn judge(
 
 /// Ticks after which any majority of answers is enough: 5 s.
 const WAIT_TICKS: u64 = 100;
+/// Ticks after which a start that no witness has answered raises an alarm: 10 s.
+const ALARM_TICKS: u64 = 2 * WAIT_TICKS;
 /// Ticks after which a large cluster's brokers are asked again although they have answered.
 const ASK_AGAIN_TICKS: u64 = 20;
 /// Least time between two marks, ms. A mark is added only to a round that is synced anyway.
@@ -120,6 +125,8 @@ pub(super) struct Guard {
     in_memory: BTreeSet<BrokerId>,
     /// Tick in which the answers were last judged.
     judged_tick: u64,
+    /// Whether [`Alarm::WitnessesSilent`] was raised.
+    has_alarmed: bool,
     /// Brokers that started with data older than is known here.
     rolled_back: BTreeSet<BrokerId>,
 }
@@ -226,6 +233,12 @@ impl Guard {
         let members: Vec<BrokerId> = members(meta).collect();
         match judge(self.me, self.own, meta.version, &members, &self.answers, waited) {
             Judgement::Wait => return,
+            Judgement::WaitForWitnesses(witnesses) => {
+                if tick >= ALARM_TICKS && !std::mem::replace(&mut self.has_alarmed, true) {
+                    out.alarms.push(Alarm::WitnessesSilent { broker: self.me, witnesses });
+                }
+                return;
+            }
             Judgement::Newest => {
                 self.startup = Startup::Recording;
                 self.record_start(ops);
@@ -496,6 +509,34 @@ mod tests {
 
         assert_eq!([37, 38, 39].map(|last| is_accepted(last, false)), [false, false, true]);
         assert_eq!([37, 38, 39].map(|last| is_accepted(last, true)), [false, true, true]);
+    }
+
+    #[test]
+    fn a_start_without_witnesses_raises_one_alarm_and_ends_when_a_voter_stands_in() {
+        let naming = |version, witnesses: &[u64]| IncarnationAnswer {
+            version,
+            members: (1..=5).map(BrokerId).collect(),
+            witnesses: witnesses.iter().copied().map(BrokerId).collect(),
+            ..answer(5, true)
+        };
+        let meta = MetadataState::default();
+        let mut guard = Guard::open(ME, &[(ME, Incarnation(5))], false, 0);
+        let mut out = Effects::default();
+
+        // Broker 3 is a witness only by its outdated metadata.
+        guard.add_answer(BrokerId(3), naming(7, &[3, 5]), &mut out);
+        guard.add_answer(BrokerId(4), naming(8, &[5]), &mut out);
+        for tick in 0..2 * ALARM_TICKS {
+            guard.decide(&meta, tick, &mut Vec::new(), &mut out);
+            assert_eq!(out.alarms.is_empty(), tick < ALARM_TICKS);
+        }
+        let witnesses = vec![BrokerId(5)];
+        assert_eq!(out.alarms, [Alarm::WitnessesSilent { broker: ME, witnesses }]);
+        assert_eq!(guard.startup(), Startup::Asking);
+
+        guard.add_answer(BrokerId(2), naming(8, &[5, 2]), &mut out);
+        guard.decide(&meta, 2 * ALARM_TICKS, &mut Vec::new(), &mut out);
+        assert_eq!(guard.startup(), Startup::Recording);
     }
 
     #[test]

@@ -5,10 +5,10 @@
 //! Two brokers may disagree about that, because their metadata differs. Each pulse therefore says
 //! when the next one is due, and the receiver judges silence by that alone.
 
-use crate::effects::Pulse;
+use crate::effects::{PacedPulse, Pulse};
 use crate::features::LEVEL_NEIGHBOURS;
 use crate::hash::mix;
-use crate::ids::{BrokerId, METADATA_GROUP};
+use crate::ids::{BrokerId, Incarnation, METADATA_GROUP};
 use crate::limits::Limits;
 use crate::machine::metadata::index::Metadata;
 use crate::machine::metadata::state::Broker;
@@ -57,6 +57,8 @@ pub(super) struct Neighbours {
     slots: Vec<Vec<BrokerId>>,
     /// Brokers that get the next pulse in any case.
     owed: BTreeSet<BrokerId>,
+    /// Brokers whose last incarnation has come with a pulse without a pause.
+    watched: BTreeSet<BrokerId>,
     /// The last pulse, and its tick.
     last: Option<(Pulse, u64)>,
 }
@@ -154,6 +156,21 @@ impl Neighbours {
         }
     }
 
+    /// Records whether this broker gets every pulse of another. A starting one names no incarnation.
+    pub(super) fn watch(&mut self, broker: BrokerId, paced: &PacedPulse) {
+        if paced.pause_ticks > 0 {
+            self.watched.remove(&broker);
+        } else if paced.pulse.incarnation != Incarnation::default() {
+            self.watched.insert(broker);
+        }
+    }
+
+    /// Returns true if this broker can replace the witnesses of another. A voter has its marks in
+    /// memory, unless it has started or got its vote after the last of them.
+    pub(super) fn can_stand_in(&self, broker: BrokerId) -> bool {
+        self.voters.contains(&self.me) && self.watched.contains(&broker)
+    }
+
     /// Returns true if this broker stores every incarnation of another, and not only its starts.
     pub(super) fn is_witness_of(&self, meta: &Metadata, broker: BrokerId) -> bool {
         !self.is_large
@@ -172,7 +189,6 @@ fn stores_alone(meta: &Metadata, broker: BrokerId) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::Incarnation;
     use crate::machine::metadata::state::{Assignment, MetadataState, ReplicaRecord};
     use std::collections::BTreeMap;
 
@@ -263,6 +279,25 @@ mod tests {
 
         let receivers = [started, marked, damaged].map(|p| neighbours.receivers(p, 0).len());
         assert_eq!(receivers, [39, 5, 39]);
+    }
+
+    #[test]
+    fn only_a_voter_that_got_every_pulse_of_a_running_broker_can_stand_in() {
+        let meta = cluster(40, 11, &[&[9, 10]]);
+        let can_stand_in = |at, pulses: &[(u64, u32)]| {
+            let mut neighbours = seen_by(at, &meta);
+            for &(incarnation, pause_ticks) in pulses {
+                let pulse = Pulse { incarnation: Incarnation(incarnation), ..Default::default() };
+                let paced = PacedPulse { pulse, pause_ticks, ..Default::default() };
+                neighbours.watch(BrokerId(9), &paced);
+            }
+            neighbours.can_stand_in(BrokerId(9))
+        };
+
+        assert!(can_stand_in(1, &[(7, 0), (0, 0)]));
+        assert!(!can_stand_in(1, &[(0, 0)]), "it has restarted, too");
+        assert!(!can_stand_in(1, &[(7, 0), (8, 100), (0, 0)]), "it was distant");
+        assert!(!can_stand_in(20, &[(7, 0)]), "it does not vote");
     }
 
     #[test]

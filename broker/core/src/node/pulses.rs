@@ -4,6 +4,10 @@ use crate::effects::{PacedPulse, PeerMessage};
 use crate::ids::{BrokerId, Incarnation};
 use crate::node::Node;
 
+/// Ticks for which all witnesses of a broker must be silent before a voter stands in: 30 s. They
+/// are preferred, because the broker may have written with them while it was cut off from the voter.
+const STAND_IN_TICKS: u64 = 600;
+
 impl Node {
     /// Derives the neighbours when they are needed, because the metadata may change more often.
     fn update_neighbours(&mut self) {
@@ -47,7 +51,13 @@ impl Node {
     /// The brokers that a starting one has to ask.
     pub(super) fn witnesses_of(&mut self, broker: BrokerId) -> Vec<BrokerId> {
         self.update_neighbours();
-        self.neighbours.witnesses(&self.meta, broker)
+        let mut witnesses = self.neighbours.witnesses(&self.meta, broker);
+
+        let silence = witnesses.iter().map(|id| self.liveness.silence(*id, self.ticks)).min();
+        if silence >= Some(STAND_IN_TICKS) && self.neighbours.can_stand_in(broker) {
+            witnesses.push(self.broker);
+        }
+        witnesses
     }
 
     /// Decides whether another broker's mark is written, before the guard learns of it.
@@ -62,6 +72,7 @@ impl Node {
 
     pub(super) fn take_paced_pulse(&mut self, from: BrokerId, paced: &PacedPulse) {
         self.take_pulse(from, &paced.pulse);
+        self.neighbours.watch(from, paced);
 
         let pause_ticks = u64::from(paced.pause_ticks);
         self.liveness.set_pause(from, pause_ticks, self.ticks);

@@ -324,6 +324,7 @@ impl Metrics {
         match alarm {
             Alarm::CommittedLogLost { .. } => self.committed_log_lost.inc(),
             Alarm::RolledBack { .. } => {} // a gauge, as long as it lasts
+            Alarm::WitnessesSilent { .. } => {} // the broker is not ready
         }
     }
 

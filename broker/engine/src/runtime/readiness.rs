@@ -17,7 +17,8 @@ pub(crate) fn why_not_ready(view: &BrokerView) -> Option<String> {
         Startup::TakingPart => {}
         Startup::Asking => {
             return Some(
-                "waiting for a majority of the brokers to confirm that this volume is the newest"
+                "waiting for a majority of the brokers to confirm that this volume is the newest \
+                 (in a large cluster, also for one that shares a partition with this broker)"
                     .to_owned(),
             );
         }

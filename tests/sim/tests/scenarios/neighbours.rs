@@ -41,6 +41,14 @@ fn known_leader(world: &World, at: BrokerId, group: RaftGroupId) -> Option<Broke
     world.core(at, group)?.leader_of(group).map(|(_, leader)| leader)
 }
 
+fn copy_and_write(world: &mut World, broker: BrokerId) {
+    world.copy_volume(broker);
+    for _ in 0..3 {
+        world.set_replicas(3); // every broker syncs the command, and adds a mark
+        world.run(1_200, Faults::None);
+    }
+}
+
 #[test]
 fn few_pulses_keep_brokers_leaders_and_clocks_known_although_some_are_lost() {
     let Large { mut world, broker, led, distant, .. } = large();
@@ -100,11 +108,7 @@ fn a_restarted_broker_does_not_wait_for_the_turns_of_distant_ones() {
 #[test]
 fn an_old_copy_that_only_neighbours_can_recognize_waits_for_one_of_them() {
     let Large { mut world, broker, neighbours, .. } = large();
-    world.copy_volume(broker);
-    for _ in 0..3 {
-        world.set_replicas(3); // every broker syncs the command, and adds a mark
-        world.run(1_200, Faults::None);
-    }
+    copy_and_write(&mut world, broker);
 
     // After a power loss, brokers know only what they have written.
     world.roll_back(broker);
@@ -120,6 +124,27 @@ fn an_old_copy_that_only_neighbours_can_recognize_waits_for_one_of_them() {
         matches!(world.alarms[..], [Alarm::RolledBack { broker: old, .. }, ..] if old == broker)
     );
     assert!(!world.taking_part().contains(&broker));
+}
+
+#[test]
+fn voters_stand_in_for_dead_neighbours_and_still_recognize_an_old_copy() {
+    let Large { mut world, broker, neighbours, .. } = large();
+    for neighbour in &neighbours {
+        world.stop(*neighbour, u64::MAX);
+    }
+    world.stop(broker, 100);
+    world.run(25_000, Faults::None);
+    assert_eq!(first_shard(&world, broker).startup(), Startup::Asking);
+    assert_eq!(world.alarms, [Alarm::WitnessesSilent { broker, witnesses: neighbours }]);
+
+    world.run(8_000, Faults::None);
+    assert!(world.taking_part().contains(&broker));
+
+    copy_and_write(&mut world, broker);
+    world.roll_back(broker);
+    world.start_again(broker);
+    world.run(1_000, Faults::None);
+    assert!(matches!(first_shard(&world, broker).startup(), Startup::RolledBack { .. }));
 }
 
 #[test]

@@ -4,6 +4,10 @@
 use crate::ids::BrokerId;
 use std::collections::BTreeMap;
 
+/// A broker seeks this many neighbours. They share its leaderships when it fails, and supply its
+/// replicas when it is rebuilt.
+const NEIGHBOURS_WANTED: usize = 8;
+
 /// The share by which a broker may be a worse choice than the best, if that spares new neighbours.
 pub(crate) const LEEWAY: f64 = 0.08;
 
@@ -30,6 +34,14 @@ impl<Id: Copy + Ord> Neighbours<Id> {
 
     pub(crate) fn contains(&self, broker: Id) -> bool {
         self.0.contains_key(&broker)
+    }
+
+    pub(crate) fn shared_partitions(&self, broker: Id) -> u32 {
+        self.0.get(&broker).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn are_too_few(&self) -> bool {
+        self.0.len() < NEIGHBOURS_WANTED
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = Id> {

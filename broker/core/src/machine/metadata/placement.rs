@@ -75,6 +75,12 @@ impl Candidate {
             && is_near(self.topic_replicas, best.topic_replicas)
             && is_near(self.replicas, best.replicas)
     }
+
+    /// Returns true if two brokers are neighbours, or if both seek more.
+    fn suits(&self, other: &Self) -> bool {
+        self.neighbours.contains(other.id)
+            || self.neighbours.are_too_few() && other.neighbours.are_too_few()
+    }
 }
 
 /// Finds a broker among candidates, which are in the order of their ids.
@@ -273,7 +279,8 @@ pub fn place(
 /// The best of the allowed brokers to add to `chosen`: one without an outage, in the rack that is
 /// used least, with room, and of those the one with the fewest replicas. Load only breaks ties,
 /// because it does not show the partitions that were just placed. In a large cluster, a broker that
-/// is nearly as good wins if it is a neighbour of more of the chosen ones.
+/// is nearly as good wins if it [suits](Candidate::suits) more of the chosen ones, or shares fewer
+/// partitions with them.
 pub(super) fn next_broker(
     brokers: &[Candidate],
     chosen: &[BrokerId],
@@ -289,15 +296,21 @@ pub(super) fn next_broker(
     };
 
     let best = brokers.iter().filter(is_free).min_by_key(|b| (safety(b), usage(b)))?;
-    if brokers.len() <= FULL_MESH_BROKERS_MAX {
+    if brokers.len() <= FULL_MESH_BROKERS_MAX || members.is_empty() {
         return Some(best.id);
     }
 
-    let strangers = |b: &Candidate| chosen.iter().filter(|id| !b.neighbours.contains(**id)).count();
+    let strangers = |b: &Candidate| members.iter().filter(|member| !member.suits(b)).count();
+    let shared = |b: &Candidate| -> u32 {
+        members.iter().map(|member| member.neighbours.shared_partitions(b.id)).sum()
+    };
     let neighbours = members.iter().flat_map(|member| member.neighbours.iter()).filter_map(find);
+    let is_seeking = members.iter().any(|member| member.neighbours.are_too_few());
+    let seekers = brokers.iter().take_while(|_| is_seeking).filter(|b| b.neighbours.are_too_few());
     let nearest = neighbours
+        .chain(seekers)
         .filter(|b| is_free(b) && safety(b) == safety(best) && b.is_nearly_as_good_as(best))
-        .min_by_key(|b| (strangers(b), usage(b)));
+        .min_by_key(|b| (strangers(b), b.topic_replicas, shared(b), usage(b)));
     Some(nearest.unwrap_or(best).id)
 }
 
@@ -382,6 +395,23 @@ mod tests {
         assert_eq!(place_topic(&meta, REPLICAS_MAX + more + 1, 2), too_many);
         assert_eq!(place_topic(&meta, REPLICAS_MAX, 3), Ok(Vec::new()));
         assert_eq!(place_topic(&meta, REPLICAS_MAX + 1, 3), too_many);
+    }
+
+    #[test]
+    fn the_partitions_of_a_broker_in_a_large_cluster_are_spread_over_several_neighbours() {
+        for racks in [["a", "b", "c"], [""; 3]] {
+            let mut all = brokers(&racks.repeat(20));
+            for members in place(all.clone(), 600, 3).unwrap() {
+                add_neighbours(&mut all, &members);
+            }
+
+            for Candidate { neighbours, .. } in all {
+                let shared =
+                    Vec::from_iter(neighbours.iter().map(|id| neighbours.shared_partitions(id)));
+                assert!((6..=12).contains(&shared.len()), "{shared:?}");
+                assert!(shared.iter().all(|count| *count <= 15), "of about 30: {shared:?}");
+            }
+        }
     }
 
     proptest! {

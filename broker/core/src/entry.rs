@@ -21,6 +21,8 @@ use raft::eraftpb::{Entry, EntryType};
 
 /// Bytes of the context.
 pub const CONTEXT_BYTES: usize = 21;
+/// Estimated size of an entry without its context and data.
+const ENTRY_FIELDS_BYTES: usize = 32;
 
 /// What kind of payload an entry has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
@@ -441,12 +443,17 @@ impl Control {
 
 /// Bytes an entry takes, as retention and limits count them.
 pub fn entry_bytes(entry: &Entry) -> u64 {
-    (entry.data.len() + entry.context.len() + 32) as u64
+    (entry.data.len() + entry.context.len() + ENTRY_FIELDS_BYTES) as u64
 }
 
 /// Estimated bytes that the store writes for an entry in addition to [`entry_bytes`]: keys, and its
 /// row in the index of offsets.
 pub(crate) const ENTRY_BYTES_MORE: u64 = 256;
+
+/// The [`disk_bytes`] of the entry that a batch of this size becomes.
+pub(crate) fn batch_disk_bytes(bytes: u64) -> u64 {
+    bytes + (CONTEXT_BYTES + ENTRY_FIELDS_BYTES) as u64 + ENTRY_BYTES_MORE
+}
 
 /// Estimated bytes that entries take on the disk.
 pub fn disk_bytes<'a>(entries: impl IntoIterator<Item = &'a Entry>) -> u64 {

@@ -20,6 +20,8 @@ struct Group {
     batches: BTreeMap<u64, u64>,
     /// Size of the entries.
     bytes: u64,
+    /// See [`MemoryStore::reserve`].
+    reserved_bytes: u64,
 }
 
 fn batch(entry: &Entry) -> Option<EntryContext> {
@@ -84,6 +86,7 @@ impl Group {
             WriteOp::Append { entries, replace_from, .. } => {
                 replace_from.iter().for_each(|(index, _)| self.remove_from(*index));
                 entries.iter().for_each(|entry| drop(self.insert(entry)));
+                self.reserved_bytes = 0;
             }
             WriteOp::Rewrite { entries, .. } => {
                 for entry in entries {
@@ -96,7 +99,7 @@ impl Group {
             WriteOp::PutCheckpoint { checkpoint, .. } => {
                 self.checkpoints.insert(checkpoint.index, checkpoint.clone());
             }
-            WriteOp::PutMetadata(checkpoint) => {
+            WriteOp::PutUnencoded { checkpoint, .. } => {
                 self.checkpoints.insert(checkpoint.header.index, checkpoint.encode());
             }
             WriteOp::DropCheckpoint { index, .. } => drop(self.checkpoints.remove(index)),
@@ -122,6 +125,7 @@ struct Contents {
     incarnations: BTreeMap<BrokerId, Incarnation>,
     /// Size of all entries.
     bytes: u64,
+    reserved_bytes: u64,
 }
 
 /// See the module. A sync does nothing.
@@ -148,6 +152,26 @@ impl MemoryStore {
         self.contents().bytes
     }
 
+    /// Counts bytes as used until the next append to the group, which must contain them.
+    pub(crate) fn reserve(&self, group: RaftGroupId, bytes: u64) {
+        let contents = &mut *self.contents_mut();
+        if let Some(group) = contents.groups.get_mut(&group) {
+            group.reserved_bytes += bytes;
+            contents.reserved_bytes += bytes;
+        }
+    }
+
+    /// Size of all entries and reservations, in bytes.
+    pub(crate) fn used_bytes(&self) -> u64 {
+        let contents = self.contents();
+        contents.bytes + contents.reserved_bytes
+    }
+
+    /// The same for one group.
+    pub(crate) fn used_bytes_of(&self, group: RaftGroupId) -> u64 {
+        self.contents().groups.get(&group).map_or(0, |held| held.bytes + held.reserved_bytes)
+    }
+
     /// The groups that it holds.
     pub(crate) fn groups(&self) -> Vec<RaftGroupId> {
         self.contents().groups.keys().copied().collect()
@@ -172,7 +196,10 @@ impl MemoryStore {
     /// Removes a group without a trace, unlike [`WriteOp::Destroy`].
     pub fn forget(&self, group: RaftGroupId) {
         let contents = &mut *self.contents_mut();
-        contents.bytes -= contents.groups.remove(&group).map_or(0, |gone| gone.bytes);
+        if let Some(gone) = contents.groups.remove(&group) {
+            contents.bytes -= gone.bytes;
+            contents.reserved_bytes -= gone.reserved_bytes;
+        }
     }
 
     /// Applies one change.
@@ -190,8 +217,10 @@ impl MemoryStore {
         }
         if let Some(group) = op.group().and_then(|id| contents.groups.get_mut(&id)) {
             contents.bytes -= group.bytes;
+            contents.reserved_bytes -= group.reserved_bytes;
             group.apply(op);
             contents.bytes += group.bytes;
+            contents.reserved_bytes += group.reserved_bytes;
         }
     }
 }

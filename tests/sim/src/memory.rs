@@ -85,47 +85,35 @@ impl World {
     }
 
     fn publish_in_memory(&mut self, at: BrokerId, group: RaftGroupId) {
-        // The limit counts a batch from the end of its turn on, so a turn gets only one here.
-        if self.is_stalled(at, group) {
-            return;
-        }
-
         let data = synthetic(1, None, &vec![0; self.dice.roll(4_000) as usize]);
         let header = BatchHeader::validate(&data).expect("a right batch");
         let ticket = self.ticket(at, Asked::InMemory(group));
         let Some(node) = self.owner(at, group) else { return };
         let before = node.memory_topics_bytes();
         node.publish(ticket, group, data.into(), &header);
-        self.pump(at);
 
-        if self.node(at).is_some() {
-            self.check_memory_limit(at, before);
-        }
+        let after = node.memory_topics_bytes();
+        let bytes_max = self.limits.memory_topics_bytes_max + OWN_ENTRIES_BYTES;
+        assert!(after == before || after < bytes_max, "{after} bytes after {before} at {at}");
+
+        self.pump(at);
+        self.check_memory_limit(at);
     }
 
-    fn check_memory_limit(&self, at: BrokerId, before: u64) {
-        let node = self.hosts[&at].node().expect("it runs");
-        let bytes = node.memory_topics_bytes();
-        let groups = node.metadata().groups.values();
-        let replicas = groups.filter(|a| a.is_volatile && a.replica_on(at).is_some()).count();
+    /// The limit refuses publishes, but not the entries that each replica writes for itself.
+    fn check_memory_limit(&self, at: BrokerId) {
+        let host = &self.hosts[&at];
+        let Some(bytes) = host.node().map(Node::memory_topics_bytes) else { return };
 
-        // Until its shard removes it, a deleted queue counts as another namespace. That leaves an
-        // eighth of the limit to the others, however large it is.
-        let holds_deleted = self.hosts[&at].nodes().any(|shard| {
-            let mut known = shard.metadata().groups.iter();
-            known.any(|(id, a)| {
-                a.is_volatile
-                    && shard.group(RaftGroupId(*id)).is_some()
-                    && !node.metadata().groups.contains_key(id)
-            })
-        });
-        let limit = self.limits.memory_topics_bytes_max;
-        let limit = if holds_deleted { limit + limit / 8 } else { limit };
+        // A stalled shard still holds its deleted queues.
+        let held = |shard: &Node| {
+            let known = shard.groups().filter_map(|group| shard.metadata().assignment(group.id()));
+            known.filter(|assignment| assignment.is_volatile).count() as u64
+        };
+        let replicas: u64 = host.nodes().map(held).sum();
 
-        // The limit refuses publishes, but not the entries that each replica writes for itself.
-        let writers = if bytes > before { 1 } else { replicas.max(1) as u64 };
-        let bytes_max = limit + writers * OWN_ENTRIES_BYTES;
-        assert!(bytes < bytes_max, "{bytes} bytes after {before}, in {replicas} replicas at {at}");
+        let bytes_max = self.limits.memory_topics_bytes_max + (replicas + 1) * OWN_ENTRIES_BYTES;
+        assert!(bytes < bytes_max, "{bytes} bytes in {replicas} replicas at {at}");
     }
 
     pub(crate) fn published_in_memory(&mut self, group: RaftGroupId, reply: &Reply) {

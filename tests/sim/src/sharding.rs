@@ -50,11 +50,6 @@ impl World {
         self.shard_of(at, group).disk_stalled_until = self.now.saturating_add(ms);
     }
 
-    pub(crate) fn is_stalled(&self, at: BrokerId, group: RaftGroupId) -> bool {
-        let host = &self.hosts[&at];
-        host.owner(group).is_some_and(|node| host.shards[node.shard()].stalled_until > self.now)
-    }
-
     fn shard_of(&mut self, at: BrokerId, group: RaftGroupId) -> &mut Shard {
         let host = self.hosts.get_mut(&at).expect("a host");
         let shard = host.owner(group).expect("it runs").shard();

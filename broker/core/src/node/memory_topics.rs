@@ -25,9 +25,10 @@ impl Node {
         &self.volatile.overflowed
     }
 
-    /// Size of the memory topics here, bytes.
+    /// Size of the memory topics here, with the batches that any shard has accepted in its current
+    /// turn, bytes.
     pub fn memory_topics_bytes(&self) -> u64 {
-        self.volatile.store.bytes()
+        self.volatile.store.used_bytes()
     }
 
     /// Returns true if memory topics that are assigned to this broker from now on stay.
@@ -74,15 +75,17 @@ impl Node {
     fn usage(&self, selects: impl Fn(RaftGroupId) -> bool) -> BTreeMap<&str, u64> {
         let mut usage = BTreeMap::new();
         for id in self.volatile.store.groups().into_iter().filter(|id| selects(*id)) {
-            *usage.entry(self.namespace_of(id)).or_default() += self.volatile.store.bytes_of(id);
+            *usage.entry(self.namespace_of(id)).or_default() +=
+                self.volatile.store.used_bytes_of(id);
         }
         usage
     }
 
     /// Refuses a batch for a memory topic that has no place for it.
     pub(super) fn refuse_for_memory(&self, id: RaftGroupId, bytes: u64) -> Option<Refusal> {
-        let size_max = self.size_max(id);
-        if self.groups.get(&id)?.kept_bytes() >= size_max
+        let group = self.groups.get(&id)?;
+        let size_max = self.size_max(id).saturating_sub(group.uncommitted_bytes() as u64);
+        if group.kept_bytes() >= size_max
             && self.refuses_when_full(id)
             && self.held_bytes(id) >= size_max
         {
@@ -104,7 +107,7 @@ impl Node {
 
         // Memory is freed within a second, but a larger batch would be repeated without end.
         let needed = used + bytes.min(limit / 8);
-        (needed > limit && needed - self.excess_of_neighbour(id) > limit)
+        (needed > limit && needed > limit + self.excess_of_neighbour(id))
             .then_some(Refusal::Overloaded)
     }
 
@@ -113,7 +116,9 @@ impl Node {
     fn excess_of_neighbour(&self, id: RaftGroupId) -> u64 {
         let limit = self.limits.memory_topics_bytes_max;
         let own = self.namespace_of(id);
-        let largest = self.usage(|other| self.namespace_of(other) != own).into_values().max();
+        // Another shard may hold a topic that the metadata here lacks, whose namespace is unknown.
+        let largest =
+            self.usage(|other| ![own, ""].contains(&self.namespace_of(other))).into_values().max();
         largest.unwrap_or(0).saturating_sub(limit - limit / 8)
     }
 
@@ -210,11 +215,12 @@ impl Node {
     pub(super) fn relieve_memory(&mut self) {
         let limit = self.limits.memory_topics_bytes_max;
         let was_scarce = std::mem::take(&mut self.volatile.was_scarce);
-        if self.volatile.groups.is_empty() || self.memory_topics_bytes() < limit - limit / 8 {
+        // Reservations do not count: their topics may free as much once the batches are stored.
+        if self.volatile.groups.is_empty() || self.volatile.store.bytes() < limit - limit / 8 {
             return;
         }
         self.free_acknowledged();
-        if self.memory_topics_bytes() < limit - limit / 8 {
+        if self.volatile.store.bytes() < limit - limit / 8 {
             return;
         }
 

@@ -2,7 +2,7 @@
 
 use crate::batch::{BatchHeader, ProducerStamp};
 use crate::effects::{DiskSpace, Refusal, Reply};
-use crate::entry::{Control, ENTRY_BYTES_MORE};
+use crate::entry::{Control, ENTRY_BYTES_MORE, batch_disk_bytes};
 use crate::features::{LEVEL_ADMINISTRATION, LEVEL_REACH};
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId, SubscriptionId, Ticket};
 use crate::machine::metadata::command::Command;
@@ -121,25 +121,28 @@ impl Node {
         }
         let log_ms = self.clocks.stamp_ms(self.now.log_ms);
         let bytes = data.len() as u64;
-        if self.volatile.groups.contains(&id) {
-            let refusal = self
-                .refuse_for_memory(id, bytes)
-                .or_else(|| self.refuse_for_backlog(id, Some(header), bytes));
-            return self
-                .with_group(ticket, id, |g| g.publish(ticket, data, header, log_ms, refusal));
-        }
-        let mut appended = false;
-        self.disk.expect_batch(bytes + ENTRY_BYTES_MORE);
-        self.react_to_disk();
+        let is_volatile = self.volatile.groups.contains(&id);
+        let space_refusal = if is_volatile {
+            self.refuse_for_memory(id, bytes)
+        } else {
+            self.disk.expect_batch(bytes + ENTRY_BYTES_MORE);
+            self.react_to_disk();
+            self.refuse_for_space(id)
+        };
         let space_refusal =
-            self.refuse_for_space(id).or_else(|| self.refuse_for_backlog(id, Some(header), bytes));
+            space_refusal.or_else(|| self.refuse_for_backlog(id, Some(header), bytes));
+
+        let mut appended = false;
         self.with_group(ticket, id, |g| {
             let before = g.last_index();
             let result = g.publish(ticket, data, header, log_ms, space_refusal);
             appended = g.last_index() > before;
             result
         });
-        if appended {
+
+        if appended && is_volatile {
+            self.volatile.store.reserve(id, batch_disk_bytes(bytes));
+        } else if appended {
             self.disk.appended_batch(bytes + ENTRY_BYTES_MORE);
             self.catch_up.published(bytes);
         }

@@ -69,6 +69,16 @@ impl Bus {
         })
     }
 
+    /// Publishes messages of 64 KiB in one turn. Returns how many are accepted.
+    fn publish_together(&mut self, count: u64) -> usize {
+        for _ in 0..count {
+            self.node.produce(9, 1, &vec![0; (64 * KIB) as usize]);
+        }
+
+        let replies = self.node.settle();
+        replies.iter().filter(|(_, reply)| matches!(reply, Reply::Published { .. })).count()
+    }
+
     fn acknowledge(&mut self, subscription: &str) {
         acknowledge_all(&mut self.node, subscription);
         self.node.settle();
@@ -107,6 +117,31 @@ fn a_memory_topic_continues_while_the_disk_finishes_no_round() {
     assert_eq!(begun.count(), Limits::default().rounds_max);
     node.produce(2, 1, b"value");
     assert!(matches!(node.take_effects().replies[..], [(Ticket(2), Reply::Published { .. })]));
+}
+
+#[test]
+fn the_batches_of_one_turn_count_for_the_memory_of_the_broker() {
+    let mut bus = Bus::new(0, false);
+    assert_eq!(bus.publish_together(200), 127);
+
+    bus.wait(2_000);
+    assert_eq!(bus.publish_together(10), 10, "old records have made room");
+}
+
+#[test]
+fn the_batches_of_one_turn_count_for_the_size_of_a_topic_that_refuses_publishes() {
+    let mut bus = Bus::new(1_024 * KIB, true);
+    assert_eq!(bus.publish_together(40), 16);
+}
+
+#[test]
+fn a_batch_counts_the_same_before_and_after_the_end_of_its_turn() {
+    let Bus { mut node, .. } = Bus::new(0, false);
+    node.produce(2, 1, b"value");
+    let before = node.memory_topics_bytes();
+
+    node.settle();
+    assert_eq!(node.memory_topics_bytes(), before);
 }
 
 #[test]

@@ -30,7 +30,7 @@ use weir_security::{Principal, Session};
 use weir_store::mem::MemStore;
 
 pub(crate) use crate::alone::Others;
-pub(crate) use simulated::{Dice, simulate};
+pub(crate) use simulated::{Dice, simulate, simulate_sharded};
 
 /// Starts an engine that permits everything; returns it once it is ready.
 pub(crate) async fn start() -> Engine {

@@ -191,7 +191,7 @@ impl Broker {
         }
         let object = Object::Topic { partitions: change.spec.partitions };
         self.engine.await_controller().await?; // before the turn, or the waits would add up
-        let _turn =
+        let turn =
             self.engine.admit_declaration(session, &change.name, &change.owner_uid, object).await?;
         let act = self.act(session, "ApplyTopic", &change.name);
         let changed = self.decide_change(|meta| {
@@ -206,7 +206,13 @@ impl Broker {
             let kind = CommandKind::ApplyTopic(placed);
             Ok(Command { expected_id, expected_spec, ..kind.into() })
         });
-        act.end(changed.await)
+        let version = act.end(changed.await)?;
+        drop(turn);
+
+        if change.spec.memory {
+            self.queues.await_partitions(&change.name).await;
+        }
+        Ok(version)
     }
 
     /// Makes the checks of [`Self::apply_topic`], and changes nothing.

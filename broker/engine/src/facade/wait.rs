@@ -4,7 +4,6 @@ use super::broker::Broker;
 use crate::error::{Error, ErrorKind};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
-use weir_core::ids::RaftGroupId;
 
 /// Time within which a broker usually learns of an object that was created at another broker.
 const KNOWN_WITHIN: Duration = Duration::from_millis(100);
@@ -30,12 +29,7 @@ impl Broker {
     pub async fn wait_for_leaders(&self, topic: &str, deadline: Instant) {
         let view = &self.engine.view;
         view.wait_for_metadata(deadline, |meta| meta.topics.contains_key(topic)).await;
-
-        let meta = view.metadata();
-        let Some(topic) = meta.topics.get(topic) else { return };
-        for group in &topic.groups {
-            view.wait_for_leader(RaftGroupId(*group), deadline).await;
-        }
+        view.wait_for_leaders(topic, deadline).await;
     }
 
     /// Waits while the leadership of the metadata group passes to another broker. In that time, the
@@ -70,6 +64,7 @@ mod tests {
     use crate::testing;
     use crate::testing::follower::{Follower, LEADER};
     use futures::FutureExt as _;
+    use weir_core::ids::RaftGroupId;
     use weir_security::{Action, Session};
 
     #[tokio::test(flavor = "multi_thread")]

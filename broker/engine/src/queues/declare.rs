@@ -24,7 +24,7 @@ use weir_security::{Action, Resource, Session};
 
 /// Largest body of a message in a queue, in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
-/// Time for which a declaration waits for the leader of its new queue.
+/// Time for which a declaration waits for the leaders of its new queue or memory topic.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A queue to create.
@@ -186,7 +186,8 @@ impl Queues {
             if found.subscription.owner().is_some() {
                 self.owners.add(by.owner, found.subscription.id, name);
             }
-            futures::future::join(visibility::spread(&self.engine), self.await_leader(name)).await;
+            futures::future::join(visibility::spread(&self.engine), self.await_partitions(name))
+                .await;
             Ok(found)
         })
     }
@@ -279,10 +280,9 @@ impl Queues {
         }
     }
 
-    /// Spares the first publisher and the first consumer their backoff.
-    async fn await_leader(&self, name: &str) {
-        let view = &self.engine.view;
-        let Some(group) = view.metadata().group_of(name, 0) else { return };
-        view.wait_for_leader(group, Instant::now() + LEADER_TIMEOUT).await;
+    /// Spares the first publisher and the first consumer their backoff. Even a partition that needs
+    /// no election opens only after its shard has received the metadata.
+    pub(crate) async fn await_partitions(&self, topic: &str) {
+        self.engine.view.wait_for_leaders(topic, Instant::now() + LEADER_TIMEOUT).await;
     }
 }

@@ -47,6 +47,15 @@ impl BrokerView {
         wait_until(&self.leader_changes, deadline, || self.leader(group)).await
     }
 
+    /// Waits until all partitions of a topic have leaders, or until the deadline.
+    pub(crate) async fn wait_for_leaders(&self, topic: &str, deadline: Instant) {
+        let meta = self.metadata();
+        let Some(topic) = meta.topics.get(topic) else { return };
+        for group in &topic.groups {
+            self.wait_for_leader(RaftGroupId(*group), deadline).await;
+        }
+    }
+
     /// Returns the metadata leader, and waits for one if the last was lost a moment ago. The time
     /// counts from that loss, so that requests do not queue up in a cluster without a majority.
     pub(crate) async fn wait_for_handover(&self) -> Option<BrokerId> {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use weir_core::hash::mix;
 use weir_core::limits::Limits;
+use weir_core::shards::Shards;
 use weir_core::storage::Store;
 
 /// Pseudorandom choices that follow from a seed.
@@ -43,16 +44,26 @@ pub(crate) async fn simulate(
     store: Arc<dyn Store>,
     is_slow: bool,
     log_ms: u64,
+    dice: Dice,
+) -> Engine {
+    simulate_sharded(store, is_slow, log_ms, dice, shards()).await
+}
+
+/// As [`simulate`], with these shards.
+pub(crate) async fn simulate_sharded(
+    store: Arc<dyn Store>,
+    is_slow: bool,
+    log_ms: u64,
     mut dice: Dice,
+    shards: Shards,
 ) -> Engine {
     SIMULATED.set(Some(dice.roll(u64::MAX)));
     let mut limits = Limits::default();
     if is_slow {
         limits.tail_bytes_max = 1 << 10;
     }
-    let (nodes, view) =
-        open(&store, limits, shards(), dice.roll(u64::MAX), Clock::simulated(log_ms));
-    let (driver, metrics) = (Driver::new(shards()), Arc::new(Metrics::default()));
+    let (nodes, view) = open(&store, limits, shards, dice.roll(u64::MAX), Clock::simulated(log_ms));
+    let (driver, metrics) = (Driver::new(shards), Arc::new(Metrics::default()));
     metrics.audit.redirect(Box::new(|_| {}));
     let core = Unthreaded::start(&driver, nodes, &store, &view, &metrics, |_| Alone);
     tokio::spawn(async move {

@@ -8,6 +8,7 @@ mod deletion;
 mod policies;
 mod priorities;
 mod proofs;
+mod shards;
 
 use super::{Conditions, FoundQueue, Ownership, QueueSpec};
 use crate::Broker;
@@ -51,6 +52,17 @@ fn full(name: &str) -> String {
     format!("default/{name}")
 }
 
+fn durable_queue(name: &str) -> QueueSpec {
+    let subscription = SubscriptionSpec {
+        topic: full(name),
+        mode: Mode::Shared.into(),
+        start: Start::Earliest.into(),
+        ack_deadline_ms: 10_000,
+        ..Default::default()
+    };
+    QueueSpec { is_durable: true, subscription, ..Default::default() }
+}
+
 /// Lets the messages of a queue expire at once, to an exchange.
 fn expire_to(spec: &mut QueueSpec, exchange: &str, key: Option<&str>) {
     spec.subscription.message_ttl_ms = 1;
@@ -60,14 +72,7 @@ fn expire_to(spec: &mut QueueSpec, exchange: &str, key: Option<&str>) {
 
 impl Rig {
     async fn declare(&self, name: &str, adjust: impl FnOnce(&mut QueueSpec)) -> FoundQueue {
-        let subscription = SubscriptionSpec {
-            topic: full(name),
-            mode: Mode::Shared.into(),
-            start: Start::Earliest.into(),
-            ack_deadline_ms: 10_000,
-            ..Default::default()
-        };
-        let mut spec = QueueSpec { is_durable: true, subscription, ..Default::default() };
+        let mut spec = durable_queue(name);
         adjust(&mut spec);
         let queue = self.broker.queues.declare(&Session::default(), &self.ownership, spec).await;
         self.broker.engine.await_positions(&full(name)).await.unwrap();

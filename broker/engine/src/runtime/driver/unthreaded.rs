@@ -32,7 +32,8 @@ impl Unthreaded {
 
     /// Executes what would be done by the threads of a broker.
     pub(crate) fn turn(&self) {
-        for (writer, reader) in &self.0 {
+        // The first shard comes last, so that callers see its results before the other shards do.
+        for (writer, reader) in self.0.iter().rev() {
             while let Ok(round) = writer.rounds.try_recv() {
                 writer.write(round);
             }

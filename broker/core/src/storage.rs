@@ -3,8 +3,9 @@
 
 use crate::entry::{EntryContext, EntryKind};
 use crate::features::Unsupported;
-use crate::ids::{BrokerId, Incarnation, METADATA_GROUP, RaftGroupId, ReplicaId};
+use crate::ids::{BrokerId, Incarnation, RaftGroupId, ReplicaId};
 use crate::machine::MachineKind;
+use crate::machine::coordinator::CoordinatorSnapshot;
 use crate::machine::metadata::state::MetadataState;
 use bytes::Bytes;
 use raft::eraftpb::{ConfState, Entry};
@@ -150,19 +151,29 @@ impl Checkpoint {
     }
 }
 
-/// A checkpoint of the metadata that is not encoded yet. Encoding visits every object of the
-/// cluster, so the core leaves it to the thread that writes.
+/// A checkpoint whose state is not encoded yet. That state may have many MiB, so the core leaves
+/// the encoding to the thread that writes.
 #[derive(Clone, Debug)]
-pub struct MetadataCheckpoint {
+pub struct UnencodedCheckpoint {
     /// All fields but the state.
     pub(crate) header: Checkpoint,
-    pub(crate) state: Arc<MetadataState>,
+    pub(crate) state: UnencodedState,
 }
 
-impl MetadataCheckpoint {
+#[derive(Clone, Debug)]
+pub(crate) enum UnencodedState {
+    Metadata(Arc<MetadataState>),
+    Coordinator(CoordinatorSnapshot),
+}
+
+impl UnencodedCheckpoint {
     /// The checkpoint as it is stored.
     pub fn encode(&self) -> Checkpoint {
-        Checkpoint { state: self.state.encode_to_vec().into(), ..self.header.clone() }
+        let state = match &self.state {
+            UnencodedState::Metadata(state) => state.encode_to_vec().into(),
+            UnencodedState::Coordinator(state) => state.encode(),
+        };
+        Checkpoint { state, ..self.header.clone() }
     }
 }
 
@@ -181,8 +192,8 @@ pub enum WriteOp {
     SetHardState { group: RaftGroupId, hard: HardState },
     /// Adds a checkpoint.
     PutCheckpoint { group: RaftGroupId, checkpoint: Checkpoint },
-    /// Adds a checkpoint of the metadata group. Its round is synced, and so never written inline.
-    PutMetadata(MetadataCheckpoint),
+    /// Adds a checkpoint that the store encodes. Its round is synced, and so never written inline.
+    PutUnencoded { group: RaftGroupId, checkpoint: Box<UnencodedCheckpoint> },
     /// Removes one checkpoint, so that fewer are kept.
     DropCheckpoint { group: RaftGroupId, index: u64 },
     /// Removes entries up to and including `index`, the offset index below `offset`, and older
@@ -209,12 +220,12 @@ impl WriteOp {
             | Self::Rewrite { group, .. }
             | Self::SetHardState { group, .. }
             | Self::PutCheckpoint { group, .. }
+            | Self::PutUnencoded { group, .. }
             | Self::DropCheckpoint { group, .. }
             | Self::Truncate { group, .. }
             | Self::Install { group, .. }
             | Self::Quarantine { group, .. }
             | Self::Destroy { group, .. } => Some(*group),
-            Self::PutMetadata(_) => Some(METADATA_GROUP),
             Self::Incarnation { .. } => None,
         }
     }

@@ -64,7 +64,7 @@ impl World {
             let (group, checkpoint) = match op {
                 WriteOp::PutCheckpoint { group, checkpoint }
                 | WriteOp::Install { group, checkpoint } => (group, checkpoint),
-                WriteOp::PutMetadata(checkpoint) => (&METADATA_GROUP, &checkpoint.encode()),
+                WriteOp::PutUnencoded { group, checkpoint } => (group, &checkpoint.encode()),
                 _ => continue,
             };
             let (index, state) = (checkpoint.index, &checkpoint.state);

@@ -5,7 +5,9 @@ use crate::ids::RaftGroupId;
 use crate::machine::Machine;
 use crate::machine::partition::LogTotals;
 use crate::replica::log::CheckpointInfo;
-use crate::storage::{Checkpoint, Cleaned, MetadataCheckpoint, StoreError, WriteOp};
+use crate::storage::{
+    Checkpoint, Cleaned, StoreError, UnencodedCheckpoint, UnencodedState, WriteOp,
+};
 use bytes::Bytes;
 use raft::eraftpb::ConfState;
 
@@ -49,13 +51,18 @@ impl AppliedState {
 
     /// The write that stores this state. `term` is the term of the last applied entry.
     pub(super) fn to_write(&self, group: RaftGroupId, term: u64) -> (CheckpointInfo, WriteOp) {
-        if let Some(state) = self.machine.metadata().cloned() {
-            let header = self.to_checkpoint(term, Bytes::new());
-            return ((&header).into(), WriteOp::PutMetadata(MetadataCheckpoint { header, state }));
-        }
+        let state = match &self.machine {
+            Machine::Metadata(state) => UnencodedState::Metadata(state.clone()),
+            Machine::Coordinator(state) => UnencodedState::Coordinator(state.snapshot()),
+            Machine::Partition(_) => {
+                let checkpoint = self.to_checkpoint(term, self.machine.encode());
+                return ((&checkpoint).into(), WriteOp::PutCheckpoint { group, checkpoint });
+            }
+        };
 
-        let checkpoint = self.to_checkpoint(term, self.machine.encode());
-        ((&checkpoint).into(), WriteOp::PutCheckpoint { group, checkpoint })
+        let header = self.to_checkpoint(term, Bytes::new());
+        let checkpoint = Box::new(UnencodedCheckpoint { header, state });
+        ((&checkpoint.header).into(), WriteOp::PutUnencoded { group, checkpoint })
     }
 
     fn to_checkpoint(&self, term: u64, state: Bytes) -> Checkpoint {

@@ -175,8 +175,8 @@ impl RocksStore {
             WriteOp::PutCheckpoint { group, checkpoint } => {
                 self.put_checkpoint(batch, *group, checkpoint)
             }
-            WriteOp::PutMetadata(checkpoint) => {
-                self.put_checkpoint(batch, weir_core::ids::METADATA_GROUP, &checkpoint.encode())
+            WriteOp::PutUnencoded { group, checkpoint } => {
+                self.put_checkpoint(batch, *group, &checkpoint.encode())
             }
             WriteOp::DropCheckpoint { group, index } => {
                 batch.delete_cf(self.family(STATE), state::checkpoint_key(group.0, *index));

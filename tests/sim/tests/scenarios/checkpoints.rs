@@ -154,7 +154,7 @@ fn the_metadata_is_encoded_by_the_disk_thread_as_it_was_at_the_checkpoint() {
     let index = node.group(METADATA_GROUP).unwrap().applied();
     node.checkpoint_all();
     let round = node.take_effects().round.unwrap();
-    assert!(round.sync && round.ops.iter().any(|op| matches!(op, WriteOp::PutMetadata(_))));
+    assert!(round.sync && round.ops.iter().any(|op| matches!(op, WriteOp::PutUnencoded { .. })));
 
     node.command(Ticket(1), &CommandKind::AllocateProducers(1).into());
     node.settle();
@@ -162,4 +162,20 @@ fn the_metadata_is_encoded_by_the_disk_thread_as_it_was_at_the_checkpoint() {
 
     node.store.write(&round.ops).unwrap();
     assert_eq!(node.store.checkpoint(METADATA_GROUP, index).unwrap().unwrap().state, before);
+}
+
+#[test]
+fn a_coordinator_is_encoded_by_the_disk_thread() {
+    let mut meta = formed(1, TopicSpec::default());
+    meta.feature_level = LEVEL_MAX.stored();
+    let placements = vec![Placement { brokers: vec![1] }; 16];
+    meta.apply(&CommandKind::CreateCoordinators(CreateCoordinators { placements }).into()).unwrap();
+    let mut node = start(1, &meta, Limits::default());
+    node.pass_time(50, 1_000);
+
+    node.checkpoint_all();
+    let round = node.take_effects().round.unwrap();
+    let coordinator = node.metadata().coordinators().next();
+    let mut ops = round.ops.iter().filter(|op| op.group() == coordinator);
+    assert!(ops.any(|op| matches!(op, WriteOp::PutUnencoded { .. })));
 }

@@ -77,7 +77,34 @@ struct Stored {
     transactions: Option<StoredTable>,
 }
 
+/// The stored part of a [`CoordinatorState`], with which it shares groups and staged messages.
+#[derive(Clone, Debug)]
+pub(crate) struct CoordinatorSnapshot {
+    groups: Vec<Arc<Group>>,
+    taken: Option<Taken>,
+    transactions: Option<StoredTable>,
+}
+
+impl CoordinatorSnapshot {
+    pub(crate) fn encode(&self) -> Bytes {
+        let stored = Stored {
+            groups: self.groups.iter().map(|group| group.encode_to_vec()).collect(),
+            taken: self.taken.clone(),
+            transactions: self.transactions.clone(),
+        };
+        stored.encode_to_vec().into()
+    }
+}
+
 impl CoordinatorState {
+    pub(crate) fn snapshot(&self) -> CoordinatorSnapshot {
+        CoordinatorSnapshot {
+            groups: self.groups.values().cloned().collect(),
+            taken: Some(self.taken.clone()).filter(|taken| *taken != Taken::default()),
+            transactions: self.transactions.to_stored(),
+        }
+    }
+
     /// Returns the group with a full name.
     pub fn group(&self, name: &str) -> Option<&Arc<Group>> {
         self.groups.get(name)
@@ -188,9 +215,7 @@ impl StateMachine for CoordinatorState {
     }
 
     fn encode(&self) -> Bytes {
-        let groups = self.groups.values().map(|group| group.encode_to_vec()).collect();
-        let taken = Some(self.taken.clone()).filter(|taken| *taken != Taken::default());
-        Stored { groups, taken, transactions: self.transactions.to_stored() }.encode_to_vec().into()
+        self.snapshot().encode()
     }
 
     fn decode(state: &Bytes, _next_offset: u64) -> Result<Self, prost::DecodeError> {

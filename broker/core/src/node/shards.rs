@@ -8,7 +8,6 @@ use crate::ids::{METADATA_GROUP, RaftGroupId};
 use crate::machine::channel::{ChannelMessage, Content};
 use crate::machine::coordinator::transactions::requests::TransactionCounts;
 use crate::node::status::GroupStatus;
-use std::collections::BTreeMap;
 
 /// The shard that has the metadata group, and speaks for the whole broker.
 pub const FIRST_SHARD: usize = 0;
@@ -94,12 +93,42 @@ impl Shards {
         }
     }
 
-    fn split<T>(self, list: Vec<T>, group: fn(&T) -> RaftGroupId) -> BTreeMap<usize, Vec<T>> {
-        let mut parts: BTreeMap<usize, Vec<T>> = BTreeMap::new();
-        for item in list {
-            parts.entry(self.of(group(&item))).or_default().push(item);
+    /// As [`Self::route`], for several messages. Returns the shards that get any, with their parts.
+    pub fn route_all(
+        self,
+        messages: Vec<PeerMessage>,
+    ) -> impl Iterator<Item = (usize, Vec<PeerMessage>)> {
+        let mut parts = Parts::new(self);
+        for message in messages {
+            self.route(message, |shard, part| parts.0[shard].push(part));
         }
-        parts
+        parts.filled()
+    }
+
+    /// Sorts items by the shards of their groups, and keeps their order within a shard.
+    pub fn split<T>(
+        self,
+        items: impl IntoIterator<Item = T>,
+        group: impl Fn(&T) -> RaftGroupId,
+    ) -> impl Iterator<Item = (usize, Vec<T>)> {
+        let mut parts = Parts::new(self);
+        for item in items {
+            parts.0[self.of(group(&item))].push(item);
+        }
+        parts.filled()
+    }
+}
+
+/// A list for each shard.
+struct Parts<T>(Vec<Vec<T>>);
+
+impl<T> Parts<T> {
+    fn new(shards: Shards) -> Self {
+        Self((0..shards.count()).map(|_| Vec::new()).collect())
+    }
+
+    fn filled(self) -> impl Iterator<Item = (usize, Vec<T>)> {
+        self.0.into_iter().enumerate().filter(|(_, part)| !part.is_empty())
     }
 }
 

@@ -17,6 +17,7 @@ use crate::node::leaders::ANNOUNCE_TICKS;
 use crate::node::vitals::STALL_TICKS;
 use crate::replica::Replica;
 use crate::storage::{Store, StoreError, WriteOp};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const TOPIC: &str = "default/t";
@@ -230,8 +231,8 @@ fn groups_are_spread_evenly_whatever_the_distance_of_their_ids() {
     for (count, distance) in [(2, 4), (3, 6), (8, 4), (8, 24)] {
         let shards = Shards::new(count);
         let ids = (1..=1_000 * count as u64).map(|number| RaftGroupId(number * distance));
-        let parts = shards.split(ids.collect(), |group| *group);
-        assert!(parts.values().all(|part| part.len().abs_diff(1_000) < 120));
+        let mut parts = shards.split(ids, |group| *group);
+        assert!(parts.all(|(_, part)| part.len().abs_diff(1_000) < 120));
         assert_eq!(shards.of(METADATA_GROUP), FIRST_SHARD);
     }
 }
@@ -355,7 +356,7 @@ fn the_shards_of_a_lone_broker_distrust_its_metadata_until_that_has_a_leader() {
 #[test]
 fn the_quiescent_followers_of_a_stalled_shard_wake_although_another_shard_is_busy() {
     for stalled in [FIRST_SHARD, 2] {
-        let mut cluster = Cluster::new(&[3, 2, 1]);
+        let mut cluster = Cluster::new(&[3, 1, 1]);
         let quiet = cluster.group_in((0, stalled));
         let busy = cluster.group_in((0, 1));
         assert!(cluster.brokers[2][0].group(quiet).unwrap().is_asleep());

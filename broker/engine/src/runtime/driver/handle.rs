@@ -29,11 +29,8 @@ impl Driver {
             return self.send(FIRST_SHARD, batches.into_iter().map(Event::Append));
         }
 
-        let mut parts = self.empty_parts();
-        for batch in batches {
-            parts[shards.of(batch.group)].push(batch);
-        }
-        self.send_parts(parts, |batches| batches.into_iter().map(Event::Append));
+        let parts = shards.split(batches, |batch| batch.group);
+        self.send_parts(parts.map(|(shard, part)| (shard, part.into_iter().map(Event::Append))));
     }
 
     /// Appends a batch in one turn with those of the other tasks that can run now.
@@ -139,17 +136,10 @@ impl Driver {
             return self.send(FIRST_SHARD, [Event::Peer(from, messages)]);
         }
 
-        let mut parts = self.empty_parts();
-        for message in messages {
-            shards.route(message, |shard, part| parts[shard].push(part));
-        }
-
         // Pulses reach all shards, so a frame need not cost each of them a turn.
-        parts
-            .iter_mut()
-            .filter(|part| matches!(part[..], [PeerMessage::Alive]))
-            .for_each(Vec::clear);
-        self.send_parts(parts, |messages| [Event::Peer(from, messages)]);
+        let parts = shards.route_all(messages);
+        let parts = parts.filter(|(_, part)| !matches!(part[..], [PeerMessage::Alive]));
+        self.send_parts(parts.map(|(shard, part)| (shard, [Event::Peer(from, part)])));
     }
 
     /// Reports that the connection from a peer broke.

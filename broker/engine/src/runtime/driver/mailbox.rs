@@ -112,20 +112,20 @@ impl Driver {
         mailbox.wake_if_pending();
     }
 
-    /// Sends each shard the events that are made of its part, unless that is empty. The calling
-    /// thread runs only the last of these shards, so that they work in parallel.
-    pub(super) fn send_parts<T, E: IntoIterator<Item = Event>>(
+    /// Sends several shards their events. The calling thread runs only the last of these shards, so
+    /// that they work in parallel.
+    pub(super) fn send_parts<E: IntoIterator<Item = Event>>(
         &self,
-        parts: Vec<Vec<T>>,
-        events: impl Fn(Vec<T>) -> E,
+        parts: impl Iterator<Item = (usize, E)>,
     ) {
-        let mut parts = parts.into_iter().enumerate().filter(|(_, part)| !part.is_empty());
-        let Some((last, last_part)) = parts.next_back() else { return };
-
-        for (shard, part) in parts {
-            self.mailbox(shard).send_and_wake(events(part));
+        let mut parts = parts.peekable();
+        while let Some((shard, events)) = parts.next() {
+            if parts.peek().is_some() {
+                self.mailbox(shard).send_and_wake(events);
+            } else {
+                self.send(shard, events);
+            }
         }
-        self.send(last, events(last_part));
     }
 
     /// Leaves the receivers to their own threads, so that no thread holds the locks of two shards.
@@ -135,12 +135,8 @@ impl Driver {
         }
     }
 
-    pub(super) fn empty_parts<T>(&self) -> Vec<Vec<T>> {
-        self.0.iter().map(|_| Vec::new()).collect()
-    }
-
     pub(super) fn send_to_all(&self, event: impl Fn() -> Event) {
-        self.send_parts(self.0.iter().map(|_| vec![event()]).collect(), |events| events);
+        self.send_parts((0..self.0.len()).map(|shard| (shard, [event()])));
     }
 
     /// Adds an event at once, but lets the other runnable tasks add theirs before the turn. If the

@@ -241,7 +241,11 @@ impl Replica {
         self.send_steps();
     }
 
-    fn answer_after(&mut self, index: u64, replies: impl IntoIterator<Item = (Ticket, Reply)>) {
+    pub(super) fn answer_after(
+        &mut self,
+        index: u64,
+        replies: impl IntoIterator<Item = (Ticket, Reply)>,
+    ) {
         for (ticket, reply) in replies {
             self.waiters.add(index, Waiter::Coordinator { ticket, reply });
         }

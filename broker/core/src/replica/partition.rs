@@ -2,7 +2,7 @@
 //! producers, and proposes changes of cursors and of the start of the log.
 
 use crate::batch::{BatchHeader, OWN_PRODUCERS, ProducerStamp, with_append_time};
-use crate::effects::Refusal;
+use crate::effects::{Refusal, Reply};
 use crate::entry::{Control, CursorUpdate, Cut, EntryContext, EntryKind};
 use crate::features::Unsupported;
 use crate::ids::Ticket;
@@ -52,7 +52,7 @@ impl Replica {
             let is_enlisted =
                 |by: ProducerStamp| partition.transactions.is_enlisted(by.id, by.epoch);
             if !header.producer.is_some_and(is_enlisted) {
-                return Err(Refusal::NotEnlisted);
+                return self.refuse_not_enlisted(ticket, now_ms);
             }
             if self.machine().partition().is_some_and(|state| state.transactions.is_full()) {
                 return Err(Refusal::Overloaded);
@@ -71,6 +71,15 @@ impl Replica {
             lead.producers.record(stamp, header.count, base_offset);
         }
         self.waiters.add(index, Waiter::Publish { ticket, base_offset, append_time_ms });
+        Ok(())
+    }
+
+    /// This refusal makes a producer abort its transaction. A replaced leader misses what its
+    /// successor has enlisted, so it first commits an empty record to prove that it still leads.
+    #[cold]
+    fn refuse_not_enlisted(&mut self, ticket: Ticket, now_ms: u64) -> Result<(), Refusal> {
+        self.control(Ticket::NO_REPLY, &Control::default(), now_ms)?;
+        self.answer_after(self.last_index(), [(ticket, Reply::Refused(Refusal::NotEnlisted))]);
         Ok(())
     }
 

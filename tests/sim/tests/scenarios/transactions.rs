@@ -163,6 +163,20 @@ fn transactions_are_refused_below_their_feature_level() {
 }
 
 #[test]
+fn a_leader_proves_that_it_still_leads_before_it_calls_a_producer_not_enlisted() {
+    let mut till = Till::with(TopicSpec::default());
+    let stamp = Stamp { id: 7, epoch: 0, sequence: 0 };
+    till.node.produce_batch(Ticket(1), in_transaction(&keyed("stray", Some(stamp))));
+    let effects = till.node.take_effects();
+    assert_eq!(effects.replies, []);
+
+    let round = effects.round.unwrap();
+    till.node.store.write(&round.ops).unwrap();
+    till.node.synced(round.id);
+    assert_eq!(till.reply(), Reply::Refused(Refusal::NotEnlisted));
+}
+
+#[test]
 fn the_author_of_a_transaction_is_stored_only_from_level_11_on() {
     for (level, needed) in
         [(LEVEL_QUEUES, LEVEL_TRANSACTIONS), (LEVEL_SAFEGUARDS, LEVEL_SAFEGUARDS)]

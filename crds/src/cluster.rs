@@ -482,6 +482,10 @@ pub struct StreamClusterStatus {
     /// Brokers that have failed while no roll was under way. A roll does not wait for them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub absent_brokers: Vec<String>,
+    /// True from the start of a roll in waves until its last pods are ready. A broker that fails
+    /// meanwhile is not added to `absentBrokers`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rolling: bool,
     /// Version that the brokers run; absent while they run different versions.
     pub version: Option<String>,
     /// Version of each broker, by its name.

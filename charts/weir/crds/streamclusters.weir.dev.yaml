@@ -1857,6 +1857,11 @@ spec:
                   operator does that for one cluster at a time.
                 nullable: true
                 type: string
+              rolling:
+                description: |-
+                  True from the start of a roll in waves until its last pods are ready. A broker that fails
+                  meanwhile is not added to `absentBrokers`.
+                type: boolean
               security:
                 description: Listeners, certificates and modes as the brokers report them.
                 nullable: true

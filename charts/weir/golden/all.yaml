@@ -4175,6 +4175,56 @@ data:
          "legendFormat": "left"
         }
        ]
+      },
+      {
+       "id": 30,
+       "type": "timeseries",
+       "title": "Traffic between zones",
+       "description": "Records that brokers send out of their zones. Clients that name no zone are not counted.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 92,
+        "w": 24,
+        "h": 8
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "Bps",
+         "custom": {
+          "fillOpacity": 10,
+          "lineWidth": 1,
+          "showPoints": "never"
+         }
+        },
+        "overrides": []
+       },
+       "options": {
+        "legend": {
+         "displayMode": "list",
+         "placement": "bottom",
+         "showLegend": true
+        },
+        "tooltip": {
+         "mode": "multi",
+         "sort": "desc"
+        }
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (kind) (rate(weir_cross_zone_bytes_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval]))",
+         "legendFormat": "{{kind}}",
+         "interval": "15s"
+        }
+       ]
       }
      ]
     }

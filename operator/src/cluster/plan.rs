@@ -116,6 +116,8 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     // these are replaced when the Secrets have been written
     let kept = ["Secured", "CertificateInvalid"].map(|kind| last_known(&before.conditions, kind));
     conditions.extend(kept.into_iter().flatten());
+
+    let rolling = wave::is_rolling(&before, names, seen, now);
     let mut status = StreamClusterStatus {
         observed_generation: cluster.metadata.generation,
         conditions: before.conditions,
@@ -133,7 +135,8 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
         moves: snapshot.is_some().then_some(balance::with_progress(moving, seen)),
         balancing: balance::status(seen),
         members: snapshot.map_or(before.members, members),
-        absent_brokers: wave::absent_brokers(&before.absent_brokers, seen, now),
+        absent_brokers: wave::absent_brokers(&before.absent_brokers, rolling, seen, now),
+        rolling,
         ..before // versions, feature levels and security
     };
     if let Some(snapshot) = snapshot {
@@ -142,8 +145,8 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     let is_current = seen.template_observed && seen.pods.iter().all(|pod| pod.current);
     let has_all_pods = is_current && health.ready == pods && wanted.set == SetStep::Apply;
     let outlook = Outlook { cause, has_all_pods };
-    let is_rolled_out =
-        (is_current && health.complete) || lacks_only_excused(names, seen, pods, now);
+    let is_rolled_out = (is_current && health.complete)
+        || lacks_only_excused(&before.absent_brokers, names, seen, pods, now);
     let mut plan = Plan {
         wanted,
         calls,

@@ -42,6 +42,7 @@ struct Model {
     is_image_bad: bool,
     /// For each broker, whether its pod was created with a bad image.
     has_bad_image: Vec<bool>,
+    zones: usize,
     level: u32,
     seconds: i64,
     /// The running brokers that each plan has stopped.
@@ -78,6 +79,7 @@ impl Model {
             dead: BTreeSet::new(),
             is_image_bad: false,
             has_bad_image: vec![false; brokers],
+            zones,
             level: levels::SAFEGUARDS,
             seconds: 0,
             waves: Vec::new(),
@@ -136,10 +138,11 @@ impl Model {
             settled: group.outgoing.is_empty(),
             ..Default::default()
         });
-        let brokers = self.seen.pods.iter().zip(1..).map(|(pod, id)| v1::Broker {
+        let brokers = self.seen.pods.iter().zip(1_u64..).map(|(pod, id)| v1::Broker {
             id,
             name: pod.name.clone(),
             phase: "active".into(),
+            rack: ((id - 1) % self.zones as u64).to_string(),
             ..Default::default()
         });
         let metadata = v1::GetMetadataResponse {
@@ -235,6 +238,17 @@ impl Model {
         }
     }
 
+    /// Begins a roll, and returns the brokers of its first wave.
+    fn first_wave(mut self) -> Vec<usize> {
+        self.change_template();
+        self.reconcile(usize::MAX, false);
+        self.waves.concat()
+    }
+
+    fn is_stuck(&mut self) -> bool {
+        self.plan().conditions.iter().any(|c| c.reason == Reason::RollStuck)
+    }
+
     fn wave_sizes(mut self) -> Vec<usize> {
         self.change_template();
         self.run(20);
@@ -312,6 +326,54 @@ fn waves_grow_from_one_pod_to_a_zone() {
 }
 
 #[test]
+fn pods_of_one_wave_do_not_count_on_each_other() {
+    let mut model = Model::new(12, 1, vec![vec![8, 9, 10]]);
+    model.cluster.spec.rolling_update.max_unavailable = Some(2);
+    model.change_template();
+    model.run(2);
+    assert_eq!(model.waves, [vec![11], vec![10, 7]]);
+}
+
+#[test]
+fn a_replica_that_is_behind_keeps_the_other_two_running() {
+    let mut model = Model::in_rows(12);
+    model.groups[4].behind = Some(9);
+    model.refresh_statuses();
+    assert_eq!(model.first_wave(), [9]);
+}
+
+#[test]
+fn no_pod_stops_while_the_broker_of_a_ready_pod_is_silent() {
+    let mut model = Model::in_rows(12);
+    model.refresh_statuses();
+    model.down.insert(10);
+    assert!(model.first_wave().is_empty());
+}
+
+#[test]
+fn a_broker_keeps_running_while_its_replica_leaves_a_partition() {
+    let mut model = Model::in_rows(12);
+    model.groups[4] = Group { voters: vec![0, 9, 10], outgoing: vec![9, 10, 11], behind: None };
+    model.refresh_statuses();
+    assert_eq!(model.first_wave(), [8]);
+}
+
+#[test]
+fn pods_without_a_zone_stop_together_only_on_request_and_within_a_rack() {
+    for (racks, bound, second_wave) in
+        [(1, None, vec![10]), (1, Some(2), vec![10, 9]), (3, Some(2), vec![10, 7])]
+    {
+        let mut model = Model::new(12, racks, Vec::new());
+        model.seen.pods.iter_mut().for_each(|pod| pod.zone = None);
+        model.cluster.spec.rolling_update.max_unavailable = bound;
+
+        model.change_template();
+        model.run(2);
+        assert_eq!(model.waves[1], second_wave);
+    }
+}
+
+#[test]
 fn three_brokers_older_brokers_and_fewer_than_three_zones_are_rolled_one_at_a_time() {
     let mut three = Model::in_rows(3);
     three.cluster.spec.rolling_update.max_unavailable = Some(3);
@@ -386,18 +448,30 @@ fn an_unready_broker_that_votes_is_kept_if_it_shares_a_partition_with_an_absent_
 }
 
 #[test]
-fn a_roll_of_a_large_cluster_ends_without_a_broker_whose_node_is_gone() {
-    for (brokers, is_lost, ends) in [(12, true, true), (12, false, false), (3, true, false)] {
-        let mut model = Model::in_rows(brokers);
+fn a_roll_of_a_large_cluster_ends_without_a_broker_that_failed_before_it() {
+    for (brokers, ends) in [(12, true), (3, false)] {
+        let mut model = Model::new(brokers, 3, Vec::new());
         model.kill(1);
-        model.run(10);
-        let lost_node = is_lost.then(|| "1".to_owned());
-        model.seen.claims.push(ClaimSeen { ordinal: 1, lost_node, ..Default::default() });
+        model.change_template();
+        model.run(20);
 
         let plan = model.plan();
         assert_eq!(plan.is_rolled_out, ends);
-        if brokers > 3 {
-            assert_eq!(plan.conditions.iter().any(|c| c.reason == Reason::RollStuck), !ends);
-        }
+        assert!(!plan.status.rolling);
+        assert_eq!(model.is_stuck(), !ends);
     }
+}
+
+#[test]
+fn a_pod_that_fails_in_the_last_wave_stops_the_roll_unless_its_node_is_gone() {
+    let mut model = Model::in_rows(12);
+    model.seen.pods[1].current = false;
+    model.is_image_bad = true;
+    model.run(10);
+    assert!(model.outdated().is_empty() && model.is_stuck());
+    assert!(!model.plan().is_rolled_out);
+
+    let lost_node = Some("1".to_owned());
+    model.seen.claims.push(ClaimSeen { ordinal: 1, lost_node, ..Default::default() });
+    assert!(model.plan().is_rolled_out && !model.is_stuck());
 }

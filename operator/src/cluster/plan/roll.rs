@@ -39,9 +39,7 @@ pub(super) fn roll(
     let wait = |waits_for: &str| (Vec::new(), running(waits_for));
 
     let absent_before = cluster.status.as_ref().map_or(&[][..], |status| &status.absent_brokers);
-    // Once no pod is outdated, the status also lists the victims of the last wave.
-    let failed_earlier = if old.is_empty() { &[][..] } else { absent_before };
-    let has_excuse = |p: &PodSeen| is_excused(p, failed_earlier, names, seen, now);
+    let has_excuse = |p: &PodSeen| is_excused(p, absent_before, names, seen, now);
     let awaited: Vec<&PodSeen> = seen.pods.iter().filter(|p| !has_excuse(p)).collect();
 
     // A pod that cannot start serves nobody, and the new pods may need it to become ready. It is
@@ -118,10 +116,16 @@ fn responds(seen: &Seen, pod: &PodSeen) -> bool {
         .any(|b| b.name == pod.name && snapshot.answered.contains(&b.id))
 }
 
-/// Returns true if a roll is complete except for pods that stay terminating or have lost their node.
-pub(super) fn lacks_only_excused(names: &Names, seen: &Seen, pods: i32, now: Timestamp) -> bool {
+/// Returns true if a roll is complete except for pods that are absent for other reasons.
+pub(super) fn lacks_only_excused(
+    absent_before: &[String],
+    names: &Names,
+    seen: &Seen,
+    pods: i32,
+    now: Timestamp,
+) -> bool {
     let Some(snapshot) = seen.snapshot.as_deref() else { return false };
-    let has_excuse = |p: &PodSeen| is_excused(p, &[], names, seen, now);
+    let has_excuse = |p: &PodSeen| is_excused(p, absent_before, names, seen, now);
     let is_done =
         |p: &PodSeen| (p.current || p.terminating) && (seen.serves(&p.name) || has_excuse(p));
     let may_lag =

@@ -5,7 +5,7 @@ use crate::cluster::outage::{Outage, is_large};
 use crate::cluster::seen::{PodSeen, Seen};
 use k8s_openapi::jiff::Timestamp;
 use std::collections::BTreeSet;
-use weir_crds::StreamClusterSpec;
+use weir_crds::{StreamClusterSpec, StreamClusterStatus};
 
 /// A new pod that has been ready for this time speaks for its template.
 const PROVEN_AFTER_SECONDS: i64 = 10;
@@ -15,14 +15,37 @@ const PODS_PER_PROVEN: usize = 2;
 /// or moved while pods are stopping.
 const ZONES_MIN: usize = 3;
 
+/// Returns true until the last wave of a roll serves. The pods alone do not show that wave, since
+/// none of them is outdated any more.
+pub(super) fn is_rolling(
+    before: &StreamClusterStatus,
+    names: &Names,
+    seen: &Seen,
+    now: Timestamp,
+) -> bool {
+    if seen.pods.iter().any(|pod| !pod.current && !pod.is_overdue(now)) {
+        return before.rolling || is_large(seen);
+    }
+
+    let lacks_pods = Some(seen.pods.len() as i32) < seen.pods_wanted;
+    let is_awaited = |pod: &PodSeen| {
+        !seen.serves(&pod.name) && !is_excused(pod, &before.absent_brokers, names, seen, now)
+    };
+    before.rolling && (lacks_pods || seen.pods.iter().any(is_awaited))
+}
+
 /// Returns the brokers that have failed while no roll was under way, and have not served since.
-pub(super) fn absent_brokers(before: &[String], seen: &Seen, now: Timestamp) -> Vec<String> {
+pub(super) fn absent_brokers(
+    before: &[String],
+    is_rolling: bool,
+    seen: &Seen,
+    now: Timestamp,
+) -> Vec<String> {
     let is_member = |name: &str| seen.snapshot.as_ref().is_none_or(|s| s.broker(name).is_some());
     let mut absent: BTreeSet<&String> =
         before.iter().filter(|name| is_member(name) && !seen.serves(name)).collect();
 
-    let is_rolled = seen.pods.iter().all(|pod| pod.current || pod.is_overdue(now));
-    if is_large(seen) && seen.template_observed && is_rolled {
+    if is_large(seen) && seen.template_observed && !is_rolling {
         absent.extend(seen.pods.iter().filter(|pod| seen.is_absent(pod, now)).map(|pod| &pod.name));
     }
     absent.into_iter().cloned().collect()
@@ -57,7 +80,8 @@ pub(super) fn wave(
     let mut wave: Vec<PodSeen> = Vec::new();
     let mut obstacle = None;
     for &pod in outdated.iter().rev() {
-        if wave.len() == pods_max || wave.first().is_some_and(|first| first.zone != pod.zone) {
+        if wave.len() == pods_max || wave.first().is_some_and(|first| !share_zone(seen, first, pod))
+        {
             continue;
         }
         match outage.stop(&pod.name) {
@@ -66,6 +90,13 @@ pub(super) fn wave(
         }
     }
     obstacle.filter(|_| wave.is_empty()).map_or(Ok(wave), Err)
+}
+
+/// Placement spreads replicas by the racks of the brokers, and counts all brokers without a rack as
+/// one rack. A broker keeps its rack when its node loses the label, or cannot be read.
+fn share_zone(seen: &Seen, first: &PodSeen, second: &PodSeen) -> bool {
+    let rack = |pod: &PodSeen| Some(seen.snapshot.as_deref()?.broker(&pod.name)?.rack.as_str());
+    first.zone == second.zone && rack(first) == rack(second)
 }
 
 fn pods_max(spec: &StreamClusterSpec, seen: &Seen, now: Timestamp) -> usize {

@@ -34,19 +34,25 @@ fn budgets(context: &Context, names: &Names) -> Api<PodDisruptionBudget> {
     Api::namespaced(context.client.clone(), &names.namespace)
 }
 
-/// Returns the pod that is exempt now.
-pub(super) async fn read(context: &Context, names: &Names) -> Result<Option<String>, ClusterError> {
+pub(super) async fn read_budget(
+    context: &Context,
+    names: &Names,
+) -> Result<Option<PodDisruptionBudget>, ClusterError> {
     let budget = budgets(context, names).get_opt(&names.config()).await;
-    let budget = budget.map_err(kube("reading the PodDisruptionBudget"))?;
+    budget.map_err(kube("reading the PodDisruptionBudget"))
+}
 
-    let Some(found) = budget.and_then(|budget| budget.spec?.selector) else { return Ok(None) };
+/// Returns the pod that a budget leaves out.
+pub(super) fn exempt_pod(budget: Option<&PodDisruptionBudget>, names: &Names) -> Option<String> {
+    let found = budget?.spec.as_ref()?.selector.as_ref()?;
     let pod = found.match_expressions.iter().flatten().find_map(|e| e.values.as_ref()?.first());
-    Ok(pod.filter(|pod| found == selector(names, Some(pod))).cloned())
+    pod.filter(|pod| *found == selector(names, Some(pod))).cloned()
 }
 
 /// Ends the exemption and leaves the rest of the budget as it is.
 pub(super) async fn withdraw(context: &Context, names: &Names) -> Result<(), ClusterError> {
-    if read(context, names).await?.is_none() {
+    let budget = read_budget(context, names).await?;
+    if exempt_pod(budget.as_ref(), names).is_none() {
         return Ok(());
     }
     let patch = Patch::Merge(json!({"spec": {"selector": {"matchExpressions": null}}}));

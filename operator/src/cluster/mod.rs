@@ -44,7 +44,7 @@ use error::kube;
 pub use error::{ClusterError, RECONCILE_TIMEOUT};
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
-use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
+use k8s_openapi::api::policy::v1::PodDisruptionBudgetSpec;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use k8s_openapi::jiff::Timestamp;
@@ -332,10 +332,7 @@ async fn is_still_allowed(
     names: &Names,
     plan: &Plan,
 ) -> Result<bool, ClusterError> {
-    let budgets: Api<PodDisruptionBudget> =
-        Api::namespaced(context.client.clone(), &names.namespace);
-    let budget =
-        budgets.get_opt(&names.config()).await.map_err(kube("reading the PodDisruptionBudget"))?;
+    let budget = exemption::read_budget(context, names).await?;
     let allows = |spec: &PodDisruptionBudgetSpec| spec.max_unavailable != Some(IntOrString::Int(0));
     if budget.and_then(|b| b.spec).as_ref().is_some_and(allows) {
         return Ok(true);

@@ -27,7 +27,7 @@ pub(super) async fn observe(
     let sets: Api<StatefulSet> = Api::namespaced(client.clone(), &names.namespace);
     let set = sets.get_opt(&names.stateful_set()).await.map_err(kube("reading the StatefulSet"))?;
     // before the pods, so that they show the eviction of a pod that is no longer exempt
-    let exempt = exemption::read(context, names).await?;
+    let budget = exemption::read_budget(context, names).await?;
     let pods: Api<Pod> = Api::namespaced(client.clone(), &names.namespace);
     let own = ListParams::default().labels(&names.selector_text());
     let list = pods.list(&own).await.map_err(kube("listing pods"))?;
@@ -109,7 +109,8 @@ pub(super) async fn observe(
         rolled_back,
         unreachable,
         cordoned: Default::default(),
-        exempt,
+        exempt: exemption::exempt_pod(budget.as_ref(), names),
+        budget: budget.map(|budget| budget.metadata),
     };
     if outage::is_large(&seen) && seen.pods.iter().any(|pod| !pod.ready || pod.terminating) {
         seen.cordoned = exemption::cordoned_nodes(context).await;

@@ -48,7 +48,7 @@ impl Foreign {
         }
         foreign.read(context, names, &children.account).await?;
         foreign.read(context, names, &children.config).await?;
-        foreign.read(context, names, &children.budget).await?;
+        foreign.check(names, &children.budget, seen.budget.as_ref());
         if let Some(policy) = &children.policy {
             foreign.read(context, names, policy).await?;
         }

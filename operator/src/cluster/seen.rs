@@ -184,6 +184,8 @@ pub struct Seen {
     pub services: Vec<Service>,
     /// Nodes that are cordoned; read only while a broker of a large cluster is away.
     pub cordoned: BTreeSet<String>,
+    /// Metadata of the PodDisruptionBudget, if it exists.
+    pub budget: Option<ObjectMeta>,
     /// The pod that the PodDisruptionBudget leaves out.
     pub exempt: Option<String>,
     /// Why no broker responded.

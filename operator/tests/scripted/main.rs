@@ -100,7 +100,7 @@ async fn a_reconciliation_of_a_settled_cluster_changes_nothing_and_makes_few_req
     reconcile_cluster(&server).await;
     assert_eq!(server.objects(), before);
     let requests = server.take_requests();
-    assert!(requests.len() <= 24, "{requests:?}");
+    assert!(requests.len() <= 23, "{requests:?}");
     assert!(
         requests.iter().all(|(_, path)| !path.ends_with("/status")),
         "an unchanged status is not written"

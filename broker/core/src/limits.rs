@@ -40,9 +40,11 @@ pub struct Limits {
     /// Largest state at which a log without readers is truncated, bytes. A follower receives that
     /// state in one message of at most 64 MiB. Policies and users alone may take 32 MiB.
     pub truncation_state_bytes_max: u64,
-    /// Size of the metadata from which new objects are refused, bytes. The rest up to
-    /// `truncation_state_bytes_max` is for changes, and for commands that are not applied yet.
+    /// Size of the metadata from which new objects are refused, bytes.
     pub metadata_bytes_max: u64,
+    /// Size beyond which no change of a client or an administrator may enlarge the metadata, bytes.
+    /// The rest up to `truncation_state_bytes_max` is for brokers, moves, keys and revocations.
+    pub metadata_growth_bytes_max: u64,
     /// Checkpoints kept of each group, unless its log is very long.
     pub checkpoints_max: usize,
     /// Recent entries of all groups kept in memory, bytes.
@@ -176,6 +178,7 @@ impl Default for Limits {
             checkpoint_entries: 10_000,
             truncation_state_bytes_max: 56 << 20,
             metadata_bytes_max: 52 << 20,
+            metadata_growth_bytes_max: 54 << 20,
             checkpoints_max: 64,
             tail_bytes_max: 32 << 20,
             memory_topics_bytes_max: 128 << 20,

@@ -178,9 +178,10 @@ impl Node {
 
     /// Proposes a metadata command, if this broker leads the metadata group.
     pub fn command(&mut self, ticket: Ticket, command: &Command) {
-        if let Err(full) = self.meta.check_room(command, self.limits.metadata_bytes_max) {
-            let serves = self.groups.get(&METADATA_GROUP).is_some_and(Replica::serves);
-            let reply = if serves {
+        let replica = self.groups.get(&METADATA_GROUP);
+        let pending_bytes = replica.map_or(0, Replica::uncommitted_bytes) as u64;
+        if let Err(full) = self.meta.check_room(command, pending_bytes, &self.limits) {
+            let reply = if replica.is_some_and(Replica::serves) {
                 Reply::Metadata(Err(full))
             } else {
                 Reply::Refused(Refusal::NotLeader)

@@ -520,10 +520,10 @@ pub enum MetadataError {
          change or re-create its resource to start again"
     )]
     Expired(String),
-    /// The metadata has no room for another object. The leader says so instead of proposing.
+    /// The metadata has no room for the change. The leader says so instead of proposing.
     #[error(
-        "the cluster's metadata has reached its limit of {mib_max} MiB; delete unused topics, \
-         queues, subscriptions or bindings"
+        "the cluster's metadata would exceed its limit of {mib_max} MiB; delete unused topics, \
+         queues, subscriptions, bindings, users or policies"
     )]
     Full { mib_max: u64 },
     /// The change is not allowed.

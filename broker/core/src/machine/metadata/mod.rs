@@ -8,6 +8,7 @@
 //! | `machine.rs`, `encoding.rs` | the entries of the log, and the state in checkpoints |
 //! | `command.rs`, `check.rs` | commands, and what is wrong with a command in any state |
 //! | `apply.rs` | the way of a command from its checks to its effect |
+//! | `room.rs` | the commands that the leader refuses near the size limit |
 //! | `levels.rs` | the feature level of each command |
 //! | `brokers.rs`, `topics.rs`, `subscriptions.rs`, `access.rs` | the effects of commands |
 //! | `queues.rs`, `exchanges.rs` | the effects of the commands of queue protocols |
@@ -54,6 +55,7 @@ mod precedence;
 mod queue_policies;
 mod queues;
 mod restore;
+mod room;
 pub mod routing;
 pub mod security;
 pub mod state;

@@ -1,8 +1,6 @@
-//! The size of the metadata's checkpoint. It must fit into one message, or the log is never
-//! truncated, so the leader refuses new objects near that limit.
+//! The size of the metadata's checkpoint, which follows the changes of the state.
 
 use super::{Changes, Metadata};
-use crate::machine::metadata::command::{Command, CommandKind, MetadataError, RestoreStep};
 use crate::machine::metadata::state::MetadataState;
 use prost::Message;
 
@@ -26,11 +24,17 @@ impl Size {
 
     /// Counts the changes of objects that the index has no other use for.
     pub(super) fn count_others(&mut self, old: &MetadataState, new: &MetadataState) {
+        self.count_numbered(&Changes::of(&old.brokers, &new.brokers));
         self.count_named(&Changes::of(&old.expired, &new.expired));
         self.count_named(&Changes::of(&old.group_configs, &new.group_configs));
 
         let policies = Changes::of(old.queue_policies.compiled(), new.queue_policies.compiled());
         self.count(&policies, |_, compiled| compiled.policy.encoded_len());
+
+        let issuers = Changes::of(&old.security.issuers, &new.security.issuers);
+        self.count(&issuers, |_, issuer| issuer.encoded_len());
+        let revocations = Changes::of(&old.security.revocations, &new.security.revocations);
+        self.count(&revocations, |_, revocation| revocation.encoded_len());
     }
 
     fn count<K: Ord, V: PartialEq>(
@@ -46,43 +50,10 @@ impl Size {
 }
 
 impl Metadata {
-    /// Estimates the size of a checkpoint, without brokers, issuers and revocations.
+    /// Estimates the size of a checkpoint.
     pub fn checkpoint_bytes(&self) -> u64 {
         let deletions = self.deleted_groups.len() + self.deleted_ranges.len();
         let objects = self.index.size.0 + self.routes.bytes() + self.security.owned_bytes;
         (objects + deletions * (FRAMING_BYTES + ID_BYTES)) as u64
-    }
-
-    /// Refuses a command that creates an object while the checkpoint has `bytes_max` or more.
-    pub(crate) fn check_room(
-        &self,
-        command: &Command,
-        bytes_max: u64,
-    ) -> Result<(), MetadataError> {
-        let is_full = self.checkpoint_bytes() >= bytes_max;
-        if is_full && command.kind.as_ref().is_some_and(|kind| self.is_creation(kind)) {
-            return Err(MetadataError::Full { mib_max: bytes_max >> 20 });
-        }
-        Ok(())
-    }
-
-    /// What existing topics need does not count, nor do users and policies, which an administrator
-    /// may need in order to clean up.
-    fn is_creation(&self, kind: &CommandKind) -> bool {
-        match kind {
-            CommandKind::ApplyTopic(c) => {
-                !c.placements.is_empty() && c.spec.schedule_for.is_empty()
-            }
-            CommandKind::ApplySubscription(c) => !self.subscriptions.contains_key(&c.name),
-            CommandKind::DeclareQueue(c) => !self.subscriptions.contains_key(&c.name),
-            CommandKind::DeclareExchange(c) => self.routes.kind_of(&c.name).is_none(),
-            CommandKind::ApplyExchange(c) => self.routes.kind_of(&c.name).is_none(),
-            CommandKind::Bind(binding) | CommandKind::BindAsReader(binding) => {
-                !self.routes.bindings().contains_key(binding)
-            }
-            CommandKind::Restore(c) => matches!(c.step, Some(RestoreStep::Stage(_))),
-            CommandKind::TakeSnapshot(_) => true,
-            _ => false,
-        }
     }
 }

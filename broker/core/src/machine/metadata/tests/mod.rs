@@ -15,6 +15,7 @@ mod memory;
 mod outages;
 mod queue_policies;
 mod queues;
+mod room;
 mod routes;
 mod subscriptions;
 mod topics;

@@ -144,7 +144,21 @@ fn each_fault_of_brokers_and_partitions_is_found_and_its_cause_comes_first() {
         (|s| s.metadata.damaged_brokers = vec![2], "StoreDamaged"),
         (|s| place_in_zones(s, "abc"), ""),
         (|s| place_in_zones(s, "aab"), ""),
-        (|s| place_in_zones(s, "aabc"), "Colocated"),
+        (|s| place_in_zones(s, "aabc"), "Colocated Colocated"),
+        (
+            |s| {
+                place_in_zones(s, "aabc");
+                let metadata = &mut s.partitions.get_mut(&0).unwrap().replicas;
+                metadata[0].voter = false;
+                metadata.push(v1::ReplicaStatus {
+                    broker: 4,
+                    in_sync: true,
+                    voter: true,
+                    ..Default::default()
+                });
+            },
+            "Colocated",
+        ),
         (|s| s.metadata.brokers[1].phase = "lost".into(), "BrokerLost"),
         (|s| s.metadata.brokers[1].phase = "draining".into(), "BrokerDraining"),
         (|s| s.metadata.brokers[1].phase = "expected".into(), "BrokerExpected"),

@@ -22,6 +22,7 @@ pub fn of_cluster(survey: &Survey) -> Vec<Finding> {
     let brokers = survey.metadata.brokers.iter();
     let mut all: Vec<_> = brokers.filter_map(|b| of_broker(survey, b, has_stopped)).collect();
     all.extend(of_metadata(survey, metadata_group));
+    all.extend(of_voters(survey, metadata_group));
     all.extend(of_partitions(survey));
     all.extend(of_restore(&survey.metadata));
     all.extend(of_versions(&survey.metadata));
@@ -109,6 +110,21 @@ fn of_metadata(survey: &Survey, group: &v1::Partition) -> Option<Finding> {
     Some(Finding { severity, reason, subject: Subject::Cluster, cause: cause.to_owned(), remedy })
 }
 
+/// Only the report of the metadata's leader says which brokers vote.
+fn of_voters(survey: &Survey, group: &v1::Partition) -> Option<Finding> {
+    let voters = survey.status(group)?.replicas.iter().filter(|replica| replica.voter);
+    let voters = Vec::from_iter(voters.map(|replica| replica.broker));
+
+    depends_on_one_zone(&zones(&survey.metadata), &voters).then(|| Finding {
+        severity: Severity::Warning,
+        reason: "Colocated",
+        subject: Subject::Cluster,
+        cause: "the loss of one zone would leave no majority of the metadata's voters".to_owned(),
+        remedy: "wait while voters change; if it lasts, start the brokers of the other zones"
+            .to_owned(),
+    })
+}
+
 /// Returns the subject of the partitions with a fault, and words such as `2 partitions of a, b`.
 fn affected(survey: &Survey, has: impl Fn(&v1::Partition) -> bool) -> Option<(Subject, String)> {
     let mut topics = Vec::new();
@@ -173,7 +189,7 @@ fn of_partitions(survey: &Survey) -> Vec<Finding> {
     check(
         Severity::Warning,
         "Colocated",
-        &|p| depends_on_one_zone(&zones, p),
+        &|p| depends_on_one_zone(&zones, &p.replicas),
         "the loss of one zone would leave no majority",
         "wait while replicas are moved; if it lasts, add brokers in the other zones",
     );
@@ -190,9 +206,9 @@ fn zones(metadata: &v1::GetMetadataResponse) -> BTreeMap<u64, &str> {
 }
 
 /// Fewer than three replicas survive no failure anywhere, as their topic has asked.
-fn depends_on_one_zone(zones: &BTreeMap<u64, &str>, partition: &v1::Partition) -> bool {
-    let replicas = partition.replicas.len();
-    let used = || partition.replicas.iter().filter_map(|broker| zones.get(broker));
+fn depends_on_one_zone(zones: &BTreeMap<u64, &str>, brokers: &[u64]) -> bool {
+    let replicas = brokers.len();
+    let used = || brokers.iter().filter_map(|broker| zones.get(broker));
     replicas >= 3
         && used().any(|zone| 2 * used().filter(|other| *other == zone).count() >= replicas)
 }

@@ -31,18 +31,18 @@ pub(crate) enum Cluster {
     /// Moves one replica of a partition to another broker. Refused if that would break the spread
     /// over zones or fill a disk. Balancing then leaves the partition alone for 24 hours.
     #[command(
-        after_help = "Example: weir cluster move-replica orders --partition 0 --from 1 --to 4"
+        after_help = "Example: weir cluster move-replica orders --partition 0 --from b1 --to b4"
     )]
     MoveReplica {
         #[command(flatten)]
         destination: moves::Destination,
-        /// Id of the broker that gives up its replica.
-        #[arg(long, value_name = "ID", value_parser = args::count)]
-        from: u64,
+        /// Name or id of the broker that gives up its replica.
+        #[arg(long, value_name = "BROKER", value_parser = moves::BrokerRef::parse)]
+        from: moves::BrokerRef,
     },
     /// Lets another replica lead a partition, which copies nothing. Balancing then leaves the
     /// partition alone for 24 hours.
-    #[command(after_help = "Example: weir cluster move-leader orders --partition 0 --to 2")]
+    #[command(after_help = "Example: weir cluster move-leader orders --partition 0 --to b2")]
     MoveLeader(moves::Destination),
     /// Registers a broker, which may then join. To keep a broker that is being drained, use `weir
     /// cluster drain ID --cancel`.

@@ -1,11 +1,42 @@
 //! `weir cluster moves`, `move-replica` and `move-leader`.
 
 use crate::{Output, args};
+use anyhow::Context as _;
 use serde_json::json;
 use weir_admin::balancing::{self, broker_name};
 use weir_admin::reports::moves::MoveList;
 use weir_client::Client;
 use weir_proto::{levels, v1};
+
+/// A broker, as the command line gives it.
+#[derive(Clone)]
+pub(crate) enum BrokerRef {
+    Id(u64),
+    Name(String),
+}
+
+impl BrokerRef {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        if text.starts_with(char::is_alphabetic) {
+            return args::part(text).map(Self::Name);
+        }
+        args::count(text)
+            .map(Self::Id)
+            .map_err(|why| format!("{why}, or a name that begins with a letter"))
+    }
+
+    fn id(&self, client: &Client) -> anyhow::Result<u64> {
+        let name = match self {
+            Self::Id(id) => return Ok(*id),
+            Self::Name(name) => name,
+        };
+
+        let cluster = client.cluster();
+        let found = weir_proto::running(&cluster.metadata).find(|broker| broker.name == *name);
+        let missing = || format!("no broker {name} has joined; see `weir cluster status`");
+        Ok(found.with_context(missing)?.id)
+    }
+}
 
 /// A partition, and the broker to which it moves.
 #[derive(clap::Args)]
@@ -16,9 +47,9 @@ pub(crate) struct Destination {
     /// Number of the partition.
     #[arg(long, value_parser = args::partition)]
     partition: u32,
-    /// Id of the broker that takes over, as `weir cluster status` prints it.
-    #[arg(long, value_name = "ID", value_parser = args::count)]
-    to: u64,
+    /// Name or id of the broker that takes over, as `weir cluster status` prints it.
+    #[arg(long, value_name = "BROKER", value_parser = BrokerRef::parse)]
+    to: BrokerRef,
 }
 
 /// Older brokers would only say that they do not know the call.
@@ -39,12 +70,15 @@ pub(crate) async fn list(client: &Client, output: Output) -> anyhow::Result<()> 
 /// Moves the replica of the broker `from`, or else the leadership.
 pub(crate) async fn begin(
     client: &Client,
-    from: Option<u64>,
+    from: Option<BrokerRef>,
     destination: Destination,
     output: Output,
 ) -> anyhow::Result<()> {
     check_versions(client)?;
     let Destination { topic, partition, to } = destination;
+    let from = from.map(|broker| broker.id(client)).transpose()?;
+    let to = to.id(client)?;
+
     let topic = client.full_name(&topic);
     let request = v1::MovePartitionRequest {
         topic: topic.clone(),

@@ -123,14 +123,14 @@ async fn new_brokers_get_data_by_request_and_by_balancing_but_never_against_the_
         (format!("t --partition=6 --to={}", id(0)), "NO_PARTITION"),
         (format!("none --partition=0 --to={}", id(0)), "NO_TOPIC"),
         ("t --partition=0 --to=9999".to_owned(), "broker 9999 does not exist"),
+        ("t --partition=0 --to=b9".to_owned(), "no broker b9 has joined"),
     ] {
         let error = brokers.cluster(&format!("move-leader {line}")).unwrap_err();
         assert!(error.contains(words), "{line}: {error}");
     }
 
     let first = |known: &weir_client::Cluster| known.topic("t").unwrap().partitions[0].clone();
-    let within_zone = format!("move-replica t --partition=0 --from={} --to={}", id(0), id(3));
-    brokers.cluster(&within_zone).unwrap();
+    brokers.cluster("move-replica t --partition=0 --from=b0 --to=b3").unwrap();
     for leader in [id(2), id(3)] {
         let line = format!("move-leader t --partition=0 --to={leader}");
         eventually("the previous move has ended", async || brokers.cluster(&line)).await;

@@ -153,7 +153,8 @@ pub(crate) fn batch_bytes_max(spec: &TopicSpec) -> u32 {
 }
 
 pub(crate) fn no_partition(topic: &str, count: usize, partition: u32) -> Error {
-    let text = format!("topic {topic} has {count} partitions, there is no partition {partition}");
+    let noun = if count == 1 { "partition" } else { "partitions" };
+    let text = format!("topic {topic} has {count} {noun}, there is no partition {partition}");
     Error::new(ErrorKind::UnknownPartition, text)
 }
 
@@ -460,6 +461,16 @@ impl Engine {
         self.view.metadata.borrow().version
     }
 
+    /// As [`Self::await_version`], for another broker. One that asks for version 0 takes the answer
+    /// for the newest version, so it gets none while the metadata leader is doubted.
+    pub async fn version_for_peer(&self, version: u64) -> Result<u64, Error> {
+        if version == 0 && self.view.doubts_controller() {
+            let text = "the metadata leader may have been replaced; retry";
+            return Err(Error::new(ErrorKind::NoController, text));
+        }
+        Ok(self.await_version(version).await)
+    }
+
     /// Proposes the command that `decide` derives from the metadata; repeats both if the metadata
     /// changed concurrently.
     pub(crate) async fn propose_with_retry<F>(&self, decide: F) -> Result<u64, Error>
@@ -485,12 +496,64 @@ mod tests {
     use std::iter::repeat_n;
     use std::pin::pin;
     use tokio::time::sleep;
+    use weir_core::effects::{Envelope, PeerMessage};
+    use weir_core::eraftpb::{Message, MessageType};
     use weir_core::machine::metadata::command::CommandKind;
 
     const REFUSAL: Reaction = Reaction::Fail(ErrorKind::NotLeader);
 
     async fn allocate(engine: &Engine) -> Result<u64, ErrorKind> {
         engine.propose(CommandKind::AllocateProducers(1)).await.map_err(|error| error.kind)
+    }
+
+    /// Simulated time in which an election timeout returns to its ordinary length.
+    const RECOVERY: Duration = Duration::from_secs(30);
+
+    /// Deposes the only replica of a group until its election timeout has the greatest length.
+    async fn lengthen_timeout(engine: &Engine, group: RaftGroupId) {
+        let deposed = engine.driver.update_group(group, move |node| {
+            for _ in 0..5 {
+                let replica = node.group(group).unwrap();
+                let message = Message {
+                    msg_type: MessageType::MsgAppendResponse,
+                    from: replica.replica().0,
+                    to: replica.replica().0,
+                    term: replica.term() + 1,
+                    ..Default::default()
+                };
+                node.peer(LEADER, PeerMessage::Raft(Envelope { group, message }));
+            }
+        });
+        deposed.await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_broker_grants_no_lease_while_its_core_doubts_the_metadata_leader() {
+        let engine = Follower::start(Duration::ZERO).await.leader;
+        lengthen_timeout(&engine, METADATA_GROUP).await;
+        assert_eq!(engine.version_for_peer(0).await.unwrap_err().kind, ErrorKind::NoController);
+        engine.version_for_peer(1).await.unwrap();
+
+        sleep(RECOVERY).await;
+        engine.version_for_peer(0).await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_with_a_long_timeout_calls_no_later_offset_out_of_range() {
+        let engine = Follower::start(Duration::ZERO).await.leader;
+        let group = engine.create_topic(1).await[0];
+        lengthen_timeout(&engine, group).await;
+        let mut partition = engine.view.partition(group).unwrap();
+        let served = partition.progress.wait_for(|progress| progress.serving.is_some());
+        timeout(RECOVERY, served).await.unwrap().unwrap();
+
+        check_range(&engine, &mut partition, 0).await.unwrap();
+        let refusal = check_range(&engine, &mut partition, 9).await.unwrap_err();
+        assert_eq!(refusal.kind, ErrorKind::NotLeader);
+
+        sleep(RECOVERY).await;
+        let refusal = check_range(&engine, &mut partition, 9).await.unwrap_err();
+        assert_eq!(refusal.kind, ErrorKind::OffsetOutOfRange);
     }
 
     #[tokio::test(start_paused = true)]

@@ -123,7 +123,7 @@ pub async fn cancel(client: &Client, scheduled: &Scheduled) -> Result<(), Error>
     let partitions = client.topic(&topic, v1::Action::Publish).await?.partitions.len() as u64;
     if u64::from(partition) >= partitions {
         let text =
-            format!("topic {topic} has {partitions} partitions, there is no partition {partition}");
+            format!("there is no partition {partition}; topic {topic} has only {partitions}");
         return Err(Error::missing("NO_PARTITION", text));
     }
     let full = cluster.full_name(&topic);

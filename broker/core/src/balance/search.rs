@@ -31,7 +31,7 @@ const PASSES_MAX: usize = 4;
 const PARTNERS_MAX: usize = 4;
 /// Partitions that are compared for a step, unless none of them can take it.
 const CHOICES: usize = 128;
-/// Limit of the exchanges that a search tries.
+/// Limit of the exchanges that a pass tries.
 const EXCHANGES_MAX: usize = 32;
 /// The same times the partitions, all of which a try may visit.
 const EXCHANGE_WORK_MAX: usize = 16_384;
@@ -176,19 +176,18 @@ pub(super) async fn balance(
         model,
     };
 
-    if is_reliable {
-        // Bytes fill a new broker first, or its load would leave no room for them.
-        let pass = [
-            (Band::DISK, Means::Replicas),
-            (search.bytes, Means::Replicas),
-            (search.load, Means::Leaders),
-            (search.load, Means::Replicas),
-        ];
-        search.repeat(&pass).await;
-        search.exchange_load().await;
-        search.trade_load_for_bytes().await;
+    // A step that is left to the next search may have to wait for a rest that this plan begins.
+    for _ in 0..PASSES_MAX {
+        let before = search.steps_left;
+        search.started.clear();
+        if is_reliable {
+            search.even_out_weights().await;
+        }
+        search.even_out_counts().await;
+        if search.steps_left == before {
+            break;
+        }
     }
-    search.even_out_counts().await;
 
     if search.steps_left == 0 || !is_reliable {
         return Vec::new();
@@ -207,6 +206,19 @@ impl Search<'_> {
                 return;
             }
         }
+    }
+
+    async fn even_out_weights(&mut self) {
+        // Bytes fill a new broker first, or its load would leave no room for them.
+        let pass = [
+            (Band::DISK, Means::Replicas),
+            (self.bytes, Means::Replicas),
+            (self.load, Means::Leaders),
+            (self.load, Means::Replicas),
+        ];
+        self.repeat(&pass).await;
+        self.exchange_load().await;
+        self.trade_load_for_bytes().await;
     }
 
     async fn even_out_counts(&mut self) {
@@ -307,7 +319,8 @@ impl Search<'_> {
         };
 
         let mut steps = Vec::new();
-        for (from, to, _) in self.pairs(self.load, host) {
+        // A partner at nearly the same level also serves: it may pass load on to a third host.
+        for (from, to, _) in self.pairs(Band { width: 0.0, ..self.load }, host) {
             let partitions = model.hosts[from].partitions.iter().copied();
             self.work.add(partitions.len());
             steps.extend(
@@ -431,6 +444,8 @@ impl Search<'_> {
             Goal::Disk => 0.0,
             Goal::Load | Goal::Bytes => self.slack(band, host),
             Goal::Topic(_) | Goal::Count => self.count_gap_max(band.middle),
+            // Every broker syncs each move, and placement leaves a difference of two.
+            Goal::Leaders if self.model.is_large() => 2.0,
             Goal::Leaders => 1.0,
         }
     }

@@ -112,9 +112,8 @@ impl Situation<'_> {
     /// balance, so only the rest after a manual move outlasts a change of brokers.
     pub(super) fn is_resting(&self, group: &Assignment) -> bool {
         group.last_move.as_ref().is_some_and(|note| {
-            let is_manual = note.reason() == MoveReason::Manual;
             self.now.log_ms < note.rests_until_ms
-                && (is_manual || note.cluster_epoch == self.cluster_epoch())
+                && (is_manual_rest(note) || note.cluster_epoch == self.cluster_epoch())
         })
     }
 
@@ -126,11 +125,17 @@ impl Situation<'_> {
         reason: MoveReason,
         rest_ms: u64,
     ) -> Command {
-        let note = MoveNote {
-            reason: reason.into(),
-            rests_until_ms: if rest_ms == 0 { 0 } else { self.now.log_ms.saturating_add(rest_ms) },
-            cluster_epoch: self.cluster_epoch(),
+        let last_move = self.meta.groups[&group].last_move.as_deref().copied();
+        let rests_until_ms = match rest_ms {
+            0 if reason < MoveReason::Disk => {
+                last_move.filter(is_manual_rest).map_or(0, |note| note.rests_until_ms)
+            }
+            0 => 0,
+            _ => self.now.log_ms.saturating_add(rest_ms),
         };
+
+        let note =
+            MoveNote { reason: reason.into(), rests_until_ms, cluster_epoch: self.cluster_epoch() };
         let change = Reassign {
             group,
             expected_epoch: self.meta.groups[&group].epoch,
@@ -140,6 +145,11 @@ impl Situation<'_> {
         };
         CommandKind::Reassign(change).into()
     }
+}
+
+/// Repairs and drains begin no rest of their own, and carry on the rest after a manual move.
+fn is_manual_rest(note: &MoveNote) -> bool {
+    note.reason() == MoveReason::Manual || note.reason() < MoveReason::Disk
 }
 
 /// A broker's volume.

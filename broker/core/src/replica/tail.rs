@@ -234,7 +234,8 @@ impl Tail {
         self.read().bytes
     }
 
-    /// Bytes that were appended since the last reset, with a charge for each entry.
+    /// Bytes that were appended since the last reset, with a charge for each entry. The entries of
+    /// elections and membership changes do not count, or each move would be a reason for the next.
     pub(crate) fn written_load(&self) -> u64 {
         self.read().written_load
     }
@@ -268,9 +269,11 @@ impl Tail {
             if let Some(context) = EntryContext::of(entry) {
                 assert_eq!(context.base_offset, base_offset, "offsets run on without gaps");
                 inner.end_offset = context.end_offset();
+                if !entry.data.is_empty() {
+                    inner.written_load += entry.data.len() as u64 + ENTRY_LOAD;
+                }
             }
             inner.bytes += entry_bytes(entry);
-            inner.written_load += entry.data.len() as u64 + ENTRY_LOAD;
             let end_offset = inner.end_offset;
             inner.held.push_back(TailEntry { entry: entry.clone(), base_offset, end_offset });
         }
@@ -540,6 +543,20 @@ mod tests {
 
         tail.reset(50, 0);
         assert_eq!(tail.evicted_term(31), None);
+    }
+
+    #[test]
+    fn the_entries_of_a_move_are_no_load() {
+        let tail = Tail::default();
+        tail.reset(2, 0);
+        let election = Entry { index: 2, ..Default::default() };
+        let entry_type = raft::eraftpb::EntryType::EntryConfChangeV2;
+        let barrier = Entry { data: crate::entry::Control::default().to_bytes(), ..entry(4, 0, 0) };
+        tail.append(&[election, Entry { entry_type, ..entry(3, 0, 0) }, barrier]);
+        assert_eq!(tail.written_load(), 0);
+
+        tail.append(&[entry(5, 0, 1)]);
+        assert_eq!(tail.written_load(), 10 + ENTRY_LOAD);
     }
 
     #[test]

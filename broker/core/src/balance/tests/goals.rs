@@ -30,7 +30,7 @@ fn skewed_log(seed: u64, partition: u64) -> (u64, u64) {
 
 #[test]
 fn growing_from_30_to_36_brokers_copies_little_more_than_the_share_of_the_new_ones() {
-    for seed in seeds(2, &[]) {
+    for seed in seeds(2, &[88]) {
         let zones = if seed % 4 < 2 { "abc" } else { "   " };
         let mut cluster = Cluster::new(&zones.repeat(10));
         for topic in 0..20 {
@@ -50,14 +50,17 @@ fn growing_from_30_to_36_brokers_copies_little_more_than_the_share_of_the_new_on
         let (load, bytes) = (deviation(&cluster.loads()), deviation(&cluster.bytes()));
         let later = &cluster.moves[moves..];
         println!("seed {seed}: copied {percent}%, load {load}%, bytes {bytes}%, later {later:?}");
-        assert!(percent <= 130 && load <= 15 && bytes <= 10 && later.is_empty());
+
+        // Load that is independent of size needs further copies, which the minimum does not count.
+        let percent_max = if seed % 2 == 0 { 130 } else { 135 };
+        assert!(percent <= percent_max && load <= 15 && bytes <= 10 && later.is_empty());
         assert!(zones != "abc" || cluster.is_in_three_zones());
     }
 }
 
 #[test]
 fn three_brokers_become_six_and_three_again_with_even_load() {
-    for seed in seeds(20, &[555]) {
+    for seed in seeds(20, &[555, 656]) {
         let zones = if seed % 4 < 2 { "abc" } else { "   " };
         let mut cluster = Cluster::new(zones);
         cluster.noise_percent = 10;
@@ -188,7 +191,8 @@ fn a_full_disk_is_relieved_as_far_as_the_others_have_room() {
     cluster.run(600);
 
     assert_eq!(cluster.bytes(), [17 * GIB, 21 * GIB]);
-    assert_eq!(cluster.moves[0].1, MoveReason::Disk);
+    let reasons = Vec::from_iter(cluster.moves.iter().map(|(_, reason)| *reason));
+    assert_eq!(reasons, [MoveReason::Disk, MoveReason::Bytes]);
     let UnmetGoal { goal, broker, percent, .. } = cluster.status().unmet[0];
     assert_eq!((goal, broker, percent), (MoveReason::Disk, BrokerId(1), 85));
 }
@@ -204,6 +208,18 @@ fn a_full_disk_does_not_wait_for_a_rest() {
     cluster.set_capacity(BrokerId(2), 60 * GIB);
     cluster.run(600);
     assert_eq!(cluster.bytes(), [4 * GIB, 6 * GIB]);
+}
+
+#[test]
+fn a_new_broker_does_not_wait_for_a_rest() {
+    let mut cluster = Cluster::new("  ");
+    for group in cluster.add_topic(6, 1, |_| (GIB, 0)) {
+        let members = Vec::from_iter(cluster.meta.groups[&group].brokers());
+        cluster.begin(&cluster.situation().reassign(group, &members, MoveReason::Load, 900_000));
+    }
+    cluster.add_brokers(" ");
+    cluster.run(300);
+    assert_eq!(cluster.bytes(), [2 * GIB; 3]);
 }
 
 #[test]

@@ -65,6 +65,23 @@ fn a_manual_move_outlasts_controllers_and_new_brokers_until_its_rest_ends() {
 }
 
 #[test]
+fn a_manual_move_outlasts_the_drain_of_another_replica() {
+    let mut cluster = Cluster::new("    ");
+    let group = cluster.add_topic(1, 3, |_| (0, 0))[0];
+    cluster.run(5);
+    cluster.begin(&check(&cluster, group, ManualMove::Leader { to: BrokerId(2) }).unwrap());
+
+    cluster.drain(BrokerId(3));
+    cluster.run(60);
+    cluster.add_brokers(" ");
+    cluster.run(3_600);
+
+    let moved = &cluster.meta.groups[&group];
+    assert_eq!(Vec::from_iter(moved.brokers()), [2, 1, 4].map(BrokerId));
+    assert!(cluster.situation().is_resting(moved));
+}
+
+#[test]
 fn simultaneous_creations_are_spread_and_avoid_a_full_disk() {
     let mut cluster = Cluster::new("    ");
     cluster.add_topic(4, 1, |_| (GIB, 0));

@@ -461,13 +461,7 @@ impl Peer for PeerService {
         let caller = Caller::of(&request)?;
         let v1::AwaitVersionRequest { hello, version } = request.into_inner();
         let (context, _) = self.called_by(&caller, hello).await?;
-        // A caller that names no version takes the answer for the newest one.
-        if version == 0 && context.view.doubts_controller() {
-            let text = "the metadata leader may have been replaced; retry";
-            return Err(Error::new(ErrorKind::NoController, text)).or_status();
-        }
-
-        let version = context.engine.await_version(version).await;
+        let version = context.engine.version_for_peer(version).await.or_status()?;
         Ok(Response::new(v1::AwaitVersionResponse { version }))
     }
 

@@ -117,3 +117,27 @@ pub(super) async fn is_unreachable(engine: &Engine, id: BrokerId) -> bool {
     };
     timeout(LEASE, answered).await.is_err()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::follower::{Follower, LEADER};
+
+    #[tokio::test(start_paused = true)]
+    async fn neither_a_doubted_metadata_leader_nor_its_follower_routes_beyond_the_lease() {
+        let follower = Follower::start(Duration::ZERO).await;
+        let engine = &follower.engine;
+        let visibility = Arc::<Visibility>::default();
+
+        for controller in [LEADER, engine.view.broker] {
+            follower.set_controller(Some(controller));
+            engine.view.doubts_controller.store(true, Ordering::Release);
+            sleep(LEASE).await;
+            let refusal = visibility.catch_up(engine).await.unwrap_err();
+            assert_eq!(refusal.kind, ErrorKind::NoController);
+
+            engine.view.doubts_controller.store(false, Ordering::Release);
+            visibility.catch_up(engine).await.unwrap();
+        }
+    }
+}

@@ -202,12 +202,19 @@ impl Client {
     pub async fn refresh(&self) -> Result<Arc<Cluster>, Error> {
         let known = self.cluster();
         let mut asked = futures::stream::FuturesUnordered::new();
-        for (at, address) in self.addresses(&known).into_iter().enumerate() {
+        let mut next_delay = Duration::ZERO;
+        for address in self.addresses(&known) {
             // An address without a transport does not affect the others.
             let Ok(channel) = self.channel(&address) else { continue };
             let client = v1::metadata_client::MetadataClient::new(channel);
+
+            // A broker that could not be reached is asked, but nobody waits for it.
+            let delay = next_delay;
+            if !self.direct(&address).is_ok_and(|direct| direct.has_failed()) {
+                next_delay += ASK_NEXT_AFTER;
+            }
             asked.push(async move {
-                tokio::time::sleep(ASK_NEXT_AFTER * at as u32).await;
+                tokio::time::sleep(delay).await;
                 let page = |request| {
                     let mut client = client.clone();
                     async move { response_of(client.get(request), ANSWER_WITHIN).await }

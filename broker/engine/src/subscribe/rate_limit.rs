@@ -31,7 +31,11 @@ impl Throttles {
     /// Returns the rate limit that all partitions of a subscription share.
     pub fn of(&self, subscription: SubscriptionId) -> Throttle {
         let mut all = self.0.lock();
-        all.retain(|_, t| t.strong_count() > 0);
+        // Only before the map grows, because a failover starts thousands of dispatchers.
+        if all.len() == all.capacity() {
+            all.retain(|_, t| t.strong_count() > 0);
+        }
+
         if let Some(found) = all.get(&subscription).and_then(Weak::upgrade) {
             return Throttle(found);
         }

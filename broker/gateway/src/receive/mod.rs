@@ -3,6 +3,7 @@
 
 mod attachment;
 mod ledger;
+mod retries;
 mod shares;
 
 pub use attachment::{OfQueue, ReceiveSpec};
@@ -24,7 +25,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
-use weir_client::follow::{self, BACKOFF_MAX};
+use weir_client::follow;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::Reservation;
 use weir_engine::memory::budget::Answers;
@@ -277,16 +278,24 @@ impl Shared {
         let key = key(&source.place);
         let turns = Arc::new(Semaphore::new(TURNS as usize));
         let mut backoff = follow::backoff();
+        let (topic, partition) = source.at();
+        let leader = || Some(self.caller.broker().partition_route(topic, partition)?.leader?.0);
+        let mut unreachable_leader = None;
         loop {
             let attach = async {
                 if let Some(first) = first.take() {
                     return Ok(first);
                 }
-                sleep(backoff.next().unwrap_or(BACKOFF_MAX)).await;
+                retries::pause(&mut backoff, unreachable_leader.take(), leader).await;
                 // a consumer that reads nothing gets no further leases
                 drop(turns.acquire().await);
-                let attached =
-                    Box::pin(attachment::open(&source, &self.spec, self.standing())).await?;
+
+                let called = leader();
+                let opened = Box::pin(attachment::open(&source, &self.spec, self.standing())).await;
+                let attached = opened.inspect_err(|error| {
+                    unreachable_leader =
+                        called.filter(|_| error.kind == ErrorKind::LeaderUnreachable);
+                })?;
                 self.divide_after(|shares| shares.open(key));
                 backoff = follow::backoff();
                 Ok(attached)

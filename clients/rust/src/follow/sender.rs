@@ -30,6 +30,10 @@ const SLOW_BYTES_PER_SECOND: usize = 1 << 20;
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(400);
 /// Streams that end within this time share one request for the new leader.
 const REFRESH_TOGETHER: Duration = Duration::from_millis(20);
+/// Time after a broken stream in which an election is likely to end.
+const ELECTION_WITHIN: Duration = Duration::from_millis(500);
+/// Shortest interval at which a sender looks for the new leader during that time.
+const ELECTION_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Largest number of producer ids that are allocated at once.
 const IDS_MAX: u32 = 1_000;
 
@@ -120,6 +124,8 @@ pub struct PartitionSender<L: Links> {
     paced: u32,
     /// Number of streams in a row that were given up without any outcome.
     silent_streams: u32,
+    /// Duration of the last refresh of the routes. Large metadata is requested less often.
+    refresh_time: Duration,
 }
 
 impl<L: Links> Drop for PartitionSender<L> {
@@ -161,6 +167,7 @@ impl<L: Links> PartitionSender<L> {
             route: Route::default(),
             paced: 0,
             silent_streams: 0,
+            refresh_time: Duration::ZERO,
         }
     }
 
@@ -193,9 +200,12 @@ impl<L: Links> PartitionSender<L> {
     /// stream after each failure.
     pub async fn run(mut self) {
         let mut backoff = backoff();
+        let mut broken_at = None;
         loop {
             let answered_before = self.next_id - self.in_flight.len() as u64;
-            let last = match self.stream().await {
+            let end = self.stream().await;
+            let is_broken = end.as_ref().is_err_and(|error| !error.is_denied());
+            let last = match end {
                 Ok(StreamEnd::Finished) => return,
                 Ok(StreamEnd::Reopen(why) | StreamEnd::Refused(why)) => why,
                 Err(error) if error.is_denied() => {
@@ -214,18 +224,44 @@ impl<L: Links> PartitionSender<L> {
             }
             if self.next_id - self.in_flight.len() as u64 > answered_before {
                 backoff = super::backoff();
+                broken_at = None;
                 self.silent_streams = 0;
                 self.route.confirm();
             }
-            tokio::time::sleep(backoff.next().unwrap_or(BACKOFF_MAX)).await;
+
+            if is_broken {
+                broken_at.get_or_insert_with(Instant::now);
+            }
+            self.pause(backoff.next().unwrap_or(BACKOFF_MAX), broken_at).await;
+        }
+    }
+
+    /// Waits before the next stream, and refreshes the routes. Shortly after a broken stream, a new
+    /// leader ends the pause, which could otherwise be as long as the election itself.
+    async fn pause(&mut self, pause: Duration, broken_at: Option<Instant>) {
+        let end = Instant::now() + pause;
+        loop {
+            let expects_election = broken_at.is_some_and(|at| at.elapsed() < ELECTION_WITHIN);
+            let interval = ELECTION_CHECK_INTERVAL.max(2 * self.refresh_time);
+            let step = if expects_election { interval } else { pause };
+            tokio::time::sleep_until(end.min(Instant::now() + step)).await;
+
             // Another partition, or a check of the leader, may have refreshed the metadata already.
-            let known = self.links.leader(&self.topic, self.partition);
-            let both = known.as_ref().zip(self.route.newest.as_ref());
-            if both.is_none_or(|(known, last)| known.broker == last.broker || known.is_before(last))
-            {
+            if !self.knows_new_leader() {
+                let begun = Instant::now();
                 self.links.refresh_routes(REFRESH_TOGETHER).await;
+                self.refresh_time = begun.elapsed();
+            }
+            if Instant::now() >= end || self.knows_new_leader() {
+                return;
             }
         }
+    }
+
+    fn knows_new_leader(&self) -> bool {
+        let known = self.links.leader(&self.topic, self.partition);
+        let both = known.as_ref().zip(self.route.newest.as_ref());
+        both.is_some_and(|(known, last)| known.broker != last.broker && !known.is_before(last))
     }
 
     /// Returns the time for the next answer. It grows with the oldest batch and doubles with each

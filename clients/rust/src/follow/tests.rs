@@ -220,3 +220,61 @@ async fn a_slow_leader_eventually_gets_the_time_to_store_a_batch() {
     tokio::time::timeout(Duration::from_secs(600), sender.run()).await.unwrap();
     assert_eq!(receipt.await.unwrap().offset, 7);
 }
+
+/// The first leader is dead, and the second one is known from this time on.
+#[derive(Clone)]
+struct ElectedAt(tokio::time::Instant);
+
+impl Links for ElectedAt {
+    type Broker = u64;
+    type Acks = BoxStream<'static, Result<v1::PublishAck, Error>>;
+
+    fn leader(&self, _: &str, _: u32) -> Option<Leader<u64>> {
+        let term = if tokio::time::Instant::now() < self.0 { 1 } else { 2 };
+        Some(Leader { broker: term, term, topic_id: 1 })
+    }
+
+    async fn look_up(&self, _: &str, _: u32) -> Result<(), Error> {
+        Ok(())
+    }
+
+    async fn allocate_producer_ids(&self, _: &u64, _: u32) -> Result<u64, Error> {
+        Ok(1)
+    }
+
+    async fn publish_stream(
+        &self,
+        at: &u64,
+        batches: mpsc::Receiver<v1::PublishBatch>,
+        _: bool,
+    ) -> Result<Self::Acks, Error> {
+        let answer = |batch: v1::PublishBatch| {
+            Ok::<_, Error>(v1::PublishAck { id: batch.id, outcome: Some(Outcome::BaseOffset(7)) })
+        };
+        if *at == 1 {
+            Err(Error::Closed)
+        } else {
+            Ok(ReceiverStream::new(batches).map(answer).boxed())
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_ends_the_pause_after_a_broken_stream() {
+    for election_ms in (0..500).step_by(25) {
+        let buffer = Arc::<PartitionBuffer>::default();
+        let memory = Arc::new(Semaphore::new(1));
+        let options = Options::default();
+        let share = memory.try_acquire().unwrap();
+        let receipt = buffer.push(&Record::default(), 100, &options, &memory, share).unwrap();
+        buffer.end();
+
+        let elected = tokio::time::Instant::now() + Duration::from_millis(election_ms);
+        let ids = Arc::new(ProducerIds::for_partitions(1));
+        PartitionSender::new(buffer, ElectedAt(elected), options, "t".into(), 0, ids).run().await;
+        assert_eq!(receipt.await.unwrap().offset, 7);
+
+        let simulated_ms = elected.elapsed().as_millis();
+        assert!(simulated_ms < 30, "{simulated_ms} ms after an election of {election_ms} ms");
+    }
+}

@@ -579,7 +579,8 @@ fn step_membership(group: &mut Replica, assignment: &Assignment, may_delete: boo
     false
 }
 
-/// Transfers leadership to the preferred replica after this one has led for `after_ms`.
+/// Transfers leadership to the preferred replica after this one has led for `after_ms`, or for a
+/// multiple of that in a group whose leaders do not last.
 fn balance(
     group: &mut Replica,
     assignment: &Assignment,
@@ -590,17 +591,16 @@ fn balance(
     if group.leader_since_ms == 0 {
         group.leader_since_ms = now_ms.max(1);
     }
-    let Some(preferred) =
-        assignment.replicas.first().map(|r| r.id).filter(|id| !avoided.contains(id))
-    else {
-        return;
-    };
-    if preferred != group.replica().0
-        && now_ms - group.leader_since_ms >= after_ms
-        && group.caught_up(preferred)
-    {
+    let preferred = assignment.replicas.first().filter(|r| r.id != group.replica().0);
+    let Some(preferred) = preferred.filter(|r| !avoided.contains(&r.id)) else { return };
+
+    let broker = BrokerId(preferred.broker);
+    let factor = group.hand_backs.factor(broker, now_ms).max(group.timeout_factor());
+    let is_due = now_ms - group.leader_since_ms >= after_ms.saturating_mul(factor.into());
+    if is_due && group.caught_up(preferred.id) {
         group.leader_since_ms = 0;
-        group.transfer(preferred, TransferCause::PreferredLeader);
+        group.hand_backs.add(broker, now_ms);
+        group.transfer(preferred.id, TransferCause::PreferredLeader);
     }
 }
 

@@ -109,6 +109,11 @@ impl Replica {
             && !self.had_contact(2 * self.limits.election_ticks as u64)
     }
 
+    /// How many times as long as usual the election timeout is.
+    pub(crate) fn timeout_factor(&self) -> u32 {
+        self.election.backoff.factor()
+    }
+
     /// Records ticks without a late message, which shorten a lengthened timeout.
     pub(crate) fn add_calm(&mut self, ticks: u32) {
         let factor = self.election.backoff.factor();
@@ -129,6 +134,8 @@ impl Replica {
         let is_of_leader =
             matches!(message.msg_type, MessageType::MsgHeartbeat | MessageType::MsgAppend);
         let is_expected = self.election.has_lost_leader || is_of_transfer(&message);
+        let is_of_aborted_transfer = is_of_transfer(&message)
+            && self.current_lead().is_some_and(|lead| lead.aborted_transfers > 0);
         if message.msg_type == MessageType::MsgRequestPreVote && message.term == term + 1 {
             self.compare_with_rival(&message);
         }
@@ -147,6 +154,13 @@ impl Replica {
         if !is_expected {
             self.election.backoff.add_term(self.limits.election_doublings_max);
             self.publish_backoff();
+        }
+
+        // The late target has deposed this leader, but lacks the entries since the abort. Nobody
+        // else would stand before a whole timeout.
+        let raft = &self.raft.raft;
+        if is_of_aborted_transfer && raft.vote == raft::INVALID_ID && raft.promotable() {
+            self.campaign();
         }
     }
 
@@ -210,6 +224,8 @@ impl Replica {
     /// follower in order starts an election at the next tick. If the leader is alive after all, the
     /// other replicas still follow it and reject the pre-vote.
     pub fn lost_contact(&mut self, broker: BrokerId, salt: u64) {
+        self.abort_transfer_to(broker);
+        self.hand_backs.forget(broker);
         if let Some(lead) = &mut self.lead {
             lead.answered_at.retain(|id, _| self.brokers.get(id) != Some(&broker));
         }

@@ -1,10 +1,10 @@
 //! Leadership of one replica, whatever its state machine. A leader accepts proposals, assigns their
 //! append times, and answers each request once its entry is applied.
 
-use crate::effects::{Effects, Fetch, LeaderAnnouncement, Refusal, Reply, TransferCause};
+use crate::effects::{Effects, Fetch, LeaderAnnouncement, Refusal, Reply};
 use crate::entry::{Control, EntryContext, EntryKind, entry_bytes};
 use crate::features::Unsupported;
-use crate::ids::{ReplicaId, Ticket};
+use crate::ids::Ticket;
 use crate::machine::channel::{ChannelMessage, Content};
 use crate::machine::metadata::command::Command;
 use crate::replica::Replica;
@@ -68,16 +68,6 @@ impl Replica {
         self.raft.raft.prs().get(replica).map(|p| last.saturating_sub(p.matched))
     }
 
-    /// Transfers leadership to replica `to`.
-    pub fn transfer(&mut self, to: u64, cause: TransferCause) {
-        if self.is_leader() && self.raft.raft.lead_transferee.is_none() {
-            self.wake(0);
-            self.close_deliveries();
-            self.raft.transfer_leader(to);
-            self.history.transfer = Some((ReplicaId(to), cause));
-        }
-    }
-
     /// Reports a change of the leader or of the term, and begins or ends this replica's leadership.
     ///
     /// # Errors
@@ -131,6 +121,8 @@ impl Replica {
             membership_barrier: 0,
             unsent_bytes: 0,
             answered_at: BTreeMap::new(),
+            transfer_begun_at: self.election.backoff.now(),
+            aborted_transfers: 0,
             partition: self.build_partition_leader(&pending)?,
             coordinator: None,
         })

@@ -26,6 +26,10 @@ pub(super) struct LeaderState {
     pub(super) unsent_bytes: u64,
     /// Tick of the last answer of each follower.
     pub(super) answered_at: BTreeMap<u64, u64>,
+    /// Tick at which the last transfer of leadership began.
+    pub(super) transfer_begun_at: u64,
+    /// Number of transfers that were aborted before Raft's own timeout.
+    pub(super) aborted_transfers: u32,
     /// `None` if the group is not a partition.
     pub(super) partition: Option<PartitionLeader>,
     /// `None` if the group is not a coordinator, and until that has started.

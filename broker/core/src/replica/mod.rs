@@ -8,6 +8,7 @@
 //! | `participant.rs` | the steps of transactions at the leader of a partition |
 //! | `deliveries.rs` | what the leader of a queue has delivered |
 //! | `election.rs`, `backoff.rs` | who stands for election, and when |
+//! | `transfer.rs`, `hand_back.rs` | transfers of leadership, and their times |
 //! | `events.rs` | changes of leadership and membership, for the broker's log |
 //! | `applied.rs`, `checkpoint.rs` | the applied state and its checkpoints |
 //! | `log.rs`, `tail.rs` | the log, and its recent entries in memory |
@@ -30,6 +31,7 @@ pub mod deliveries;
 mod election;
 mod events;
 mod follower_reads;
+mod hand_back;
 mod leader;
 mod leader_state;
 pub mod log;
@@ -43,6 +45,7 @@ pub mod retention;
 pub(crate) mod succession;
 pub mod tail;
 pub(crate) mod timers;
+mod transfer;
 
 use crate::effects::{Effects, ElectionCause, Envelope, ReplicaEvent, Reply};
 use crate::entry::disk_bytes;
@@ -56,6 +59,7 @@ use crate::machine::partition::transactions::is_of_transaction;
 use crate::machine::{Machine, MachineProfile};
 use crate::replica::applied::AppliedState;
 use crate::replica::follower_reads::FollowerReads;
+use crate::replica::hand_back::HandBacks;
 use crate::replica::leader_state::{LeaderState, Waiters};
 use crate::replica::log::GroupLog;
 use crate::replica::timers::{AgeMarks, Election, LeaderHistory, Sleep, UnansweredCheckpoints};
@@ -131,6 +135,7 @@ pub struct Replica {
     unanswered_checkpoints: UnansweredCheckpoints,
     /// Start of this leadership, ms by the node's monotonic clock.
     pub(crate) leader_since_ms: u64,
+    pub(crate) hand_backs: HandBacks,
     /// The leader that was last reported to the node.
     known_leader: Option<ReplicaId>,
     election: Election,
@@ -216,6 +221,7 @@ impl Replica {
             outbox: Outbox::default(),
             unanswered_checkpoints: UnansweredCheckpoints::default(),
             leader_since_ms: 0,
+            hand_backs: HandBacks::default(),
             known_leader: None,
             election: Election::default(),
             history: LeaderHistory::default(),
@@ -377,6 +383,7 @@ impl Replica {
         self.tick_raft(holds_back);
         self.choose_election_timeout(salt);
         if self.is_leader() {
+            self.abort_late_transfer();
             self.repeat_lost_checkpoints();
         }
     }

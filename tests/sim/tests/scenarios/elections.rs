@@ -403,6 +403,150 @@ fn a_follower_stays_in_sync_across_quorum_checks_until_it_is_silent_or_disconnec
     assert!(!first.replica().caught_up(first.ids[1]));
 }
 
+#[test]
+fn a_quiescent_follower_returns_to_the_ordinary_timeout() {
+    let mut node = Unstable::following(6).node;
+    let asleep = Asleep { group: node.partition, term: 6, index: node.replica().last_index() };
+    assert!(node.replica().log().tail().gate().has_long_timeout());
+
+    for tick in 1..400 {
+        node.peer(BrokerId(2), PeerMessage::Asleep(vec![asleep]));
+        node.tick(at(1 + 50 * tick));
+        node.settle();
+        assert!(node.replica().is_asleep(), "tick {tick}");
+    }
+    assert!(!node.replica().log().tail().gate().has_long_timeout());
+}
+
+#[test]
+fn a_transfer_is_aborted_after_an_ordinary_timeout_and_the_next_one_has_more_time() {
+    let mut leader = Unstable::leading(6);
+    for ticks in [8, 16, 32] {
+        leader.transfer();
+        for _ in 0..ticks {
+            assert!(!leader.accepts_publish());
+            leader.tick(&[1]);
+        }
+        assert!(leader.accepts_publish(), "after {ticks} ticks");
+        assert!(!leader.node.replica().caught_up(leader.ids[0]), "the target is silent");
+    }
+}
+
+#[test]
+fn a_transfer_is_aborted_when_the_connection_from_its_target_ends() {
+    let mut leader = Unstable::leading(2);
+    leader.transfer();
+    leader.node.lost_contact(BrokerId(2));
+    assert!(!leader.accepts_publish());
+    leader.node.lost_contact(BrokerId(1));
+    assert!(leader.accepts_publish());
+}
+
+#[test]
+fn a_leader_stands_again_if_the_late_target_of_a_transfer_lacks_entries() {
+    for has_published in [false, true] {
+        let mut leader = Unstable::leading(6);
+        let index = leader.node.replica().last_index();
+        leader.transfer();
+        for _ in 0..8 {
+            leader.tick(&[1]);
+        }
+        assert!(!has_published || leader.accepts_publish());
+
+        let Unstable { mut node, ids, .. } = leader;
+        let vote = raft(MessageType::MsgRequestVote, ids[0], ids[2], 8);
+        let request = Message { index, log_term: 7, context: "CampaignTransfer".into(), ..vote };
+        node.receive(1, node.partition, request);
+        let stands = node.drain().sent.iter().any(|m| m.msg_type == MessageType::MsgRequestPreVote);
+        assert_eq!(stands, has_published);
+    }
+}
+
+#[test]
+fn hand_backs_wait_longer_when_they_are_repeated_or_the_timeout_is_long() {
+    let simulated_seconds = |leader: &mut Unstable| {
+        let is_transfer = |message: &Message| message.msg_type == MessageType::MsgTimeoutNow;
+        (1..2_000).find(|_| leader.tick(&[0, 1]).iter().any(is_transfer)).unwrap() / 20
+    };
+
+    let mut leader = Unstable::leading(2);
+    for seconds in [5, 10, 20] {
+        assert_eq!(simulated_seconds(&mut leader), seconds);
+        leader.receive(0, MessageType::MsgHeartbeat, leader.node.replica().term() + 1);
+        leader.take_over(0);
+    }
+    leader.node.lost_contact(BrokerId(1));
+    assert_eq!(simulated_seconds(&mut leader), 5);
+
+    // The timeout halves twice meanwhile.
+    assert_eq!(simulated_seconds(&mut Unstable::leading(6)), 10);
+}
+
+/// The third replica after unexpected terms. From term 6, its timeout has eight times the length.
+struct Unstable {
+    node: Single,
+    ids: Vec<u64>,
+    ticks: u64,
+}
+
+impl Unstable {
+    /// It follows the second replica in `last_term`.
+    fn following(last_term: u64) -> Self {
+        let node = third(false);
+        let mut follower = Self { ids: replica_ids(&node), node, ticks: 0 };
+        for term in 2..=last_term {
+            follower.receive(1, MessageType::MsgHeartbeat, term);
+        }
+        follower
+    }
+
+    /// It leads in the term after `last_term`.
+    fn leading(last_term: u64) -> Self {
+        let mut leader = Self::following(last_term);
+        leader.take_over(1);
+        leader
+    }
+
+    fn take_over(&mut self, from: usize) {
+        let term = self.node.replica().term();
+        self.receive(from, MessageType::MsgTimeoutNow, term);
+        self.receive(from, MessageType::MsgRequestVoteResponse, term + 1);
+        for follower in [0, 1] {
+            self.receive(follower, MessageType::MsgAppendResponse, term + 1);
+        }
+        assert!(self.node.replica().serves());
+    }
+
+    fn receive(&mut self, from: usize, kind: MessageType, term: u64) {
+        let mut message = raft(kind, self.ids[from], self.ids[2], term);
+        if kind == MessageType::MsgAppendResponse {
+            message.index = self.node.replica().last_index();
+        }
+        self.node.receive(from as u64 + 1, self.node.partition, message);
+        self.node.settle();
+    }
+
+    /// Passes a tick in which some followers answer; returns the messages to all.
+    fn tick(&mut self, answering: &[usize]) -> Vec<Message> {
+        for from in answering {
+            self.receive(*from, MessageType::MsgAppendResponse, self.node.replica().term());
+        }
+        self.ticks += 1;
+        self.node.tick(at(1 + 50 * self.ticks));
+        self.node.drain().sent
+    }
+
+    fn transfer(&mut self) {
+        let group = self.node.partition;
+        self.node.transfer_leadership(group, BrokerId(1));
+    }
+
+    fn accepts_publish(&mut self) -> bool {
+        self.node.produce(1, 1, b"value");
+        !self.node.settle().iter().any(|(_, reply)| matches!(reply, Reply::Refused(_)))
+    }
+}
+
 /// Passes a message of term 3 from another replica to the third; returns the replies that follow.
 fn respond(node: &mut Single, from: usize, kind: MessageType, index: u64) -> Vec<(Ticket, Reply)> {
     let ids = replica_ids(node);

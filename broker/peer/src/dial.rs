@@ -39,10 +39,15 @@ pub(crate) async fn connect(
     dialer: &Dialer,
     target: Target<'_>,
 ) -> Result<PeerClient<Channel>, tonic::transport::Error> {
-    endpoint(target.address)?
-        .connect_with_connector(dialer.connector(target.name))
-        .await
-        .map(client)
+    open_channel(dialer, target).await.map(client)
+}
+
+/// As [`connect`], and returns the bare connection.
+pub(crate) async fn open_channel(
+    dialer: &Dialer,
+    target: Target<'_>,
+) -> Result<Channel, tonic::transport::Error> {
+    endpoint(target.address)?.connect_with_connector(dialer.connector(target.name)).await
 }
 
 /// Returns a client that connects whenever it is used without a connection.
@@ -54,7 +59,7 @@ pub(crate) fn connect_lazily(
 }
 
 /// Client of a peer over an existing connection.
-fn client(channel: Channel) -> PeerClient<Channel> {
+pub(crate) fn client(channel: Channel) -> PeerClient<Channel> {
     PeerClient::new(channel)
         .max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX)
         .max_encoding_message_size(weir_proto::MESSAGE_BYTES_MAX)

@@ -5,6 +5,7 @@
 
 mod arrivals;
 mod link;
+mod pieces;
 mod queue;
 mod wire;
 

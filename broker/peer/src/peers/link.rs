@@ -1,7 +1,8 @@
 //! One stream to a peer, over a connection of its own.
 
+use super::pieces;
 use super::queue::Queue;
-use crate::dial::{Target, connect};
+use crate::dial::{Target, client, open_channel};
 use crate::introductions::Introductions;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +14,6 @@ use weir_core::ids::BrokerId;
 use weir_engine::error::ErrorKind;
 use weir_engine::runtime::view::BrokerView;
 use weir_proto::v1;
-use weir_proto::v1::peer_client::PeerClient;
 use weir_rpc::status;
 use weir_tls::internal::MemberIdentity;
 
@@ -99,15 +99,15 @@ impl Link {
         frames: &mut Queue,
     ) -> anyhow::Result<()> {
         let mut changes = self.introductions.dialer.changes();
-        let mut client = connect(&self.introductions.dialer, target).await?;
+        let channel = open_channel(&self.introductions.dialer, target).await?;
         if let Some(is_accepted) = &self.is_accepted {
-            client.hello(v1::HelloRequest::default()).await?;
+            client(channel.clone()).hello(v1::HelloRequest::default()).await?;
             is_accepted.store(true, Ordering::Relaxed);
         }
 
-        let mut next = Some(client);
-        while let Some(client) = next {
-            next = self.exchange(client, frames, self.successor(target, &mut changes)).await?;
+        let mut next = Some(channel);
+        while let Some(channel) = next {
+            next = self.exchange(channel, frames, self.successor(target, &mut changes)).await?;
         }
         Ok(())
     }
@@ -117,14 +117,14 @@ impl Link {
         &self,
         target: Target<'_>,
         changes: &mut watch::Receiver<Option<MemberIdentity>>,
-    ) -> PeerClient<Channel> {
+    ) -> Channel {
         let _ = changes.changed().await; // this link holds a sender
         loop {
             // in TLS 1.3, a client learns only from its first call that it was refused
-            if let Ok(mut client) = connect(&self.introductions.dialer, target).await
-                && client.hello(v1::HelloRequest::default()).await.is_ok()
+            if let Ok(channel) = open_channel(&self.introductions.dialer, target).await
+                && client(channel.clone()).hello(v1::HelloRequest::default()).await.is_ok()
             {
-                return client;
+                return channel;
             }
             tokio::time::sleep(WAIT_MAX).await;
         }
@@ -134,17 +134,18 @@ impl Link {
     /// or `None` if the queue is closed.
     async fn exchange(
         &self,
-        mut client: PeerClient<Channel>,
+        channel: Channel,
         frames: &mut Queue,
-        successor: impl Future<Output = PeerClient<Channel>>,
-    ) -> anyhow::Result<Option<PeerClient<Channel>>> {
+        successor: impl Future<Output = Channel>,
+    ) -> anyhow::Result<Option<Channel>> {
         let mut successor = std::pin::pin!(successor);
         let (sender, receiver) = mpsc::channel(PASSING_FRAMES_MAX);
         // sent first: otherwise acknowledgements over this stream could be missed later
         let mut announced = self.view.incarnation.load(Ordering::Acquire);
         let hello = Some(v1::PeerHello { incarnation: announced, ..self.hello.clone() });
         sender.send(v1::PeerFrame { hello, process: self.process, ..Default::default() }).await?;
-        let mut call = std::pin::pin!(client.exchange(ReceiverStream::new(receiver)));
+        let body = pieces::body(ReceiverStream::new(receiver));
+        let mut call = std::pin::pin!(pieces::exchange(channel, body));
         loop {
             // polls the call first, also while a frame waits for space: it must have started before
             // anything can be sent

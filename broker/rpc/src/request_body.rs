@@ -6,6 +6,7 @@
 //! others. A request is also refused if its principal holds more than its share.
 
 use crate::request_size::RequestReader;
+use crate::response::PREFIX_BYTES;
 use crate::status;
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -24,6 +25,10 @@ use weir_engine::memory::{CallerKey, Pool, Reservation};
 use weir_engine::metrics::Metrics;
 use weir_proto::MESSAGE_BYTES_MAX;
 
+/// If a request begins with this many bytes, its prefix is passed on alone. After a prefix, tonic
+/// grows its buffer by the length of the request, which copies all that it has buffered.
+const SPLIT_BYTES_MIN: usize = 16 << 10;
+
 /// Memory of a request. The body has it while the request arrives, and the call until its response.
 pub(crate) type RequestMemory = Arc<Mutex<Reservation>>;
 
@@ -35,6 +40,8 @@ pub struct RequestBody {
     pub(crate) memory: RequestMemory,
     /// bytes that wait, and the grown reservation of their request unless the wait is too long
     waiting: Option<(Bytes, BoxFuture<'static, Option<Reservation>>)>,
+    /// bytes that have their memory, and follow a prefix that was passed on alone
+    after_prefix: Option<Bytes>,
     /// completes if the request has not arrived in time, and others need its memory
     overdue: Option<BoxFuture<'static, ()>>,
     arrival_max: Duration,
@@ -62,6 +69,7 @@ impl RequestBody {
             pool: pool.clone(),
             memory: Arc::new(Mutex::new(pool.empty(caller))),
             waiting: None,
+            after_prefix: None,
             overdue: None,
             arrival_max: STALLED_AFTER,
             publish_metrics: None,
@@ -126,6 +134,9 @@ impl http_body::Body for RequestBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let this = self.get_mut();
+        if let Some(data) = this.after_prefix.take() {
+            return Poll::Ready(Some(Ok(Frame::data(data))));
+        }
         if let Some((data, grown)) = &mut this.waiting {
             let grown = ready!(grown.poll_unpin(cx));
             let frame = Frame::data(std::mem::take(data));
@@ -141,6 +152,7 @@ impl http_body::Body for RequestBody {
             Ok(data) => data,
             Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
         };
+        let begins_request = this.reader.unfinished_bytes().is_none();
         let whole = this.reader.whole();
         let bytes = this.reader.read(&data).max(data.len());
         if this.reader.whole() > whole {
@@ -158,7 +170,12 @@ impl http_body::Body for RequestBody {
             return Poll::Ready(Some(Err(status::of(Error::new(ErrorKind::TooLarge, text)))));
         }
         match this.admit(data, bytes)? {
-            Some(data) => Poll::Ready(Some(Ok(Frame::data(data)))),
+            Some(mut data) => {
+                if begins_request && data.len() >= SPLIT_BYTES_MIN {
+                    this.after_prefix = Some(data.split_off(PREFIX_BYTES));
+                }
+                Poll::Ready(Some(Ok(Frame::data(data))))
+            }
             None => Pin::new(this).poll_frame(cx),
         }
     }
@@ -273,6 +290,20 @@ mod tests {
         assert!(is_held(&requests.calls));
         drop(of_call);
         assert!(!is_held(&requests.calls));
+    }
+
+    #[tokio::test]
+    async fn a_large_request_follows_its_prefix_and_keeps_its_memory_meanwhile() {
+        let requests = Budget::default().client_requests();
+        let mut sent = begun(SPLIT_BYTES_MIN);
+        sent.resize(PREFIX_BYTES + SPLIT_BYTES_MIN, 0);
+        let mut body = call(STREAM, &requests, sent.clone());
+
+        for piece in [&sent[..PREFIX_BYTES], &sent[PREFIX_BYTES..]] {
+            assert_eq!(next(&mut body).unwrap().unwrap(), piece);
+            assert!(body.memory.lock().amount() >= SPLIT_BYTES_MIN);
+        }
+        assert!(next(&mut body).is_none());
     }
 
     #[tokio::test]

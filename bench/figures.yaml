@@ -86,6 +86,11 @@ jms-client:
   - 'vs. OpenWire: one broker, consume 100 B, records/s | 10,689 | 9,071 | 1.13 (0.99 to 1.24)'
   - 'vs. OpenWire: one broker, publish 1 KiB, records/s | 4,304 | 2,480 | 1.72 (1.13 to 2.03)'
   - 'vs. OpenWire: one broker, consume 1 KiB, records/s | 12,488 | 11,045 | 1.06 (0.80 to 1.61)'
+kafka-latency:
+  commit: ''
+  machine: ''
+  command: make bench WHAT=kafka-latency
+  table: []
 kafka-tools:
   commit: ebbf8031
   machine: 2 cores, 24 GiB, a disk with 224 µs and 441 MB/s
@@ -204,6 +209,11 @@ services:
   - publish, client's MiB at the end | 54.1 | 32.4 | 266 | 124
   - handle, client's MiB after a fifth | 65.9 | 29.2 | 272 | 193
   - handle, client's MiB at the end | 64.4 | 22.6 | 284 | 187
+shards:
+  commit: ''
+  machine: ''
+  command: make bench WHAT=shards
+  table: []
 share-groups:
   commit: d391ddd9
   machine: 2 cores, 24 GiB, a disk with 159 µs and 326 MB/s

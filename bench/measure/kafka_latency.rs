@@ -10,6 +10,8 @@ use crate::wire;
 use weir_harness::foreign::{Kafka, java, run};
 
 const P99: &str = "end-to-end latency, p99 µs";
+/// Runs at full speed. On two cores, Kafka's JVMs still compile during the first ones.
+const FULL_SPEED_RUNS: usize = 4;
 
 pub(crate) fn compare(load: &Load) -> anyhow::Result<Table> {
     compile("LatencyLoad", &Kafka::jars());
@@ -22,11 +24,14 @@ pub(crate) fn compare(load: &Load) -> anyhow::Result<Table> {
         [(&weir.kafka_servers(), false), (&kafka.bootstrap, false), (&kafka.bootstrap, true)];
     let seconds = load.scaled(20).max(1);
     let mut number = 0;
-    let mut turns = take_turns(load.rounds, &names, |at| {
+    let mut measure = |at: usize| {
         let (servers, syncs) = targets[at];
         number += 1;
         turn(&format!("{servers} latency-{number} {rate} {seconds} {syncs}"), rate)
-    })?;
+    };
+    measure(1)?; // Kafka's JVMs have served no consumer yet,
+    measure(2)?; // and have not synced
+    let mut turns = take_turns(load.rounds, &names, measure)?;
 
     let ours = Vec::from_iter(turns[0].iter().filter_map(|turn| turn.get(P99)));
     for (turn, ours) in turns[1..].iter_mut().flat_map(|of| of.iter_mut().zip(&ours)) {
@@ -39,11 +44,15 @@ pub(crate) fn compare(load: &Load) -> anyhow::Result<Table> {
 /// Records of 1 KiB per second, with Kafka's default settings and warm JVMs.
 fn highest_rate(kafka: &Kafka) -> anyhow::Result<f64> {
     let tools = Tools { servers: kafka.bootstrap.clone() };
-    tools.topic("highest", 6, 3)?;
-    tools.produce("highest", 1_024, 300_000)?;
-    let rate = tools.produce("highest", 1_024, 300_000)?;
+    let mut rate = 0.0_f64;
+    for number in 0..FULL_SPEED_RUNS {
+        let topic = format!("highest-{number}");
+        tools.topic(&topic, 6, 3)?;
+        rate = rate.max(tools.produce(&topic, 1_024, 600_000)?);
 
-    block_on(wire::delete_topic(&tools.servers, "highest"))?;
+        block_on(wire::delete_topic(&tools.servers, &topic))?;
+        clean_up();
+    }
     Ok(rate)
 }
 

@@ -4,7 +4,7 @@
 use crate::costs::percents_of_a_core;
 use crate::load::{Load, block_on};
 use crate::table::{Figures, Table, in_turns, once};
-use crate::weir::{Weir, brokers, largest, topic};
+use crate::weir::{Weir, brokers, cpu_seconds, largest, topic};
 use crate::wire::{self, Connection, IN_FLIGHT, check};
 use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
@@ -36,6 +36,7 @@ pub(crate) fn compare_ports(load: &Load) -> anyhow::Result<Table> {
         let mut out = Figures::default();
         for kib in [128, 16] {
             let (batch, records) = wire::batch(100, kib << 10)?;
+            let cpu_before = cpu_seconds(weir.processes());
             let begun = Instant::now();
             let batches = match at {
                 0 => block_on(wire::produce(&weir.kafka_servers(), "load", &batch, RUN))?,
@@ -46,6 +47,9 @@ pub(crate) fn compare_ports(load: &Load) -> anyhow::Result<Table> {
                 format!("publish 100 B to three brokers in batches of {kib} KiB, records/s"),
                 rate,
             );
+
+            let cpu_us = (cpu_seconds(weir.processes()) - cpu_before) * 1e6;
+            out.put(format!("broker CPU µs per batch of {kib} KiB"), cpu_us / batches as f64);
         }
         anyhow::Ok(out)
     };

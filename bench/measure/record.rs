@@ -8,11 +8,16 @@ use crate::table::Table;
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::process::Command;
 use weir_harness::foreign::run;
 use weir_harness::stats::median;
 
-const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/figures.yaml");
+/// Clones may share a target folder, so the clone that runs this program precedes the one that built it.
+fn file() -> PathBuf {
+    let folder = std::env::var_os("CARGO_MANIFEST_DIR");
+    PathBuf::from(folder.unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into())).join("figures.yaml")
+}
 
 /// The last run of a measurement.
 #[derive(Deserialize, Serialize)]
@@ -24,7 +29,7 @@ struct Recorded {
 }
 
 fn read() -> anyhow::Result<BTreeMap<String, Recorded>> {
-    Ok(serde_yaml_ng::from_str(&std::fs::read_to_string(FILE)?)?)
+    Ok(serde_yaml_ng::from_str(&std::fs::read_to_string(file())?)?)
 }
 
 /// Returns the names of the published measurements.
@@ -36,7 +41,7 @@ pub(crate) fn published() -> anyhow::Result<Vec<String>> {
 fn same_row<'a>(table: &'a [String], other: &str) -> anyhow::Result<&'a String> {
     let name = other.split(" | ").next();
     let found = table.iter().find(|row| row.split(" | ").next() == name);
-    found.with_context(|| format!("no row is measured for '{other}'; rename it in {FILE}"))
+    found.with_context(|| format!("no row is measured for '{other}'; rename it in figures.yaml"))
 }
 
 /// Returns the rows of a run that replace the published ones.
@@ -60,7 +65,7 @@ pub(crate) fn update(name: &str, load: &Load, table: &Table) -> anyhow::Result<(
             recorded.command += &format!(" {variable}={value}");
         }
     }
-    std::fs::write(FILE, serde_yaml_ng::to_string(&all)?)?;
+    std::fs::write(file(), serde_yaml_ng::to_string(&all)?)?;
     println!("bench/figures.yaml has changed; `make generate` writes the pages");
     Ok(())
 }

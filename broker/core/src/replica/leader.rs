@@ -9,6 +9,7 @@ use crate::machine::channel::{ChannelMessage, Content};
 use crate::machine::metadata::command::Command;
 use crate::replica::Replica;
 use crate::replica::leader_state::{LeaderState, Waiter};
+use crate::replica::quiescence::is_of_attachment;
 use crate::storage::StoreError;
 use bytes::Bytes;
 use raft::eraftpb::{Entry, Message, MessageType};
@@ -138,6 +139,8 @@ impl Replica {
         control: &Control,
         now_ms: u64,
     ) -> Result<(), Refusal> {
+        // With the time of the entry before it, a record leaves its partition unused.
+        let now_ms = if is_of_attachment(control) { 0 } else { now_ms };
         self.propose_record(ticket, EntryKind::Control, control.to_bytes(), now_ms)
     }
 

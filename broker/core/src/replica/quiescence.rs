@@ -18,6 +18,7 @@
 //! An error in this file can only delay a group. Raft alone decides what is acknowledged.
 
 use crate::effects::Asleep;
+use crate::entry::{Control, CursorUpdate};
 use crate::ids::BrokerId;
 use crate::replica::Replica;
 use raft::StateRole;
@@ -27,6 +28,24 @@ use raft::eraftpb::{Message, MessageType};
 const FOLLOWER_UNUSED_MS: u64 = 3_000;
 /// The same for a leader. It keeps its pace until its followers have slowed theirs.
 const LEADER_UNUSED_MS: u64 = 5_000;
+
+/// Returns true for a record that a consumer causes merely by attaching, as it does after each
+/// election. If that counted as use, thousands of idle queues would tick at full pace after a
+/// failover, lose their leaders to late heartbeats, and be attached to again.
+pub(super) fn is_of_attachment(control: &Control) -> bool {
+    let [update] = &control.cursors[..] else { return false };
+    if update.delivered.is_none() && update.active_consumer.is_none() {
+        return false;
+    }
+
+    let attachment = CursorUpdate {
+        subscription: update.subscription,
+        delivered: update.delivered.clone(),
+        active_consumer: update.active_consumer,
+        ..Default::default()
+    };
+    *control == Control { cursors: vec![attachment], level: control.level, ..Default::default() }
+}
 
 impl Replica {
     /// Returns true if this is a partition to which no client has written lately. Elections do not

@@ -482,6 +482,26 @@ fn hand_backs_wait_longer_when_they_are_repeated_or_the_timeout_is_long() {
     assert_eq!(simulated_seconds(&mut Unstable::leading(6)), 10);
 }
 
+/// The time of the last entry decides whether a partition takes turns in ticks.
+#[test]
+fn a_consumer_that_only_attaches_leaves_its_queue_unused() {
+    let meta =
+        MetadataState { feature_level: LEVEL_MAX.stored(), ..formed(1, TopicSpec::default()) };
+    let mut node = start(1, &meta, Limits::default());
+    let group = node.partition;
+    let before_ms = node.replica().applied_time_ms();
+    node.set_now(at(60_000));
+
+    let mark = CursorUpdate { delivered: Some(Default::default()), ..Default::default() };
+    let role = CursorUpdate { active_consumer: Some(7), ..Default::default() };
+    let ack = CursorUpdate { acked: vec![OffsetRange { start: 0, end: 1 }], ..mark.clone() };
+    for (update, is_use) in [(mark, false), (role, false), (ack, true)] {
+        node.control(Ticket(1), group, &Control { cursors: vec![update], ..Default::default() });
+        assert_eq!(node.settle(), [(Ticket(1), Reply::Done)]);
+        assert_eq!(node.replica().applied_time_ms() > before_ms, is_use);
+    }
+}
+
 /// The third replica after unexpected terms. From term 6, its timeout has eight times the length.
 struct Unstable {
     node: Single,

@@ -70,7 +70,7 @@ fn of_broker(survey: &Survey, broker: &v1::Broker, has_stopped: bool) -> Option<
             missing,
             "BrokerDown",
             &format!("it does not answer at {address}: {error}"),
-            "start it, and delete no volume; `kubectl weir status` says why a pod does not run",
+            "start it, and delete no volume; its log or, on Kubernetes, `kubectl weir status` says why",
         ),
         _ if survey.metadata.full_brokers.contains(id) => found(
             Severity::Critical,

@@ -60,6 +60,23 @@ fn a_follower_that_gets_heartbeats_but_no_entries_refuses_readers() {
 }
 
 #[test]
+fn a_follower_shows_no_record_before_its_commit() {
+    let mut leader = First::leading(Limits::default());
+    leader.node.produce(1, 1, b"x");
+    let batch = leader.node.drain().sent[0].entries[0].clone();
+
+    let mut follower = third(false);
+    let batch = Entry { index: 2, term: 2, ..batch };
+    follower.receive(1, leader.group, first_append(leader.ids[0], leader.ids[2], batch, 1));
+    follower.drain();
+    heartbeat(&mut follower, 1);
+
+    let tail = follower.replica().log().tail();
+    assert!(tail.gate().is_open());
+    assert_eq!((tail.high_watermark(), tail.end_offset()), (0, 1));
+}
+
+#[test]
 fn a_replica_that_is_closed_refuses_its_remaining_readers() {
     let mut follower = third(false);
     let tail = follower.replica().log().tail().clone();

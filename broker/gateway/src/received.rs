@@ -174,6 +174,7 @@ impl Source {
             delivery_attempt: message.delivery_attempt,
             is_redelivered: message.redelivered,
             is_in_doubt: message.in_doubt,
+            is_in_run: message.message.is_none(),
             append_time_ms: message.append_time_ms,
             record: message.message.unwrap_or_default().into(),
             ..Default::default()

@@ -5459,7 +5459,10 @@ type PullRequest struct {
 	Question *PullQuestion `protobuf:"bytes,72,opt,name=question,proto3" json:"question,omitempty"`
 	// An SQL-92 selector of this consumer alone, in the mode SHARED. Messages that it does not select
 	// remain for other consumers. It must precede the first credit, and cannot be changed.
-	Selector      string `protobuf:"bytes,73,opt,name=selector,proto3" json:"selector,omitempty"`
+	Selector string `protobuf:"bytes,73,opt,name=selector,proto3" json:"selector,omitempty"`
+	// Between brokers: the reply to the oldest offer that has none. If it is false, that response is
+	// sent again with its records. A request with a reply contains nothing else.
+	AcceptOffer   *bool `protobuf:"varint,74,opt,name=accept_offer,json=acceptOffer,proto3,oneof" json:"accept_offer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5611,6 +5614,13 @@ func (x *PullRequest) GetSelector() string {
 		return x.Selector
 	}
 	return ""
+}
+
+func (x *PullRequest) GetAcceptOffer() bool {
+	if x != nil && x.AcceptOffer != nil {
+		return *x.AcceptOffer
+	}
+	return false
 }
 
 // Limits of the messages that a consumer holds at one time.
@@ -5858,7 +5868,9 @@ type PullOpen struct {
 	// In the mode SHARED, the consumer receives only what no consumer of a higher rank can take.
 	Rank int32 `protobuf:"zigzag32,71,opt,name=rank,proto3" json:"rank,omitempty"`
 	// Refuses the stream if there is another consumer, and further consumers while it is open.
-	Alone         bool `protobuf:"varint,72,opt,name=alone,proto3" json:"alone,omitempty"`
+	Alone bool `protobuf:"varint,72,opt,name=alone,proto3" json:"alone,omitempty"`
+	// Between brokers: the caller replies to offers. See PullResponse.offered_bytes.
+	TakesOffers   bool `protobuf:"varint,73,opt,name=takes_offers,json=takesOffers,proto3" json:"takes_offers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5963,6 +5975,13 @@ func (x *PullOpen) GetAlone() bool {
 	return false
 }
 
+func (x *PullOpen) GetTakesOffers() bool {
+	if x != nil {
+		return x.TakesOffers
+	}
+	return false
+}
+
 // A range of offsets.
 type OffsetRange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6042,7 +6061,10 @@ type PullResponse struct {
 	// A response with a report contains no messages.
 	Report *LeaseReport `protobuf:"bytes,52,opt,name=report,proto3" json:"report,omitempty"`
 	// A response with an answer contains no messages.
-	Answer        *PullAnswer `protobuf:"bytes,70,opt,name=answer,proto3" json:"answer,omitempty"`
+	Answer *PullAnswer `protobuf:"bytes,70,opt,name=answer,proto3" json:"answer,omitempty"`
+	// Only with `takes_offers`. Unless it is 0, the response is an offer: messages of about this total
+	// size lack their field `message`, which the caller reads from its replica.
+	OfferedBytes  uint64 `protobuf:"varint,71,opt,name=offered_bytes,json=offeredBytes,proto3" json:"offered_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6145,6 +6167,13 @@ func (x *PullResponse) GetAnswer() *PullAnswer {
 		return x.Answer
 	}
 	return nil
+}
+
+func (x *PullResponse) GetOfferedBytes() uint64 {
+	if x != nil {
+		return x.OfferedBytes
+	}
+	return 0
 }
 
 // Asks for the counts of the partition, once the earlier requests of the stream have their effect.
@@ -15577,7 +15606,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x05start\x18\x01 \x01(\x04R\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\x04R\x03end\x12\x1f\n" +
 	"\vdeadline_ms\x18\x03 \x01(\x04R\n" +
-	"deadlineMs\"\xba\x05\n" +
+	"deadlineMs\"\xf3\x05\n" +
 	"\vPullRequest\x12%\n" +
 	"\x04open\x18\x01 \x01(\v2\x11.weir.v1.PullOpenR\x04open\x12'\n" +
 	"\x0fcredit_messages\x18\x02 \x01(\rR\x0ecreditMessages\x12(\n" +
@@ -15600,7 +15629,9 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\breclaims\x18F \x03(\v2\x14.weir.v1.OffsetRangeR\breclaims\x12\x16\n" +
 	"\x06cancel\x18G \x01(\bR\x06cancel\x121\n" +
 	"\bquestion\x18H \x01(\v2\x15.weir.v1.PullQuestionR\bquestion\x12\x1a\n" +
-	"\bselector\x18I \x01(\tR\bselector\"r\n" +
+	"\bselector\x18I \x01(\tR\bselector\x12&\n" +
+	"\faccept_offer\x18J \x01(\bH\x00R\vacceptOffer\x88\x01\x01B\x0f\n" +
+	"\r_accept_offer\"r\n" +
 	"\vOutstanding\x12\x1a\n" +
 	"\bmessages\x18\x01 \x01(\x04R\bmessages\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x16\n" +
@@ -15615,7 +15646,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x04kind\"6\n" +
 	"\rWhileAttached\x12\x1a\n" +
 	"\x06max_ms\x18\x01 \x01(\x04H\x00R\x05maxMs\x88\x01\x01B\t\n" +
-	"\a_max_ms\"\xb5\x02\n" +
+	"\a_max_ms\"\xd8\x02\n" +
 	"\bPullOpen\x12\"\n" +
 	"\fsubscription\x18\x01 \x01(\tR\fsubscription\x12!\n" +
 	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01\x12\x1a\n" +
@@ -15626,12 +15657,13 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x0fsubscription_id\x18\a \x01(\x04R\x0esubscriptionId\x12\x18\n" +
 	"\apassive\x18F \x01(\bR\apassive\x12\x12\n" +
 	"\x04rank\x18G \x01(\x11R\x04rank\x12\x14\n" +
-	"\x05alone\x18H \x01(\bR\x05aloneB\f\n" +
+	"\x05alone\x18H \x01(\bR\x05alone\x12!\n" +
+	"\ftakes_offers\x18I \x01(\bR\vtakesOffersB\f\n" +
 	"\n" +
 	"_partition\"5\n" +
 	"\vOffsetRange\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\x04R\x05start\x12\x10\n" +
-	"\x03end\x18\x02 \x01(\x04R\x03end\"\xc9\x03\n" +
+	"\x03end\x18\x02 \x01(\x04R\x03end\"\xee\x03\n" +
 	"\fPullResponse\x12(\n" +
 	"\abatches\x18\x01 \x03(\v2\x0e.weir.v1.BatchR\abatches\x12\x1f\n" +
 	"\vfrom_offset\x18\x02 \x01(\x04R\n" +
@@ -15644,7 +15676,8 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"passedOver\x12%\n" +
 	"\x0econfirm_starts\x18\b \x01(\bR\rconfirmStarts\x12,\n" +
 	"\x06report\x184 \x01(\v2\x14.weir.v1.LeaseReportR\x06report\x12+\n" +
-	"\x06answer\x18F \x01(\v2\x13.weir.v1.PullAnswerR\x06answer\"\x9a\x01\n" +
+	"\x06answer\x18F \x01(\v2\x13.weir.v1.PullAnswerR\x06answer\x12#\n" +
+	"\roffered_bytes\x18G \x01(\x04R\fofferedBytes\"\x9a\x01\n" +
 	"\fPullQuestion\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x10\n" +
 	"\x03get\x18\x02 \x01(\bR\x03get\x12\x14\n" +
@@ -17147,6 +17180,7 @@ func file_weir_v1_weir_proto_init() {
 	}
 	file_weir_v1_weir_proto_msgTypes[65].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[68].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[70].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[72].OneofWrappers = []any{
 		(*LeaseDuration_DeadlineMs)(nil),
 		(*LeaseDuration_WhileAttached)(nil),

@@ -1101,6 +1101,10 @@ pub struct PullRequest {
     /// remain for other consumers. It must precede the first credit, and cannot be changed.
     #[prost(string, tag = "73")]
     pub selector: ::prost::alloc::string::String,
+    /// Between brokers: the reply to the oldest offer that has none. If it is false, that response is
+    /// sent again with its records. A request with a reply contains nothing else.
+    #[prost(bool, optional, tag = "74")]
+    pub accept_offer: ::core::option::Option<bool>,
 }
 /// Limits of the messages that a consumer holds at one time.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1181,6 +1185,9 @@ pub struct PullOpen {
     /// Refuses the stream if there is another consumer, and further consumers while it is open.
     #[prost(bool, tag = "72")]
     pub alone: bool,
+    /// Between brokers: the caller replies to offers. See PullResponse.offered_bytes.
+    #[prost(bool, tag = "73")]
+    pub takes_offers: bool,
 }
 /// A range of offsets.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1227,6 +1234,10 @@ pub struct PullResponse {
     /// A response with an answer contains no messages.
     #[prost(message, optional, tag = "70")]
     pub answer: ::core::option::Option<PullAnswer>,
+    /// Only with `takes_offers`. Unless it is 0, the response is an offer: messages of about this total
+    /// size lack their field `message`, which the caller reads from its replica.
+    #[prost(uint64, tag = "71")]
+    pub offered_bytes: u64,
 }
 /// Asks for the counts of the partition, once the earlier requests of the stream have their effect.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -7,9 +7,11 @@ use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 use tempfile::TempDir;
 use weir_harness::{
-    Addresses, Broker, Signal, SmallDisk, eventually, free_address, is_ready, programs,
+    Addresses, Broker, Signal, SmallDisk, eventually, free_address, http_get, is_ready, metric,
+    programs,
 };
 
+const ZONES: usize = 3;
 const DISK_MIB: u32 = 800;
 /// With this much free space and no reserve, a broker refuses publishes but keeps running.
 const FULL_MIB: u64 = 32;
@@ -66,6 +68,7 @@ impl Brokers {
         let peers = peers.map(|(index, ports)| format!("weir-{index}={}", ports.native.peer));
         let mut command = Command::new(programs().join("weir-broker"));
         command.args(["--name", &name, "--peers", &Vec::from_iter(peers).join(",")]);
+        command.args(["--rack", &format!("zone-{}", index % ZONES)]);
         command.arg("--settings").arg(file).stderr(Stdio::piped());
         let mut broker = Broker::spawn(&mut command, &self.folder.path().join(&name), ports.native);
 
@@ -122,6 +125,19 @@ impl Brokers {
             })
             .await;
         }
+    }
+
+    /// Prints how often gateways have added records from their replicas, since the last starts.
+    pub(super) async fn print_offers(&self) {
+        let mut pages = String::new();
+        for ports in &self.ports {
+            pages += &http_get(ports.native.metrics, "/metrics").await.unwrap();
+        }
+
+        let count = |outcome: &str| {
+            metric(&pages, &format!("weir_zone_offers_total{{outcome=\"{outcome}\""))
+        };
+        println!("offers: {} accepted, {} refused", count("accepted"), count("refused"));
     }
 
     pub(super) fn assert_running(&mut self) {

@@ -91,6 +91,7 @@ impl Run {
         history.logs = admin::logs(&self.scene).await;
 
         self.brokers.assert_running();
+        self.brokers.print_offers().await;
         self.workers.clear();
         std::mem::take(&mut self.tasks).join_all().await;
         history

@@ -305,13 +305,16 @@ impl Generator {
         let counts_bytes = self.arrangement.subscriptions_of(node).any(|id| {
             matches!(self.arrangement.subscriptions[id].bound, Some(Bound::RefuseBytes(_)))
         });
+        // From 4 KiB on, a gateway in another zone reads even a single message from its replica.
+        let is_offered = self.arrangement.brokers > 1 && !matches!(manner, OneByOne);
+        let usual_bytes = if is_offered { 4_096 } else { 16 };
         let delay = self.feature_ms("delay", &[500, 3_000]).filter(|_| is_amqp || !is_transaction);
         let template = Envelope {
             cc: self.maybe(40, &COLORS).filter(|_| is_amqp),
             exchange_delay: delay.filter(|_| is_amqp),
             scheduled_in: delay.filter(|_| !is_amqp),
             lifetime: self.feature_ms("lifetime", &[300, 2_000]),
-            bytes: if counts_bytes { 40_000 } else { 16 },
+            bytes: if counts_bytes { 40_000 } else { usual_bytes },
             ..Default::default()
         };
 

@@ -9,8 +9,10 @@ use weir_core::machine::metadata::index::Metadata;
 table! {
     /// Bytes that leave the zone of this broker.
     pub struct ZoneMetrics {
-        /// Bytes of records that this broker sent to other zones: to replicas, and to readers by offset that name their zone
-        bytes: IntCounterVec = "weir_cross_zone_bytes_total" ["kind"] with ["read", "replication"],
+        /// Bytes of records that this broker sent to other zones: to replicas, to readers by offset that name their zone, and to the brokers of consumers
+        bytes: IntCounterVec = "weir_cross_zone_bytes_total" ["kind"] with ["delivery", "read", "replication"],
+        /// Deliveries that this broker sent to another zone without their records, by whether the replica there supplied them
+        offers: IntCounterVec = "weir_zone_offers_total" ["outcome"] with ["accepted", "refused"],
     }
 }
 
@@ -25,6 +27,16 @@ impl ZoneMetrics {
         if zone_of(meta, from).is_some_and(|zone| zone != reader_zone) {
             self.bytes.with_label_values(&["read"]).inc_by(bytes as u64);
         }
+    }
+
+    /// Counts a response to a consumer's gateway in another zone.
+    pub(crate) fn delivered(&self, bytes: usize) {
+        self.bytes.with_label_values(&["delivery"]).inc_by(bytes as u64);
+    }
+
+    /// Counts such a gateway's reply to an offer.
+    pub(crate) fn offered(&self, is_accepted: bool) {
+        self.offers.with_label_values(&[if is_accepted { "accepted" } else { "refused" }]).inc();
     }
 
     /// Counts the entries that a broker sends to replicas in other zones.

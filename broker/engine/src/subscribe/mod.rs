@@ -14,6 +14,7 @@ mod expiry;
 pub mod filter;
 pub mod holders;
 mod intervention;
+pub mod nearby;
 pub mod outlet;
 pub(crate) mod positions;
 pub mod rate_limit;

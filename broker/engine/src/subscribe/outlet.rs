@@ -28,6 +28,8 @@ const ABANDONED: Duration = Duration::from_secs(1);
 struct Progress {
     /// number of responses taken
     taken: AtomicU64,
+    /// number of responses that may have reached the consumer, even if they are not taken
+    offered: AtomicU64,
     /// number of pieces of responses taken
     pieces: Arc<AtomicU64>,
     /// the dispatcher waits for the next response to be taken
@@ -42,6 +44,7 @@ struct Progress {
 pub struct Sent {
     /// The response.
     pub response: Response,
+    number: u64,
     held: Held,
     progress: Arc<Progress>,
 }
@@ -71,8 +74,9 @@ impl Inlet {
             loop {
                 match receiver.recv().await? {
                     Ok(sent) if sent.is_withdrawn() => {}
-                    Ok(Sent { response, held, progress }) => {
-                        return Some((Ok((response, held, Receipt(progress))), receiver));
+                    Ok(Sent { response, number, held, progress }) => {
+                        let receipt = Receipt { progress, number };
+                        return Some((Ok((response, held, receipt)), receiver));
                     }
                     Err(error) => return Some((Err(error), receiver)),
                 }
@@ -82,18 +86,27 @@ impl Inlet {
 }
 
 /// Reports how far a connection has taken a response.
-pub struct Receipt(Arc<Progress>);
+pub struct Receipt {
+    progress: Arc<Progress>,
+    number: u64,
+}
 
 impl Receipt {
     /// Counter of the pieces that the connection has taken. A reader whose counter grows is slow,
     /// but not lost.
     pub fn pieces(&self) -> Arc<AtomicU64> {
-        self.0.pieces.clone()
+        self.progress.pieces.clone()
+    }
+
+    /// Records that the consumer may get the response before this is completed. Its leases are
+    /// still extended, but count as delivered if the stream ends.
+    pub fn mark_offered(&self) {
+        self.progress.offered.store(self.number + 1, Ordering::SeqCst);
     }
 
     /// Records that the connection has taken the whole response.
     pub fn complete(self) {
-        self.0.took();
+        self.progress.took();
     }
 }
 
@@ -199,10 +212,11 @@ impl Outlet {
         };
         let pieces = self.progress.pieces.load(Ordering::Relaxed);
         self.still_since.get_or_insert_with(|| (Instant::now(), pieces));
-        self.untaken.push_back(Untaken { number: self.sent, bytes, ranges: ranges.to_vec() });
+        let number = self.sent;
+        self.untaken.push_back(Untaken { number, bytes, ranges: ranges.to_vec() });
         self.sent += 1;
         self.bytes += bytes;
-        place.send(Ok(Sent { response, held, progress: self.progress.clone() }));
+        place.send(Ok(Sent { response, number, held, progress: self.progress.clone() }));
         true
     }
 
@@ -270,7 +284,11 @@ impl Outlet {
     /// Invalidates queued responses and returns their messages, which other consumers can have.
     pub fn withdraw(&mut self) -> Vec<OffsetRange> {
         self.progress.withdrawn.store(true, Ordering::SeqCst);
-        self.untaken().collect()
+        self.forget_taken();
+
+        let offered = self.progress.offered.load(Ordering::SeqCst);
+        let unseen = self.untaken.iter().filter(|response| response.number >= offered);
+        unseen.flat_map(|response| response.ranges.iter().copied()).collect()
     }
 
     /// Returns true if responses are queued and the connection has taken nothing for `so_long`.
@@ -298,6 +316,7 @@ mod tests {
     use super::*;
     use crate::memory::budget::Budget;
     use crate::subscribe::response::{Content, Message};
+    use futures::StreamExt as _;
     use weir_records::Record;
 
     fn response(bytes: usize) -> Response {
@@ -335,6 +354,19 @@ mod tests {
             [OffsetRange::one(9)],
             "lost with the stream, and handed to nobody"
         );
+    }
+
+    #[tokio::test]
+    async fn an_offered_response_is_neither_taken_nor_withdrawn() {
+        let (mut outlet, inlet) = open(Budget::default().answers(Default::default()));
+        for offset in 0..2 {
+            assert!(outlet.send(response(10), &[OffsetRange::one(offset)]));
+        }
+        let (_, _, receipt) = inlet.into_stream().boxed().next().await.unwrap().unwrap();
+        receipt.mark_offered();
+
+        assert_eq!(outlet.untaken().count(), 2);
+        assert_eq!(outlet.withdraw(), [OffsetRange::one(1)]);
     }
 
     #[tokio::test]

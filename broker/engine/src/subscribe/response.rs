@@ -33,6 +33,8 @@ pub struct Message {
     pub is_redelivered: bool,
     /// Whether an earlier consumer may have processed it without settling it.
     pub is_in_doubt: bool,
+    /// Whether it is in a run of consecutive messages for which a gateway may read their batch.
+    pub is_in_run: bool,
     /// Time at which the leader appended the message, in ms since the epoch.
     pub append_time_ms: u64,
     /// Id of the subscription.

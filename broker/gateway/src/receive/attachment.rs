@@ -1,11 +1,14 @@
 //! The stream between a consumer and the leader of one partition, here or at another broker.
 
+mod offers;
+
 use super::shares::{Credit, Order};
 use crate::leader::{Leader, request};
 use crate::links::{from_peer, unreachable};
 use crate::received::{Received, Source};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
+use offers::Offers;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -14,7 +17,7 @@ use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::{BrokerId, CreditMode, Lease, OffsetRange, Outstanding};
 use weir_engine::subscribe::dispatcher::Update;
 use weir_engine::subscribe::outlet::Inlet;
-use weir_engine::subscribe::response::{Content, Counts, Report};
+use weir_engine::subscribe::response::{Content, Counts, Message, Report};
 use weir_engine::subscribe::{Consumer, Question, Receives, Settlement, Standing};
 use weir_proto::v1::{self, lease_duration::Kind};
 use weir_rpc::small_buffers::streaming_pull;
@@ -175,7 +178,8 @@ impl Leader {
         let at = source.place.clone();
         let open = request!(
             PullOpen, at, consumer: source.consumer.clone(), messages: true,
-            passive: standing.is_passive, rank: standing.rank, alone: standing.is_alone
+            passive: standing.is_passive, rank: standing.rank, alone: standing.is_alone,
+            takes_offers: source.caller.broker().zone().is_some()
         );
         let first = v1::PullRequest {
             open: Some(open),
@@ -189,7 +193,8 @@ impl Leader {
         let _ = requests.try_send(Box::new(first));
         let queued = ReceiverStream::new(queued).map(|request| *request);
         let responses = streaming_pull(peer, queued).await.map_err(from_peer)?;
-        Ok((Requests::Remote(requests), remote_events(source, responses)))
+        let events = remote_events(source, Arc::new(Offers::new(&requests)), responses);
+        Ok((Requests::Remote(requests), events))
     }
 }
 
@@ -254,11 +259,16 @@ fn local_events(source: Arc<Source>, inlet: Inlet) -> Events {
     events.fuse().boxed()
 }
 
-fn remote_events(source: Arc<Source>, responses: tonic::Streaming<v1::PullResponse>) -> Events {
+fn remote_events(
+    source: Arc<Source>,
+    offers: Arc<Offers>,
+    responses: tonic::Streaming<v1::PullResponse>,
+) -> Events {
     let open = source.caller.metrics().open_stream();
     let events = responses.map_err(from_peer).try_filter_map(move |response| {
         let _until_the_end = &open;
         let source = source.clone();
+        let offers = offers.clone();
         async move {
             if let Some(v1::LeaseReport { number, messages, bytes, needs_credit }) = response.report
             {
@@ -280,7 +290,18 @@ fn remote_events(source: Arc<Source>, responses: tonic::Streaming<v1::PullRespon
             if response.messages.is_empty() {
                 return Ok(None);
             }
-            let (messages, bytes) = source.decode(response.messages);
+
+            let (mut messages, mut bytes) = source.decode(response.messages);
+            if response.offered_bytes == 0 {
+                offers.note_complete_response();
+            } else {
+                let reply =
+                    Box::pin(offers.reply(&source, messages, response.offered_bytes as usize));
+                let Some(completed) = reply.await else { return Ok(None) };
+                messages = completed;
+                bytes = messages.iter().map(Message::bytes_max).sum();
+            }
+
             let leases = source.leases(&messages);
             let held = source.answers.take(bytes).await;
             Ok(Some(Event::of(source.received(messages, held, leases), response.confirm_starts)))

@@ -1,10 +1,13 @@
 //! Streams and calls of consumers. Their requests are passed to the
 //! [dispatcher](weir_engine::subscribe::dispatcher) of the subscription and partition.
 
+mod offers;
+
 use crate::offsets::{place, place_of, settlements};
 use crate::receive::{self, received};
 use crate::{GrpcContext, leases, log};
 use futures::{Stream, StreamExt as _};
+use offers::Offers;
 use std::pin::Pin;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -12,7 +15,7 @@ use tonic::{Request, Response, Status, Streaming};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::{CreditMode, OffsetRange, Outstanding};
 use weir_engine::subscribe::dispatcher::Update;
-use weir_engine::subscribe::outlet::Inlet;
+use weir_engine::subscribe::outlet::{Inlet, Receipt};
 use weir_engine::subscribe::response::{self as engine, Content, Message};
 use weir_engine::subscribe::{Question, Receives, Standing};
 use weir_gateway::{Leader, PullSpec, Received, Settlement, from_peer};
@@ -125,14 +128,19 @@ fn response(response: engine::Response) -> v1::PullResponse {
 fn encode(inlet: Inlet) -> impl Stream<Item = Result<EncodedResponse, Status>> + Send + 'static {
     inlet.into_stream().map(|sent| {
         let (sent, held, receipt) = sent.or_status()?;
-        let pieces = receipt.pieces();
-        let took = move |all: bool| {
-            if all {
-                receipt.complete();
-            }
-        };
-        Ok(EncodedResponse::new(&response(sent), held).on_end(took).counted(pieces))
+        Ok(with_receipt(EncodedResponse::new(&response(sent), held), receipt))
     })
+}
+
+/// Tells the dispatcher how far the connection has taken a response.
+fn with_receipt(response: EncodedResponse, receipt: Receipt) -> EncodedResponse {
+    let pieces = receipt.pieces();
+    let took = move |all: bool| {
+        if all {
+            receipt.complete();
+        }
+    };
+    response.on_end(took).counted(pieces)
 }
 
 /// Converts the refusal of a leader, which may be too old for a call.
@@ -192,6 +200,16 @@ impl Subscriber for GrpcContext {
         let attached =
             self.subscriptions.attach_as(standing, &place, &open.consumer, receives, &answers);
         let (mut consumer, inlet) = attached.await.or_status()?;
+
+        let gateway = open.takes_offers.then(|| self.subscriptions.distant_gateway(&place));
+        let (responses, replies) = match gateway.flatten() {
+            Some(gateway) => {
+                let (offers, replies) = Offers::new(gateway, answers, inlet);
+                (offers.into_stream().boxed().left_stream(), Some(replies))
+            }
+            None => (encode(inlet).right_stream(), None),
+        };
+
         let (refuse, refused) = oneshot::channel();
         tokio::spawn(async move {
             let mut next = first;
@@ -202,7 +220,9 @@ impl Subscriber for GrpcContext {
                 if next.lost {
                     return consumer.detach().await;
                 }
-                if !consumer.update(update(next)).await {
+                if let (Some(replies), Some(reply)) = (&replies, next.accept_offer) {
+                    let _ = replies.try_send(reply); // there is room for a reply to each offer
+                } else if !consumer.update(update(next)).await {
                     return;
                 }
                 next = tokio::select! {
@@ -219,7 +239,7 @@ impl Subscriber for GrpcContext {
             }
         });
         // the stream ends with the delivery or with the refusal of a request
-        let answers = encode(inlet).map(Some).chain(futures::stream::iter([None]));
+        let answers = responses.map(Some).chain(futures::stream::iter([None]));
         let refused = futures::stream::once(refused)
             .filter_map(|why| std::future::ready(why.ok().map(|why| Some(Err(why)))));
         let answers = futures::stream::select(answers, refused)
@@ -406,7 +426,7 @@ mod tests {
             let record = Record { key, value, headers, timestamp_ms };
             Message {
                 topic, partition, offset, delivery_attempt, append_time_ms, subscription_id, record,
-                lease: u64::MAX, is_redelivered: true, is_in_doubt: true,
+                lease: u64::MAX, is_redelivered: true, is_in_doubt: true, is_in_run: false,
             }
         }
     }

@@ -39,3 +39,4 @@ mod upgrade;
 mod users;
 mod verify;
 mod web;
+mod zones;

@@ -879,7 +879,7 @@ class Extension(_message.Message):
     def __init__(self, start: _Optional[int] = ..., end: _Optional[int] = ..., deadline_ms: _Optional[int] = ...) -> None: ...
 
 class PullRequest(_message.Message):
-    __slots__ = ("open", "credit_messages", "acks", "nacks", "extensions", "unreadable", "outstanding", "lease", "report", "lost", "one_per_key", "reports_starts", "started", "reclaims", "cancel", "question", "selector")
+    __slots__ = ("open", "credit_messages", "acks", "nacks", "extensions", "unreadable", "outstanding", "lease", "report", "lost", "one_per_key", "reports_starts", "started", "reclaims", "cancel", "question", "selector", "accept_offer")
     OPEN_FIELD_NUMBER: _ClassVar[int]
     CREDIT_MESSAGES_FIELD_NUMBER: _ClassVar[int]
     ACKS_FIELD_NUMBER: _ClassVar[int]
@@ -897,6 +897,7 @@ class PullRequest(_message.Message):
     CANCEL_FIELD_NUMBER: _ClassVar[int]
     QUESTION_FIELD_NUMBER: _ClassVar[int]
     SELECTOR_FIELD_NUMBER: _ClassVar[int]
+    ACCEPT_OFFER_FIELD_NUMBER: _ClassVar[int]
     open: PullOpen
     credit_messages: int
     acks: _containers.RepeatedCompositeFieldContainer[OffsetRange]
@@ -914,7 +915,8 @@ class PullRequest(_message.Message):
     cancel: bool
     question: PullQuestion
     selector: str
-    def __init__(self, open: _Optional[_Union[PullOpen, _Mapping]] = ..., credit_messages: _Optional[int] = ..., acks: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., nacks: _Optional[_Iterable[_Union[Nacked, _Mapping]]] = ..., extensions: _Optional[_Iterable[_Union[Extension, _Mapping]]] = ..., unreadable: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., outstanding: _Optional[_Union[Outstanding, _Mapping]] = ..., lease: _Optional[_Union[LeaseDuration, _Mapping]] = ..., report: _Optional[int] = ..., lost: bool = ..., one_per_key: bool = ..., reports_starts: bool = ..., started: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., reclaims: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., cancel: bool = ..., question: _Optional[_Union[PullQuestion, _Mapping]] = ..., selector: _Optional[str] = ...) -> None: ...
+    accept_offer: bool
+    def __init__(self, open: _Optional[_Union[PullOpen, _Mapping]] = ..., credit_messages: _Optional[int] = ..., acks: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., nacks: _Optional[_Iterable[_Union[Nacked, _Mapping]]] = ..., extensions: _Optional[_Iterable[_Union[Extension, _Mapping]]] = ..., unreadable: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., outstanding: _Optional[_Union[Outstanding, _Mapping]] = ..., lease: _Optional[_Union[LeaseDuration, _Mapping]] = ..., report: _Optional[int] = ..., lost: bool = ..., one_per_key: bool = ..., reports_starts: bool = ..., started: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., reclaims: _Optional[_Iterable[_Union[OffsetRange, _Mapping]]] = ..., cancel: bool = ..., question: _Optional[_Union[PullQuestion, _Mapping]] = ..., selector: _Optional[str] = ..., accept_offer: bool = ...) -> None: ...
 
 class Outstanding(_message.Message):
     __slots__ = ("messages", "bytes", "floats", "may_grow")
@@ -945,7 +947,7 @@ class WhileAttached(_message.Message):
     def __init__(self, max_ms: _Optional[int] = ...) -> None: ...
 
 class PullOpen(_message.Message):
-    __slots__ = ("subscription", "partition", "consumer", "messages", "topic", "topic_id", "subscription_id", "passive", "rank", "alone")
+    __slots__ = ("subscription", "partition", "consumer", "messages", "topic", "topic_id", "subscription_id", "passive", "rank", "alone", "takes_offers")
     SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     CONSUMER_FIELD_NUMBER: _ClassVar[int]
@@ -956,6 +958,7 @@ class PullOpen(_message.Message):
     PASSIVE_FIELD_NUMBER: _ClassVar[int]
     RANK_FIELD_NUMBER: _ClassVar[int]
     ALONE_FIELD_NUMBER: _ClassVar[int]
+    TAKES_OFFERS_FIELD_NUMBER: _ClassVar[int]
     subscription: str
     partition: int
     consumer: str
@@ -966,7 +969,8 @@ class PullOpen(_message.Message):
     passive: bool
     rank: int
     alone: bool
-    def __init__(self, subscription: _Optional[str] = ..., partition: _Optional[int] = ..., consumer: _Optional[str] = ..., messages: bool = ..., topic: _Optional[str] = ..., topic_id: _Optional[int] = ..., subscription_id: _Optional[int] = ..., passive: bool = ..., rank: _Optional[int] = ..., alone: bool = ...) -> None: ...
+    takes_offers: bool
+    def __init__(self, subscription: _Optional[str] = ..., partition: _Optional[int] = ..., consumer: _Optional[str] = ..., messages: bool = ..., topic: _Optional[str] = ..., topic_id: _Optional[int] = ..., subscription_id: _Optional[int] = ..., passive: bool = ..., rank: _Optional[int] = ..., alone: bool = ..., takes_offers: bool = ...) -> None: ...
 
 class OffsetRange(_message.Message):
     __slots__ = ("start", "end")
@@ -977,7 +981,7 @@ class OffsetRange(_message.Message):
     def __init__(self, start: _Optional[int] = ..., end: _Optional[int] = ...) -> None: ...
 
 class PullResponse(_message.Message):
-    __slots__ = ("batches", "from_offset", "high_watermark", "until_offset", "messages", "redelivered", "passed_over", "confirm_starts", "report", "answer")
+    __slots__ = ("batches", "from_offset", "high_watermark", "until_offset", "messages", "redelivered", "passed_over", "confirm_starts", "report", "answer", "offered_bytes")
     BATCHES_FIELD_NUMBER: _ClassVar[int]
     FROM_OFFSET_FIELD_NUMBER: _ClassVar[int]
     HIGH_WATERMARK_FIELD_NUMBER: _ClassVar[int]
@@ -988,6 +992,7 @@ class PullResponse(_message.Message):
     CONFIRM_STARTS_FIELD_NUMBER: _ClassVar[int]
     REPORT_FIELD_NUMBER: _ClassVar[int]
     ANSWER_FIELD_NUMBER: _ClassVar[int]
+    OFFERED_BYTES_FIELD_NUMBER: _ClassVar[int]
     batches: _containers.RepeatedCompositeFieldContainer[Batch]
     from_offset: int
     high_watermark: int
@@ -998,7 +1003,8 @@ class PullResponse(_message.Message):
     confirm_starts: bool
     report: LeaseReport
     answer: PullAnswer
-    def __init__(self, batches: _Optional[_Iterable[_Union[Batch, _Mapping]]] = ..., from_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., until_offset: _Optional[int] = ..., messages: _Optional[_Iterable[_Union[ReceivedMessage, _Mapping]]] = ..., redelivered: _Optional[_Iterable[_Union[Redelivered, _Mapping]]] = ..., passed_over: _Optional[_Iterable[_Union[PassedOver, _Mapping]]] = ..., confirm_starts: bool = ..., report: _Optional[_Union[LeaseReport, _Mapping]] = ..., answer: _Optional[_Union[PullAnswer, _Mapping]] = ...) -> None: ...
+    offered_bytes: int
+    def __init__(self, batches: _Optional[_Iterable[_Union[Batch, _Mapping]]] = ..., from_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., until_offset: _Optional[int] = ..., messages: _Optional[_Iterable[_Union[ReceivedMessage, _Mapping]]] = ..., redelivered: _Optional[_Iterable[_Union[Redelivered, _Mapping]]] = ..., passed_over: _Optional[_Iterable[_Union[PassedOver, _Mapping]]] = ..., confirm_starts: bool = ..., report: _Optional[_Union[LeaseReport, _Mapping]] = ..., answer: _Optional[_Union[PullAnswer, _Mapping]] = ..., offered_bytes: _Optional[int] = ...) -> None: ...
 
 class PullQuestion(_message.Message):
     __slots__ = ("number", "get", "purge", "drain", "browse_from")

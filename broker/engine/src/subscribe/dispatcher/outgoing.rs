@@ -17,6 +17,8 @@ const DELIVERY_TIME_MAX: Duration = Duration::from_millis(2);
 const RELOADED_BYTES_MAX: usize = 8 << 20;
 /// Number of messages that a delivery may have despite these limits.
 const MESSAGES_MIN: usize = 16;
+/// A run has at least one such part of its batch, since a gateway decodes the whole batch for it.
+const RUN_SHARE: u32 = 8;
 
 /// Messages that are about to be sent.
 #[derive(Default)]
@@ -35,6 +37,8 @@ pub(super) struct Outgoing {
     /// bytes of the batches that the messages keep in memory
     pinned: usize,
     last_batch: Option<u64>,
+    /// number of the last messages that are consecutive in that batch
+    consecutive: usize,
     /// number of the partition, and the topic if the consumer reads several
     origin: Option<(u32, String)>,
 }
@@ -120,6 +124,7 @@ impl Outgoing {
         if self.last_batch != Some(ahead.batch.base_offset) {
             self.last_batch = Some(ahead.batch.base_offset);
             self.pinned += ahead.batch.data.len();
+            self.consecutive = 0;
         }
         // a copy does not keep the whole decompressed batch in memory
         let is_compressed = Compression::of_batch(&ahead.batch.data) != Some(Compression::None);
@@ -136,11 +141,27 @@ impl Outgoing {
             delivery_attempt: grant.delivery_attempt,
             is_redelivered: is_inherited || delivery.is_redelivered(grant.offset),
             is_in_doubt: is_inherited || delivery.is_in_doubt(grant.offset),
+            is_in_run: false,
             append_time_ms: ahead.batch.append_time_ms,
             subscription_id: scope.subscription.0,
             lease: scope.lease_of(delivery, grant.offset).unwrap_or(0),
             record,
         });
+        self.mark_run(ahead.batch.count);
+    }
+
+    /// Marks the last messages once they are a run. Their batch has `batch_count` offsets.
+    fn mark_run(&mut self, batch_count: u32) {
+        let follows =
+            matches!(&self.messages[..], [.., before, last] if before.offset + 1 == last.offset);
+        self.consecutive = if follows { self.consecutive + 1 } else { 1 };
+
+        if self.consecutive >= batch_count.div_ceil(RUN_SHARE) as usize {
+            let run = self.messages.iter_mut().rev().take(self.consecutive);
+            for message in run.take_while(|message| !message.is_in_run) {
+                message.is_in_run = true;
+            }
+        }
     }
 
     /// Returns the messages, copied if they would keep much more memory in use than their size.
@@ -153,5 +174,22 @@ impl Outgoing {
             }
         }
         messages
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_has_consecutive_offsets_and_an_eighth_of_its_batch() {
+        let mut outgoing = Outgoing::default();
+        for offset in [0, 1, 3, 4, 5, 6, 9, 8, 7, 20, 21, 22] {
+            outgoing.messages.push(Message { offset, ..Default::default() });
+            outgoing.mark_run(24);
+        }
+
+        let in_runs = outgoing.messages.iter().filter(|message| message.is_in_run);
+        assert_eq!(Vec::from_iter(in_runs.map(|message| message.offset)), [3, 4, 5, 6, 20, 21, 22]);
     }
 }

@@ -10,7 +10,6 @@ mod location;
 mod names;
 mod overwrite;
 mod restore;
-mod s3;
 
 pub use backup::{BackupOptions, backup, write_full};
 pub use inspect::{Contents, Extent, inspect};

@@ -1,7 +1,6 @@
 //! Where a backup is: a file, an object in S3, or a standard stream.
 
 use crate::format::{Catalog, Reader, Sink};
-use crate::s3::{Download, Upload};
 use anyhow::Context as _;
 use std::fs::File;
 use std::io::{self, Read, Write as _};
@@ -10,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
+use weir_bucket::{Download, Upload};
 
 /// The place of a backup.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,9 +4,9 @@
 use crate::SharedObserver;
 use crate::format::{Catalog, Header, ReadError};
 use crate::location::{Location, on_thread};
-use crate::s3::{Failure, FailureKind};
 use anyhow::{bail, ensure};
 use std::collections::HashMap;
+use weir_bucket::{Failure, FailureKind};
 
 /// Refuses to replace anything but a backup. An increment that continues `since` replaces no full
 /// backup, and no increment that it needs.

@@ -10,6 +10,7 @@ use weir_tidy::{files, production, read, root};
 /// prefix `weir-`.
 const IMPORTS: &[(&str, &str)] = &[
     ("accounting", ""),
+    ("bucket", ""),
     ("checker", ""),
     ("harness", "proto"),
     ("amqp-client", "amqp harness"),
@@ -56,7 +57,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("operator", "crds proto security stderr tls"),
     ("client", "proto records security tls"),
     ("stories", "client"),
-    ("backup", "admin client filter pattern proto records"),
+    ("backup", "admin bucket client filter pattern proto records"),
     ("admin", "client filter pattern proto records schemas security stderr"),
     ("console", "admin client crds proto"),
     (

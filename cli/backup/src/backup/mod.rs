@@ -65,7 +65,7 @@ pub async fn write_full(
     let write = async |output: &mut Output| {
         overwrite::check(to, None, observer).await?;
         if let Some(upload) = output.upload() {
-            upload.expect_bytes(bytes_max.min(crate::s3::OBJECT_BYTES_MAX))?;
+            upload.expect_bytes(bytes_max.min(weir_bucket::OBJECT_BYTES_MAX))?;
         }
 
         let mut writer = Writer::open(output, catalog).await.context(UNWRITTEN)?;

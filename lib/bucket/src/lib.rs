@@ -4,7 +4,7 @@ mod failure;
 mod retry;
 mod settings;
 
-pub(crate) use failure::{Failure, FailureKind};
+pub use failure::{Failure, FailureKind};
 
 use bytes::{Buf as _, Bytes};
 use object_store::aws::AmazonS3;
@@ -29,7 +29,7 @@ const PART_BYTES_MAX: usize = 512 << 20;
 const UPLOADING_MAX: usize = 2;
 /// S3's limit of the parts of an object.
 const PARTS_MAX: usize = 10_000;
-pub(crate) const OBJECT_BYTES_MAX: u64 = (PARTS_MAX * PART_BYTES_MAX) as u64;
+pub const OBJECT_BYTES_MAX: u64 = (PARTS_MAX * PART_BYTES_MAX) as u64;
 /// Size of the ranges in which an object is read. A failed request repeats only its range.
 const RANGE_BYTES: u64 = 4 << 20;
 /// Time for one attempt to complete an upload. S3 may need minutes to join the parts.
@@ -66,7 +66,7 @@ fn part_bytes_for(expected_bytes: u64) -> anyhow::Result<usize> {
 }
 
 /// An object that appears once it is finished.
-pub(crate) struct Upload {
+pub struct Upload {
     object: Arc<Object>,
     id: MultipartId,
     part: Vec<Bytes>,
@@ -78,7 +78,7 @@ pub(crate) struct Upload {
 }
 
 impl Upload {
-    pub(crate) async fn begin(bucket: &str, key: &str) -> anyhow::Result<Self> {
+    pub async fn begin(bucket: &str, key: &str) -> anyhow::Result<Self> {
         let object = Object::open(bucket, key)?;
         let create = || object.store.create_multipart(&object.path);
         let id = object.retries.repeat(retry::timeout_for(0), create).await?;
@@ -95,12 +95,12 @@ impl Upload {
     }
 
     /// Chooses the size of the parts. It must precede [`Self::append`].
-    pub(crate) fn expect_bytes(&mut self, bytes: u64) -> anyhow::Result<()> {
+    pub fn expect_bytes(&mut self, bytes: u64) -> anyhow::Result<()> {
         self.full_part_bytes = part_bytes_for(bytes)?;
         Ok(())
     }
 
-    pub(crate) async fn append(&mut self, mut bytes: Bytes) -> io::Result<()> {
+    pub async fn append(&mut self, mut bytes: Bytes) -> io::Result<()> {
         // Some stores require that all parts but the last have the same size.
         while !bytes.is_empty() {
             if self.part_bytes == self.full_part_bytes {
@@ -144,7 +144,7 @@ impl Upload {
         Ok(())
     }
 
-    pub(crate) async fn finish(&mut self) -> io::Result<()> {
+    pub async fn finish(&mut self) -> io::Result<()> {
         self.send_part().await?;
         self.wait_for(0).await?;
 
@@ -155,7 +155,7 @@ impl Upload {
     }
 
     /// Deletes the parts. If that fails, a lifecycle rule of the bucket has to.
-    pub(crate) async fn abort(&mut self) {
+    pub async fn abort(&mut self) {
         self.uploading.shutdown().await;
         let abort = self.object.store.abort_multipart(&self.object.path, &self.id);
         let _ = tokio::time::timeout(ABORT_TIMEOUT, abort).await;
@@ -163,7 +163,7 @@ impl Upload {
 }
 
 /// One version of an object, for a thread outside of the runtime. It reads one range ahead.
-pub(crate) struct Download {
+pub struct Download {
     runtime: Handle,
     object: Arc<Object>,
     version: ObjectMeta,
@@ -173,7 +173,7 @@ pub(crate) struct Download {
 }
 
 impl Download {
-    pub(crate) fn begin(runtime: &Handle, bucket: &str, key: &str) -> anyhow::Result<Self> {
+    pub fn begin(runtime: &Handle, bucket: &str, key: &str) -> anyhow::Result<Self> {
         let object = Object::open(bucket, key)?;
         let head = object.retries.repeat(retry::timeout_for(0), || object.store.head(&object.path));
         let version = runtime.block_on(head)?;

@@ -22,7 +22,7 @@ const BYTES_PER_SECOND_MIN: u64 = 8 << 10;
 static HAS_ANSWERED: AtomicBool = AtomicBool::new(false);
 
 /// Returns the time for one attempt of a request that transfers `bytes`.
-pub(super) fn timeout_for(bytes: u64) -> Duration {
+pub(crate) fn timeout_for(bytes: u64) -> Duration {
     RESPONSE_TIMEOUT + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN)
 }
 
@@ -34,8 +34,8 @@ struct Attempts {
     has_store_answered: bool,
 }
 
-pub(super) struct Retries {
-    pub(super) attempts_max: Option<u32>,
+pub(crate) struct Retries {
+    pub(crate) attempts_max: Option<u32>,
 }
 
 impl Retries {
@@ -56,7 +56,7 @@ impl Retries {
     }
 
     /// Makes a request until it succeeds or fails for good. `timeout` limits each attempt.
-    pub(super) async fn repeat<T, R>(
+    pub(crate) async fn repeat<T, R>(
         &self,
         timeout: Duration,
         request: impl Fn() -> R,

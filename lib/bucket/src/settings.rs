@@ -7,14 +7,14 @@ use object_store::{Certificate, ClientOptions, RetryConfig};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 
-pub(super) struct Settings {
-    pub(super) builder: AmazonS3Builder,
-    pub(super) attempts_max: Option<u32>,
+pub(crate) struct Settings {
+    pub(crate) builder: AmazonS3Builder,
+    pub(crate) attempts_max: Option<u32>,
 }
 
 impl Settings {
     /// Takes the environment. An empty variable counts as unset, as in AWS's SDKs.
-    pub(super) fn of(
+    pub(crate) fn of(
         environment: impl IntoIterator<Item = (OsString, OsString)>,
     ) -> anyhow::Result<Self> {
         let variables = variables(environment);
@@ -113,7 +113,7 @@ fn check(key: Key, name: &str, value: &str) -> anyhow::Result<()> {
 fn is_endpoint(text: &str) -> bool {
     let has_scheme = text.starts_with("http://") || text.starts_with("https://");
     let is_url = reqwest::Url::parse(text).is_ok_and(|url| url.fragment().is_none());
-    has_scheme && is_url && text.parse::<tonic::transport::Uri>().is_ok()
+    has_scheme && is_url && text.parse::<http::Uri>().is_ok()
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ const TRANSIENT_CODES: [&str; 7] = [
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FailureKind {
+pub enum FailureKind {
     /// The store has answered with 404.
     NotFound,
     /// The store has answered with 403.
@@ -33,9 +33,9 @@ pub(crate) enum FailureKind {
 /// Why a request has failed.
 #[derive(Debug, thiserror::Error)]
 #[error("{text}")]
-pub(crate) struct Failure {
-    pub(crate) kind: FailureKind,
-    pub(super) text: String,
+pub struct Failure {
+    pub kind: FailureKind,
+    pub(crate) text: String,
 }
 
 impl From<object_store::Error> for Failure {

@@ -73,7 +73,7 @@ fn every_command_succeeds_and_has_output_for_scripts() {
             "at offset 7 of partition 0 of default/orders: use an offset from 0 to 0",
         ),
         ("0", "18446744073709551615", "NEVER_SCHEDULED", "use an offset from 0 to 0"),
-        ("1", "0", "NO_PARTITION", "there is no partition 1"),
+        ("1", "0", "NO_PARTITION", "topic default/orders has no partition 1; use 0"),
     ] {
         let (code, _, said) =
             run(&served, &["scheduled", "cancel", "orders", partition, offset, "-o", "json"], "");

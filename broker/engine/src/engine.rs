@@ -153,8 +153,7 @@ pub(crate) fn batch_bytes_max(spec: &TopicSpec) -> u32 {
 }
 
 pub(crate) fn no_partition(topic: &str, count: usize, partition: u32) -> Error {
-    let noun = if count == 1 { "partition" } else { "partitions" };
-    let text = format!("topic {topic} has {count} {noun}, there is no partition {partition}");
+    let text = weir_core::pattern::syntax::no_partition(topic, count, partition);
     Error::new(ErrorKind::UnknownPartition, text)
 }
 

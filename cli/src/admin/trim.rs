@@ -80,11 +80,10 @@ fn refused(code: Code, reason: &str, message: String) -> anyhow::Error {
 async fn cuts(client: &Client, topic: &v1::Topic, args: &Trim) -> anyhow::Result<Vec<Cut>> {
     let (name, count) = (&topic.name, topic.partitions.len() as u32);
     let numbers = match args.partition {
-        Some(number) if number >= count => {
-            let message = format!("{name} has no partition {number}; use 0 to {}", count - 1);
-            return Err(refused(Code::NotFound, "NO_PARTITION", message));
+        Some(number) => {
+            weir_client::check_partition(topic, number)?;
+            number..number + 1
         }
-        Some(number) => number..number + 1,
         None if count > 1 && matches!(args.before, Some(From::Offset(_))) => {
             return Err(usage(format!(
                 "each partition of {name} has its offsets; add --partition"

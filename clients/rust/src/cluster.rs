@@ -1,5 +1,6 @@
 //! The client's view of the cluster: brokers, topics and leaders.
 
+use crate::error::Error;
 use weir_proto::v1;
 
 /// The latest metadata that the client received.
@@ -58,6 +59,17 @@ impl Cluster {
     pub(crate) fn answered_by(&self) -> Option<String> {
         self.address(self.metadata.answered_by)
     }
+}
+
+/// Refuses a partition that a topic does not have, with `NO_PARTITION` as a broker would.
+pub fn check_partition(topic: &v1::Topic, partition: u32) -> Result<(), Error> {
+    let count = topic.partitions.len();
+    if (partition as usize) < count {
+        return Ok(());
+    }
+
+    let text = weir_proto::names::no_partition(&topic.name, count, partition);
+    Err(Error::missing("NO_PARTITION", text))
 }
 
 /// Returns true if an answer is older than the known metadata of the same cluster.

@@ -29,7 +29,7 @@ pub mod transaction;
 pub mod transport;
 
 pub use builder::{Builder, POD_VOLUME};
-pub use cluster::Cluster;
+pub use cluster::{Cluster, check_partition};
 pub use connection::Client;
 pub use credentials::{Credential, Credentials};
 pub use error::{Error, is_transient};

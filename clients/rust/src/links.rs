@@ -1,5 +1,6 @@
 //! The links of a client: routes from its metadata, and calls of `weir.v1`.
 
+use crate::cluster::check_partition;
 use crate::connection::Client;
 use crate::error::Error;
 use crate::follow::{Leader, Links, publish_request};
@@ -36,10 +37,7 @@ impl Links for Client {
             Err(error @ (Error::Setup(_) | Error::Refused { .. })) => return Err(error),
             Err(_) => return Ok(()),
         }
-        if self.topic(topic, v1::Action::Describe).await?.partitions.len() > partition as usize {
-            return Ok(());
-        }
-        Err(Error::missing("NO_PARTITION", format!("topic {topic} has no partition {partition}")))
+        check_partition(&self.topic(topic, v1::Action::Describe).await?, partition)
     }
 
     async fn check_publish(&self, topic: &str) -> Result<(), Error> {

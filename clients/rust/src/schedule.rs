@@ -1,7 +1,7 @@
 //! Scheduling of messages for later publication, and cancellation.
 
 use crate::transport::Transport;
-use crate::{Client, Error};
+use crate::{Client, Error, check_partition};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use weir_proto::v1;
 use weir_proto::v1::publisher_client::PublisherClient;
@@ -120,12 +120,8 @@ pub async fn cancel(client: &Client, scheduled: &Scheduled) -> Result<(), Error>
         }
     };
     let cluster = client.connect(ANSWER_WITHIN).await?;
-    let partitions = client.topic(&topic, v1::Action::Publish).await?.partitions.len() as u64;
-    if u64::from(partition) >= partitions {
-        let text =
-            format!("there is no partition {partition}; topic {topic} has only {partitions}");
-        return Err(Error::missing("NO_PARTITION", text));
-    }
+    check_partition(&client.topic(&topic, v1::Action::Publish).await?, partition)?;
+
     let full = cluster.full_name(&topic);
     let held = cluster
         .metadata

@@ -133,6 +133,12 @@ pub fn host(text: &str) -> Result<String, String> {
     }
 }
 
+/// Returns the message for a partition number that a topic of `count` partitions lacks.
+pub fn no_partition(topic: &str, count: usize, partition: u32) -> String {
+    let valid = if count > 1 { format!("0 to {}", count - 1) } else { "0".to_owned() };
+    format!("topic {topic} has no partition {partition}; use {valid}")
+}
+
 #[cfg(test)]
 mod tests {
     use super::{full_dns_name, full_name, is_part, namespace_of_virtual_host};

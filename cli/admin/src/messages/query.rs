@@ -107,14 +107,7 @@ impl Query {
 
 /// Refuses a partition that a topic does not have.
 pub fn check_partition(topic: &v1::Topic, partition: Option<u32>) -> Result<(), Error> {
-    let count = topic.partitions.len();
-    let Some(partition) = partition.filter(|at| *at as usize >= count) else { return Ok(()) };
-    let last = count.saturating_sub(1);
-    Err(Error::Refused {
-        code: tonic::Code::NotFound,
-        reason: "NO_PARTITION".to_owned(),
-        message: format!("{} has no partition {partition}; use 0 to {last}", topic.name),
-    })
+    partition.map_or(Ok(()), |partition| weir_client::check_partition(topic, partition))
 }
 
 impl Position {

@@ -5,7 +5,7 @@
 //! | `report.rs`, `reporter.rs` | what a broker measures, and tells the controller |
 //! | `usage.rs`, `average.rs` | what the controller knows from these reports |
 //! | `situation.rs` | the inputs of all decisions, and the room that brokers have for moves |
-//! | `model.rs`, `search.rs` | the cluster as numbers, and the steps that even them out |
+//! | `model.rs`, `search.rs`, `search/` | the cluster as numbers, and the steps that even them out |
 //! | `slices.rs`, `work.rs` | the share of a search that one turn does |
 //! | `planner.rs` | when to plan, and which planned moves begin |
 //! | `creation.rs`, `manual.rs` | the brokers of new partitions; the checks of manual moves |

@@ -127,7 +127,7 @@ impl Situation<'_> {
     ) -> Command {
         let last_move = self.meta.groups[&group].last_move.as_deref().copied();
         let rests_until_ms = match rest_ms {
-            0 if reason < MoveReason::Disk => {
+            0 if reason.is_required() => {
                 last_move.filter(is_manual_rest).map_or(0, |note| note.rests_until_ms)
             }
             0 => 0,
@@ -149,7 +149,7 @@ impl Situation<'_> {
 
 /// Repairs and drains begin no rest of their own, and carry on the rest after a manual move.
 fn is_manual_rest(note: &MoveNote) -> bool {
-    note.reason() == MoveReason::Manual || note.reason() < MoveReason::Disk
+    note.reason() == MoveReason::Manual || note.reason().is_required()
 }
 
 /// A broker's volume.
@@ -205,7 +205,7 @@ impl Room {
 
             if situation.is_moving(id, group) {
                 room.take_slots(&receivers);
-                room.is_repairing |= group.move_reason() < MoveReason::Disk;
+                room.is_repairing |= group.move_reason().is_required();
             }
         }
         room

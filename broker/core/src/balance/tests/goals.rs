@@ -197,13 +197,19 @@ fn a_full_disk_is_relieved_as_far_as_the_others_have_room() {
     assert_eq!((goal, broker, percent), (MoveReason::Disk, BrokerId(1), 85));
 }
 
+/// Two brokers whose partitions of 1 GiB all rest for 15 minutes.
+fn resting(partitions: u32, reason: MoveReason) -> Cluster {
+    let mut cluster = Cluster::new("  ");
+    for group in cluster.add_topic(partitions, 1, |_| (GIB, 0)) {
+        let members = Vec::from_iter(cluster.meta.groups[&group].brokers());
+        cluster.begin(&cluster.situation().reassign(group, &members, reason, 900_000));
+    }
+    cluster
+}
+
 #[test]
 fn a_full_disk_does_not_wait_for_a_rest() {
-    let mut cluster = Cluster::new("  ");
-    for group in cluster.add_topic(10, 1, |_| (GIB, 0)) {
-        let members = Vec::from_iter(cluster.meta.groups[&group].brokers());
-        cluster.begin(&cluster.situation().reassign(group, &members, MoveReason::Manual, 900_000));
-    }
+    let mut cluster = resting(10, MoveReason::Manual);
     cluster.set_capacity(BrokerId(1), 6 * GIB);
     cluster.set_capacity(BrokerId(2), 60 * GIB);
     cluster.run(600);
@@ -212,11 +218,7 @@ fn a_full_disk_does_not_wait_for_a_rest() {
 
 #[test]
 fn a_new_broker_does_not_wait_for_a_rest() {
-    let mut cluster = Cluster::new("  ");
-    for group in cluster.add_topic(6, 1, |_| (GIB, 0)) {
-        let members = Vec::from_iter(cluster.meta.groups[&group].brokers());
-        cluster.begin(&cluster.situation().reassign(group, &members, MoveReason::Load, 900_000));
-    }
+    let mut cluster = resting(6, MoveReason::Load);
     cluster.add_brokers(" ");
     cluster.run(300);
     assert_eq!(cluster.bytes(), [2 * GIB; 3]);

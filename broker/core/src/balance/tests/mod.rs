@@ -257,7 +257,7 @@ impl Cluster {
             && let Some(log) = self.logs.get_mut(&id)
         {
             let group = &self.meta.groups[&id];
-            assert!(group.move_reason() < MoveReason::Disk || group.joining().count() <= 1);
+            assert!(group.move_reason().is_required() || group.joining().count() <= 1);
             log.copied = 0;
             self.moves.push((id, group.move_reason()));
             self.copied_bytes += log.bytes * group.joining().count() as u64;

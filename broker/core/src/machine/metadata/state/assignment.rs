@@ -54,6 +54,13 @@ pub enum MoveReason {
     Manual = 12,
 }
 
+impl MoveReason {
+    /// Returns true for repairs, drains and the other moves that come before any balance.
+    pub(crate) fn is_required(self) -> bool {
+        self < Self::Disk
+    }
+}
+
 /// What later controllers must know of a move.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct MoveNote {

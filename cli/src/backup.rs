@@ -32,8 +32,8 @@ pub(crate) struct Backup {
 
 #[derive(Args)]
 struct Take {
-    /// File or s3://BUCKET/KEY to write. In a folder, or under a key that ends with a slash, the
-    /// backup is named after the time. Default: standard output.
+    /// File, s3://BUCKET/KEY, gs://BUCKET/KEY or az://CONTAINER/KEY to write. In a folder, or under
+    /// a key that ends with a slash, the backup is named after the time. Default: standard output.
     #[arg(default_value = "-", hide_default_value = true)]
     target: Location,
     /// Topic, or pattern of topics, to include with its subscriptions. Can be repeated. Default: all.
@@ -52,7 +52,7 @@ enum BackupCommand {
     /// Verifies a backup and lists its contents. It calls no broker.
     #[command(after_help = "Example: weir backup inspect monday.backup")]
     Inspect {
-        /// File, s3://BUCKET/KEY, or - for standard input.
+        /// File, s3://BUCKET/KEY, gs://BUCKET/KEY, az://CONTAINER/KEY, or - for standard input.
         backup: Location,
     },
 }
@@ -65,8 +65,8 @@ enum BackupCommand {
   weir restore monday.backup --topic orders --as orders-monday
   ssh vault cat monday.backup | weir restore - --topic orders")]
 pub(crate) struct Restore {
-    /// A full backup, and then its increments in order: files, s3://BUCKET/KEY, or - for standard
-    /// input.
+    /// A full backup, and then its increments in order: files, s3://BUCKET/KEY, gs://BUCKET/KEY,
+    /// az://CONTAINER/KEY, or - for standard input.
     #[arg(required_unless_present = "abort")]
     backups: Vec<Location>,
     /// Topic, or pattern of topics, to restore with its subscriptions. Can be repeated. Default: all.

@@ -161,7 +161,7 @@ The exit code is 1 if a check fails or the cluster is unhealthy.")]
     Request(request::Request),
     /// Answers the requests of a topic.
     Reply(request::Reply),
-    /// Writes topics with their records, subscriptions, groups and exchanges to a file or to S3.
+    /// Writes topics with their records, subscriptions, groups and exchanges to a file or a bucket.
     Backup(backup::Backup),
     /// Restores a backup into topics that do not exist or are empty.
     Restore(backup::Restore),

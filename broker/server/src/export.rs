@@ -30,7 +30,8 @@ pub struct Export {
     /// The folder of a broker, as given to --data. Of several, the newest copy of each partition is taken.
     #[arg(required = true)]
     pub data: Vec<PathBuf>,
-    /// File or s3://BUCKET/KEY to write, or - for standard output.
+    /// File, s3://BUCKET/KEY, gs://BUCKET/KEY or az://CONTAINER/KEY to write, or - for standard
+    /// output.
     pub file: Location,
 }
 

@@ -79,6 +79,9 @@ pub const LEVEL_DATA_STREAMS: FeatureLevel = FeatureLevel(11);
 /// In a large cluster, brokers that share nothing exchange few heartbeats and reports of demand.
 pub const LEVEL_NEIGHBOURS: FeatureLevel = FeatureLevel(11);
 
+/// All followers of a failed leader stand in an order that favours no broker.
+pub const LEVEL_EVEN_FAILOVER: FeatureLevel = FeatureLevel(11);
+
 /// The highest level that this program supports.
 pub const LEVEL_MAX: FeatureLevel = FeatureLevel(11);
 

@@ -607,8 +607,5 @@ fn balance(
 /// Transfers leadership to the replica that has most of the log, except to those in `avoided`.
 /// Returns false if no replica can lead.
 fn resign(group: &mut Replica, avoided: &[u64], cause: TransferCause) -> bool {
-    let other = |id: &u64| *id != group.replica().0 && !avoided.contains(id);
-    let best = group.conf().voters.iter().copied().filter(other);
-    let to = best.filter(|id| group.caught_up(*id)).min_by_key(|id| group.lag(*id));
-    to.inspect(|to| group.transfer(*to, cause)).is_some()
+    group.best_successor(avoided).inspect(|to| group.transfer(*to, cause)).is_some()
 }

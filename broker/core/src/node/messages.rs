@@ -57,7 +57,13 @@ impl Node {
         self.quiescence.wake_with(&mut self.groups, with, 0);
 
         let salt = self.salt();
-        self.groups.values_mut().for_each(|g| g.lost_contact(with, salt));
+        let level = self.meta.feature_level();
+        for (id, group) in &mut self.groups {
+            group.lost_contact(with, level, salt);
+            if !group.raft.raft.msgs.is_empty() {
+                self.dirty.insert(*id);
+            }
+        }
     }
 
     pub(super) fn take_pulse(&mut self, from: BrokerId, pulse: &Pulse) {

@@ -3,6 +3,7 @@
 //! repeated.
 
 use crate::effects::ElectionCause;
+use crate::features::{FeatureLevel, LEVEL_EVEN_FAILOVER};
 use crate::hash::mix;
 use crate::ids::BrokerId;
 use crate::replica::Replica;
@@ -50,6 +51,10 @@ impl Replica {
             return;
         }
         self.election.kept_term = 0;
+
+        if self.election.backoff.now() >= self.election.pre_vote_expires_at {
+            self.election.ignored_pre_vote = None;
+        }
 
         if self.is_calm() {
             self.add_calm(1);
@@ -137,6 +142,7 @@ impl Replica {
         let is_of_aborted_transfer = is_of_transfer(&message)
             && self.current_lead().is_some_and(|lead| lead.aborted_transfers > 0);
         if message.msg_type == MessageType::MsgRequestPreVote && message.term == term + 1 {
+            self.keep_ignored_pre_vote(&message);
             self.compare_with_rival(&message);
         }
 
@@ -151,6 +157,7 @@ impl Replica {
 
         self.election.has_lost_leader = false;
         self.election.has_withdrawn = false;
+        self.election.ignored_pre_vote = None;
         if !is_expected {
             self.election.backoff.add_term(self.limits.election_doublings_max);
             self.publish_backoff();
@@ -161,6 +168,17 @@ impl Replica {
         let raft = &self.raft.raft;
         if is_of_aborted_transfer && raft.vote == raft::INVALID_ID && raft.promotable() {
             self.campaign();
+        }
+    }
+
+    /// Keeps a request that Raft ignores during the leader's lease. Its sender may only have been
+    /// the first to notice the leader's end, and would not ask again before a whole timeout.
+    fn keep_ignored_pre_vote(&mut self, request: &Message) {
+        let follows = self.leader().is_some() && !self.is_leader();
+        if follows && self.raft.raft.election_elapsed < self.limits.election_ticks {
+            self.election.ignored_pre_vote = Some(Box::new(request.clone()));
+            self.election.pre_vote_expires_at =
+                self.election.backoff.now() + self.limits.election_ticks as u64;
         }
     }
 
@@ -211,7 +229,7 @@ impl Replica {
         self.election.has_lost_leader &= self.election.is_fast || self.leader().is_none();
 
         let ticks = if self.election.is_fast {
-            (shortest + self.election_rank() * FAST_ELECTION_TICKS).min(2 * shortest - 1)
+            (shortest + self.election.rank * FAST_ELECTION_TICKS).min(2 * shortest - 1)
         } else {
             let replica = self.replica.0 ^ (self.id.0 << 20) ^ (self.term() << 40);
             shortest + (mix(salt ^ mix(replica)) % shortest as u64) as usize
@@ -223,7 +241,7 @@ impl Replica {
     /// If the group's leader was there, its lease no longer binds this replica, and the first
     /// follower in order starts an election at the next tick. If the leader is alive after all, the
     /// other replicas still follow it and reject the pre-vote.
-    pub fn lost_contact(&mut self, broker: BrokerId, salt: u64) {
+    pub fn lost_contact(&mut self, broker: BrokerId, level: FeatureLevel, salt: u64) {
         self.abort_transfer_to(broker);
         self.hand_backs.forget(broker);
         if let Some(lead) = &mut self.lead {
@@ -235,23 +253,47 @@ impl Replica {
             self.raft.raft.election_elapsed =
                 self.raft.raft.election_elapsed.max(self.limits.election_ticks);
             self.election.is_fast = true;
+            self.election.rank = self.election_rank(level);
             self.election.has_lost_leader = true;
             self.history.election = Some(ElectionCause::ConnectionLost);
+
+            if let Some(request) = self.election.ignored_pre_vote.take() {
+                self.step_raft(*request);
+            }
 
             // With their random timeouts, two followers might both stand at the next tick.
             self.choose_election_timeout(salt);
         }
     }
 
+    /// The follower that this leader should hand its group to: the one with most of the log.
+    pub(crate) fn best_successor(&self, avoided: &[u64]) -> Option<u64> {
+        let is_fit =
+            |id: &u64| *id != self.replica.0 && !avoided.contains(id) && self.caught_up(*id);
+        let followers = self.conf().voters.iter().copied().filter(is_fit);
+        followers.min_by_key(|id| (self.lag(*id), candidate_key(*id)))
+    }
+
     /// This replica's position among the voters that may succeed the leader. The order differs from
     /// group to group. Two replicas that started elections at the same time would both lose.
-    fn election_rank(&self) -> usize {
+    fn election_rank(&self, level: FeatureLevel) -> usize {
         let leader = self.leader().map_or(0, |l| l.0);
-        let followers: Vec<u64> =
-            self.conf().voters.iter().copied().filter(|id| *id != leader).collect();
-        let place = followers.iter().position(|id| *id == self.replica.0).unwrap_or(0);
-        (place + self.id.0 as usize) % followers.len().max(1)
+        let followers = || self.conf().voters.iter().copied().filter(|id| *id != leader);
+        if level >= LEVEL_EVEN_FAILOVER {
+            let own_key = candidate_key(self.replica.0);
+            return followers().filter(|id| candidate_key(*id) < own_key).count();
+        }
+
+        // The other followers may have version 0.2.0, and all must agree on the order.
+        let place = followers().position(|id| id == self.replica.0).unwrap_or(0);
+        (place + self.id.0 as usize) % followers().count().max(1)
     }
+}
+
+/// Orders the replicas that could succeed a leader equally well. Ids are allocated in regular
+/// steps, so without a hash, the same broker would come first in nearly all groups.
+fn candidate_key(replica: u64) -> u64 {
+    mix(replica)
 }
 
 /// Returns true for the messages with which a transfer of leadership begins a term.

@@ -3,6 +3,7 @@
 use crate::effects::{Asleep, ElectionCause, TransferCause};
 use crate::ids::{BrokerId, ReplicaId};
 use crate::replica::backoff::Backoff;
+use raft::eraftpb::Message;
 use std::collections::BTreeMap;
 
 /// Ticks after which an unanswered checkpoint is sent again: either it or its answer was lost with
@@ -17,6 +18,12 @@ const CHECKPOINT_BYTES_PER_TICK: usize = 64 << 10;
 pub(super) struct Election {
     /// The leader's broker is known to have ended, so the election timeout is shorter.
     pub(super) is_fast: bool,
+    /// Number of followers that stand before this one in such an election.
+    pub(super) rank: usize,
+    /// A request that is answered after all if the connection to the leader ends soon.
+    pub(super) ignored_pre_vote: Option<Box<Message>>,
+    /// Tick at which that request is dropped, by the clock of `backoff`.
+    pub(super) pre_vote_expires_at: u64,
     /// Ticks by which the election that is due was postponed.
     pub(super) postponed_ticks: u32,
     /// The connection to the leader of this term has ended, and it has sent nothing since.

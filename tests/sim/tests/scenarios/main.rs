@@ -26,6 +26,7 @@ mod shard_faults;
 mod specs;
 mod staging;
 mod starvation;
+mod successors;
 mod transactions;
 
 use bytes::Bytes;

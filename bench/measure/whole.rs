@@ -2,6 +2,7 @@
 //! benchmark would measure how a replica is rebuilt. [`Whole`] is the proof, and nothing outside of
 //! this module can create one.
 
+use std::collections::HashMap;
 use std::time::Duration;
 use weir_client::proto as v1;
 use weir_harness::try_eventually_blocking;
@@ -28,8 +29,9 @@ pub(crate) fn lacking(
     metadata: &v1::GetMetadataResponse,
     statuses: &[v1::PartitionStatus],
 ) -> Option<v1::Partition> {
+    let statuses: HashMap<u64, _> = statuses.iter().map(|status| (status.group, status)).collect();
     let in_sync = |group: &v1::Partition| {
-        let replicas = statuses.iter().filter(|s| s.group == group.group).flat_map(|s| &s.replicas);
+        let replicas = statuses.get(&group.group).into_iter().flat_map(|s| &s.replicas);
         replicas.filter(|r| r.in_sync && r.voter).count()
     };
     let is_whole = |group: &v1::Partition| {

@@ -161,6 +161,11 @@ sbom: deps ## list the crates of the programs in weir.cdx.json (CycloneDX)
 weed:
 	@./.ci/tool weed 4.18 $(TOOLS)
 
+# This version runs on Node 20.
+azurite:
+	@$(HAS_NODE) || ./.ci/tool node 22 $(TOOLS)
+	@./.ci/tool azurite-blob 3.35.0 $(TOOLS)
+
 # NATS needs Go, too, in a newer version than Debian has.
 bench: PACKAGES += $(if $(filter all systems share share-groups kafka-tools kafka-latency rabbitmq-client rocketmq-client,$(WHAT)),default-jdk-headless maven)
 bench: PACKAGES += $(if $(filter all embedded zmq-proxy,$(WHAT)),libzmq3-dev)

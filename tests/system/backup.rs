@@ -1,5 +1,6 @@
 //! `weir backup` and `weir restore`. `make backup` runs the long tests.
 
+mod clouds;
 mod export;
 mod left_out;
 mod long;

@@ -13,7 +13,7 @@ mod restore;
 
 pub use backup::{BackupOptions, backup, write_full};
 pub use inspect::{Contents, Extent, inspect};
-pub use location::{Location, Output};
+pub use location::{Location, LocationParser, Output};
 pub use names::left_out_text;
 pub use restore::{RestoreOptions, abort, restore};
 

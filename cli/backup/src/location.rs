@@ -1,15 +1,20 @@
-//! Where a backup is: a file, an object in S3, or a standard stream.
+//! Where a backup is: a file, an object in a bucket, or a standard stream.
 
 use crate::format::{Catalog, Reader, Sink};
 use anyhow::Context as _;
+use clap::builder::{StringValueParser, TypedValueParser, ValueParserFactory};
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Read, Write as _};
 use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
-use weir_bucket::{Download, Upload};
+use weir_bucket::{Client, Download, ObjectUrl, Upload, Url, UrlError};
+
+/// One client serves the process, so it knows for every object whether the store has ever answered.
+static BUCKETS: LazyLock<Client> = LazyLock::new(|| Client::new(std::env::vars_os()));
 
 /// The place of a backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,30 +22,52 @@ pub enum Location {
     /// Standard input or output.
     Standard,
     File(PathBuf),
-    S3 {
-        bucket: String,
-        key: String,
-    },
+    Object(ObjectUrl),
 }
 
 impl std::str::FromStr for Location {
-    type Err = &'static str;
+    type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let remedy = "use a file, s3://BUCKET/KEY, or - for the standard stream";
-        match text.split_once("://") {
-            Some(("s3", rest)) => {
-                let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
-                let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
-                if bucket.is_empty() || !bucket.bytes().all(is_valid) {
-                    return Err(remedy);
-                }
-                Ok(Self::S3 { bucket: bucket.to_owned(), key: key.to_owned() })
-            }
-            None if text == "-" => Ok(Self::Standard),
-            None if !text.is_empty() => Ok(Self::File(text.into())),
-            _ => Err(remedy),
+        let remedy = "use a file, s3://BUCKET/KEY, gs://BUCKET/KEY, az://CONTAINER/KEY, \
+                      or - for the standard stream";
+        match text.parse() {
+            Ok(Url::Object(url)) => Ok(Self::Object(url)),
+            Ok(Url::File(path)) => Ok(Self::File(path)),
+            Err(_) if text == "-" => Ok(Self::Standard),
+            Err(_) if !text.is_empty() && !text.contains("://") => Ok(Self::File(text.into())),
+            Err(UrlError::Unknown) => Err(remedy.to_owned()),
+            Err(error) => Err(error.to_string()),
         }
+    }
+}
+
+/// Parses an argument. The default parser would print the credentials in a refused URL.
+#[derive(Clone)]
+pub struct LocationParser;
+
+impl TypedValueParser for LocationParser {
+    type Value = Location;
+
+    fn parse_ref(
+        &self,
+        command: &clap::Command,
+        argument: Option<&clap::Arg>,
+        value: &OsStr,
+    ) -> Result<Location, clap::Error> {
+        let text = StringValueParser::new().parse_ref(command, argument, value)?;
+        let shown = weir_bucket::without_credentials(&text);
+
+        let parse = move |_: &str| text.parse::<Location>();
+        parse.parse_ref(command, argument, shown.as_ref())
+    }
+}
+
+impl ValueParserFactory for Location {
+    type Parser = LocationParser;
+
+    fn value_parser() -> LocationParser {
+        LocationParser
     }
 }
 
@@ -49,7 +76,7 @@ impl std::fmt::Display for Location {
         match self {
             Self::Standard => f.write_str("-"),
             Self::File(path) => path.display().fmt(f),
-            Self::S3 { bucket, key } => write!(f, "s3://{bucket}/{key}"),
+            Self::Object(url) => url.fmt(f),
         }
     }
 }
@@ -61,8 +88,8 @@ impl Location {
     pub fn or_within(self, name: &str) -> Self {
         match self {
             Self::File(folder) if folder.is_dir() => Self::File(folder.join(name)),
-            Self::S3 { bucket, key } if key.is_empty() || key.ends_with('/') => {
-                Self::S3 { bucket, key: key + name }
+            Self::Object(url) if url.key.is_empty() || url.key.ends_with('/') => {
+                Self::Object(ObjectUrl { key: url.key + name, ..url })
             }
             other => other,
         }
@@ -74,8 +101,10 @@ impl Location {
             (Self::File(one), Self::File(other)) => {
                 one.canonicalize().is_ok_and(|one| other.canonicalize().is_ok_and(|to| to == one))
             }
-            (Self::S3 { bucket, key }, Self::S3 { bucket: its_bucket, key: its_key }) => {
-                bucket == its_bucket && key.trim_matches('/') == its_key.trim_matches('/')
+            (Self::Object(one), Self::Object(other)) => {
+                one.cloud == other.cloud
+                    && one.bucket == other.bucket
+                    && one.key.trim_matches('/') == other.key.trim_matches('/')
             }
             _ => false,
         }
@@ -99,7 +128,9 @@ impl Location {
             let input: Box<dyn Read + Send> = match self {
                 Self::Standard => Box::new(io::stdin()),
                 Self::File(path) => Box::new(File::open(path)?),
-                Self::S3 { bucket, key } => Box::new(Download::begin(runtime, bucket, key)?),
+                Self::Object(url) => {
+                    Box::new(Download::begin(runtime, BUCKETS.bucket(url)?, &url.key)?)
+                }
             };
             anyhow::Ok(Reader::open(input)?)
         };
@@ -122,7 +153,9 @@ impl Location {
                 let (file, temporary) = named.into_parts();
                 Target::File { file: Arc::new(file), temporary, path: path.clone() }
             }
-            Self::S3 { bucket, key } => Target::S3(Upload::begin(bucket, key).await?),
+            Self::Object(url) => {
+                Target::Object(Upload::begin(BUCKETS.bucket(url)?, &url.key).await?)
+            }
         }))
     }
 }
@@ -148,7 +181,7 @@ pub struct Output(Target);
 enum Target {
     Stream(Arc<File>),
     File { file: Arc<File>, temporary: tempfile::TempPath, path: PathBuf },
-    S3(Upload),
+    Object(Upload),
 }
 
 impl Sink for Output {
@@ -158,7 +191,7 @@ impl Sink for Output {
                 let file = file.clone();
                 spawn_blocking(move || (&*file).write_all(&bytes)).await?
             }
-            Target::S3(upload) => upload.append(bytes.into()).await,
+            Target::Object(upload) => upload.append(bytes.into()).await,
         }
     }
 }
@@ -166,7 +199,7 @@ impl Sink for Output {
 impl Output {
     pub(crate) fn upload(&mut self) -> Option<&mut Upload> {
         match &mut self.0 {
-            Target::S3(upload) => Some(upload),
+            Target::Object(upload) => Some(upload),
             _ => None,
         }
     }
@@ -186,7 +219,7 @@ impl Output {
                 };
                 spawn_blocking(persist).await?
             }
-            Target::S3(mut upload) => {
+            Target::Object(mut upload) => {
                 let interrupted = "interrupted; the backup is complete or absent";
                 let finished = tokio::select! {
                     finished = upload.finish() => finished,
@@ -201,8 +234,29 @@ impl Output {
     }
 
     pub(crate) async fn discard(self) {
-        if let Target::S3(mut upload) = self.0 {
+        if let Target::Object(mut upload) = self.0 {
             upload.abort().await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refused_argument_is_shown_without_its_credentials() {
+        for (url, remedy) in [
+            ("az://c/k?sig=secret", "AZURE_STORAGE_SAS_TOKEN"),
+            ("https://a.example/c/k?sig=secret", "az://CONTAINER/KEY"),
+            ("s3://id:secret/secret@b/k", "s3://BUCKET/KEY"),
+        ] {
+            let argument = clap::Arg::new("backup").value_parser(clap::value_parser!(Location));
+            let parsed =
+                clap::Command::new("weir").arg(argument).try_get_matches_from(["weir", url]);
+
+            let error = parsed.unwrap_err().to_string();
+            assert!(error.contains(remedy) && !error.contains("secret"), "{error}");
         }
     }
 }

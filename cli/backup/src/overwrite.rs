@@ -15,7 +15,7 @@ pub(crate) async fn check(
     since: Option<&Catalog>,
     observer: &SharedObserver,
 ) -> anyhow::Result<()> {
-    if !matches!(target, Location::S3 { .. }) && !target.is_regular_file() {
+    if !matches!(target, Location::Object(_)) && !target.is_regular_file() {
         return Ok(());
     }
 
@@ -48,7 +48,7 @@ fn check_unreadable(
             bail!("{target} exists and is not a backup; delete it, or name another")
         }
         (Some(ReadError::Cut(_) | ReadError::Damaged { .. }), _) => Ok(()),
-        (_, Some(FailureKind::NotFound)) => Ok(()),
+        (_, Some(FailureKind::NotFound | FailureKind::NoBucket)) => Ok(()),
         // Credentials may only allow writing. Without the right to list, a missing key gets 403, too.
         (_, Some(FailureKind::Forbidden)) => {
             observer.note(format!(

@@ -1,8 +1,9 @@
 //! Classifies the errors of `object_store`, and states each cause once.
 //!
 //! The library keeps the status and the body of a response in a private type, so they are read from
-//! its text. `tests/system/backup/s3.rs` fails if a new version words them differently.
+//! its text. The tests with stores fail if a new version words them differently.
 
+use crate::url::{Cloud, without_credentials};
 use object_store::client::HttpError;
 use std::error::Error;
 
@@ -17,11 +18,24 @@ const TRANSIENT_CODES: [&str; 7] = [
     "Throttling",
 ];
 
+/// How the library's errors begin if it gets no token from Google or Microsoft.
+const ISSUER_ERRORS: [&str; 3] = [
+    "Error performing token request",
+    "Error getting token response",
+    "Error reading federated token",
+];
+
+const NO_BUCKET_CODES: [&str; 2] = ["NoSuchBucket", "ContainerNotFound"];
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureKind {
     /// The store has answered with 404.
     NotFound,
-    /// The store has answered with 403.
+    /// The store has answered with 404, and has said that the bucket is missing.
+    NoBucket,
+    /// The store has answered with 401, or the issuer of tokens has refused one.
+    Unauthenticated,
+    /// The store has answered with 403, which S3 and Azure also use for a wrong key.
     Forbidden,
     /// No complete response has arrived.
     Unanswered,
@@ -35,39 +49,89 @@ pub enum FailureKind {
 #[error("{text}")]
 pub struct Failure {
     pub kind: FailureKind,
+    /// Whether the request for a token has failed, so that the store was not asked.
+    pub(crate) is_from_issuer: bool,
     pub(crate) text: String,
+}
+
+impl Failure {
+    pub(crate) fn with_remedy(mut self, cloud: Cloud) -> Self {
+        use FailureKind::{Forbidden, NoBucket, Unanswered, Unauthenticated};
+
+        let kind = if self.is_from_issuer { Unauthenticated } else { self.kind };
+        let remedy = match (cloud, kind) {
+            (Cloud::Gcs, NoBucket) => "create the bucket, or correct its name",
+            (Cloud::Gcs, Unauthenticated) => {
+                "check the variables that begin with GOOGLE_, or the pod's identity"
+            }
+            (Cloud::Gcs, Forbidden) => "grant a role such as roles/storage.objectUser",
+            (Cloud::Gcs, Unanswered) => "check the network, and GOOGLE_BASE_URL if it is set",
+            (Cloud::Azure, NoBucket) => "create the container, or correct its name",
+            (Cloud::Azure, Unauthenticated) => {
+                "check the variables that begin with AZURE_, or the pod's identity"
+            }
+            (Cloud::Azure, Forbidden) => {
+                "check the key or signature, or grant a role such as Storage Blob Data Contributor"
+            }
+            (Cloud::Azure, Unanswered) => "check the network, and the account's name or endpoint",
+            _ => return self,
+        };
+        self.text = format!("{}; {remedy}", self.text.trim_end_matches('.'));
+        self
+    }
 }
 
 impl From<object_store::Error> for Failure {
     fn from(error: object_store::Error) -> Self {
-        let first: &(dyn Error + 'static) = &error;
-        let chain = Vec::from_iter(std::iter::successors(Some(first), |&error| error.source()));
-        let root_cause = chain.last().unwrap_or(&first).to_string();
-        let response = Response::parse(&root_cause);
+        let texts = Vec::from_iter(causes(&error).map(ToString::to_string));
+        let root_cause = texts.last().expect("the error is the first");
+        let response = Response::parse(root_cause);
+        let code = response.as_ref().and_then(|response| response.element("Code"));
+        let is_bucket_missing = code.is_some_and(|code| NO_BUCKET_CODES.contains(&code));
+        let is_from_issuer =
+            texts.iter().any(|text| ISSUER_ERRORS.iter().any(|start| text.starts_with(start)));
 
         let kind = match error {
+            object_store::Error::NotFound { .. } if is_bucket_missing => FailureKind::NoBucket,
             object_store::Error::NotFound { .. } => FailureKind::NotFound,
+            object_store::Error::Unauthenticated { .. } => FailureKind::Unauthenticated,
             object_store::Error::PermissionDenied { .. } => FailureKind::Forbidden,
-            _ if chain.iter().any(|error| error.is::<HttpError>()) => FailureKind::Unanswered,
+            _ if causes(&error).any(|cause| cause.is::<HttpError>()) => FailureKind::Unanswered,
             _ if response.as_ref().is_some_and(Response::is_transient) => FailureKind::Transient,
+            _ if is_from_issuer => FailureKind::Unauthenticated,
             _ => FailureKind::Permanent,
         };
 
-        let cause = response.map_or(root_cause.clone(), |response| response.describe());
-        let text = match (kind, request(&error.to_string())) {
-            (FailureKind::NotFound, Some(request)) => format!("not found: {request}: {cause}"),
-            (_, Some(request)) => format!("{request}: {cause}"),
-            (_, None) => cause,
+        let heading = match kind {
+            FailureKind::NotFound | FailureKind::NoBucket => Some("not found"),
+            _ => is_from_issuer.then_some("cannot get a token"),
         };
-        Self { kind, text }
+        let request = texts.iter().rev().find_map(|text| request(text));
+        let cause = response.map_or(root_cause.clone(), |response| response.describe());
+        Self {
+            kind,
+            is_from_issuer,
+            text: join([heading, request.as_deref(), Some(cause.trim_end())]),
+        }
     }
 }
 
-/// Returns the method and the URL of the request in the text of an error, without the query.
-fn request(error: &str) -> Option<&str> {
-    let (_, request) = error.split_once("Error performing ")?;
-    let (request, _) = request.split_once(" in ")?;
-    request.split('?').next()
+/// Returns an error and its sources.
+pub(crate) fn causes<'a>(
+    error: &'a (dyn Error + 'static),
+) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+    std::iter::successors(Some(error), |&error| error.source())
+}
+
+fn join<'a>(parts: impl IntoIterator<Item = Option<&'a str>>) -> String {
+    Vec::from_iter(parts.into_iter().flatten()).join(": ")
+}
+
+/// Returns the method and the URL of the request in the text of an error.
+fn request(error: &str) -> Option<String> {
+    let (request, _) = error.strip_prefix("Error performing ")?.split_once(" in ")?;
+    let (method, url) = request.split_once(' ')?;
+    Some(format!("{method} {}", without_credentials(url)))
 }
 
 /// A response with an error.
@@ -98,9 +162,17 @@ impl<'a> Response<'a> {
             || self.element("Code").is_some_and(|code| TRANSIENT_CODES.contains(&code))
     }
 
+    /// Leaves out the rest of the body, which may repeat a token or a signature.
     fn describe(&self) -> String {
-        let parts = [Some(self.status), self.element("Code"), self.element("Message")];
-        Vec::from_iter(parts.into_iter().flatten()).join(": ")
+        // Issuers of tokens answer in JSON. Microsoft adds lines with ids to each message.
+        let json = serde_json::from_str::<serde_json::Value>(self.body).unwrap_or_default();
+        let code = self.element("Code").or(json["error"].as_str());
+        let message = self.element("Message").or(json["error_description"].as_str());
+        let message = message.and_then(|message| message.lines().next());
+
+        // GCS names the missing permission in the details.
+        let details = self.element("Details").filter(|_| code == Some("AccessDenied"));
+        join([Some(self.status), code, details.or(message)])
     }
 }
 

@@ -3,7 +3,9 @@
 //! The retries of `object_store` are off: they skip `400 RequestTimeout`, and reuse a signature that
 //! expires.
 
-use super::failure::{Failure, FailureKind};
+use crate::failure::{Failure, FailureKind};
+use crate::url::Cloud;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -11,15 +13,14 @@ use std::time::{Duration, Instant};
 const RETRY_WITHIN: Duration = Duration::from_secs(10 * 60);
 /// The same while the store has never answered, which mostly means that a setting is wrong.
 const FIRST_ANSWER_WITHIN: Duration = Duration::from_secs(10);
+/// Time for one attempt while the store has never answered. A first request must be a small one.
+const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
 /// Time for a response, beside that for the transfer.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Slowest transfer that succeeds. TCP notices a dead link much sooner.
 const BYTES_PER_SECOND_MIN: u64 = 8 << 10;
-
-/// Whether the store has answered this process. The environment names only one store.
-static HAS_ANSWERED: AtomicBool = AtomicBool::new(false);
 
 /// Returns the time for one attempt of a request that transfers `bytes`.
 pub(crate) fn timeout_for(bytes: u64) -> Duration {
@@ -34,8 +35,12 @@ struct Attempts {
     has_store_answered: bool,
 }
 
+#[derive(Clone)]
 pub(crate) struct Retries {
+    pub(crate) cloud: Cloud,
     pub(crate) attempts_max: Option<u32>,
+    /// Whether the store has ever answered, for any of its buckets.
+    pub(crate) has_answered: Arc<AtomicBool>,
 }
 
 impl Retries {
@@ -44,7 +49,11 @@ impl Retries {
         let within = match kind {
             FailureKind::Unanswered if !attempts.has_store_answered => FIRST_ANSWER_WITHIN,
             FailureKind::Unanswered | FailureKind::Transient => RETRY_WITHIN,
-            FailureKind::NotFound | FailureKind::Forbidden | FailureKind::Permanent => return None,
+            FailureKind::NotFound
+            | FailureKind::NoBucket
+            | FailureKind::Unauthenticated
+            | FailureKind::Forbidden
+            | FailureKind::Permanent => return None,
         };
         let time_left = within.saturating_sub(attempts.since_first_failure);
         if time_left.is_zero() || self.attempts_max.is_some_and(|max| attempts.count >= max) {
@@ -64,10 +73,11 @@ impl Retries {
     where
         R: Future<Output = object_store::Result<T>>,
     {
-        let mut first_failure = None;
+        // The first attempt at a silent address counts towards the time for a first answer.
+        let mut first_failure = (!self.has_answered()).then(Instant::now);
         let mut count = 0;
         loop {
-            let mut failure = match attempt(timeout, request()).await {
+            let mut failure = match self.attempt(timeout, request()).await {
                 Ok(response) => return Ok(response),
                 Err(failure) => failure,
             };
@@ -76,34 +86,44 @@ impl Retries {
             let attempts = Attempts {
                 count,
                 since_first_failure: first_failure.get_or_insert_with(Instant::now).elapsed(),
-                has_store_answered: HAS_ANSWERED.load(Ordering::Relaxed),
+                has_store_answered: self.has_answered(),
             };
             let Some(backoff) = self.backoff(failure.kind, attempts) else {
                 if count > 1 {
                     failure.text += &format!(" (after {count} attempts)");
                 }
-                return Err(failure);
+                return Err(failure.with_remedy(self.cloud));
             };
 
             tokio::time::sleep(backoff.mul_f64(0.5 + fastrand::f64() / 2.0)).await;
         }
     }
-}
 
-async fn attempt<T>(
-    timeout: Duration,
-    request: impl Future<Output = object_store::Result<T>>,
-) -> Result<T, Failure> {
-    let Ok(outcome) = tokio::time::timeout(timeout, request).await else {
-        let text = format!("S3 has not answered within {} s", timeout.as_secs());
-        return Err(Failure { kind: FailureKind::Unanswered, text });
-    };
+    /// Makes a request once.
+    pub(crate) async fn attempt<T>(
+        &self,
+        timeout: Duration,
+        request: impl Future<Output = object_store::Result<T>>,
+    ) -> Result<T, Failure> {
+        let timeout = if self.has_answered() { timeout } else { FIRST_ANSWER_TIMEOUT };
+        let Ok(outcome) = tokio::time::timeout(timeout, request).await else {
+            let text =
+                format!("{} has not answered within {} s", self.cloud.name(), timeout.as_secs());
+            return Err(Failure { kind: FailureKind::Unanswered, is_from_issuer: false, text });
+        };
 
-    let outcome = outcome.map_err(Failure::from);
-    if !outcome.as_ref().is_err_and(|failure| failure.kind == FailureKind::Unanswered) {
-        HAS_ANSWERED.store(true, Ordering::Relaxed);
+        let outcome = outcome.map_err(Failure::from);
+        let is_unanswered =
+            |failure: &Failure| failure.kind == FailureKind::Unanswered || failure.is_from_issuer;
+        if !outcome.as_ref().is_err_and(is_unanswered) {
+            self.has_answered.store(true, Ordering::Relaxed);
+        }
+        outcome
     }
-    outcome
+
+    fn has_answered(&self) -> bool {
+        self.has_answered.load(Ordering::Relaxed)
+    }
 }
 
 #[cfg(test)]
@@ -113,7 +133,9 @@ mod tests {
     fn is_retried(kind: FailureKind, seconds: u64, has_store_answered: bool) -> bool {
         let since_first_failure = Duration::from_secs(seconds);
         let attempts = Attempts { count: 100, since_first_failure, has_store_answered };
-        let backoff = Retries { attempts_max: None }.backoff(kind, attempts);
+        let retries =
+            Retries { cloud: Cloud::S3, attempts_max: None, has_answered: Arc::default() };
+        let backoff = retries.backoff(kind, attempts);
         assert!(backoff.is_none_or(|pause| pause <= BACKOFF_MAX));
         backoff.is_some()
     }

@@ -1,13 +1,16 @@
 //! Starts, watches and ends brokers for tests and measurements. It links neither the broker nor
 //! the client, so their tests can use it. Its functions panic where a test must fail.
 
+pub mod azurite;
 mod broker;
 mod cluster;
 pub mod command_lines;
 mod disk;
 mod environment;
 pub mod foreign;
+pub mod gcs;
 pub mod manual;
+pub mod mock_http;
 pub mod options;
 mod ports;
 mod process;

@@ -24,7 +24,7 @@ pub(super) async fn catalog(
     let mut previous = 0;
     for location in backups {
         ensure!(
-            matches!(location, Location::S3 { .. }) || location.is_regular_file(),
+            matches!(location, Location::Object(_)) || location.is_regular_file(),
             "--as-of opens each backup several times, and {location} is not a file; name files or objects"
         );
         let opened = location.clone();

@@ -277,7 +277,7 @@ monitoring:
     # Additional labels of the ConfigMaps.
     labels: {}
 
-# A CronJob that writes a full backup of the cluster to S3. Its ServiceAccount weir-backup becomes an administrator.
+# A CronJob that writes a full backup of the cluster to a bucket or a volume. Its ServiceAccount weir-backup becomes an administrator.
 backup:
   # Create the CronJob.
   enabled: false
@@ -285,13 +285,14 @@ backup:
   schedule: "0 2 * * *"
   # Time after which a backup is ended as failed, because none starts while another runs. 0: no limit.
   deadlineSeconds: 82800
-  # Where it writes, such as s3://backups/weir/. Under a key that ends with a slash, each backup is named after its time.
+  # Where it writes, such as s3://backups/weir/. It may also begin with gs://, az://, or file:// for a path in extraVolumeMounts.
+  # Under a key that ends with a slash, each backup is named after its time.
   target: ""
   # Full names or patterns of topics. Empty: all.
   topics: []
   # Leave out partitions without a leader, instead of failing. Such a backup counts as a success.
   skipUnavailable: false
-  # Secret with variables such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL.
+  # Secret with variables such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, GOOGLE_SERVICE_ACCOUNT_KEY or AZURE_STORAGE_CONNECTION_STRING.
   secretName: ""
   # Further variables of its container.
   extraEnv: []
@@ -299,7 +300,9 @@ backup:
   extraVolumes: []
   # Their mounts in its container.
   extraVolumeMounts: []
-  # Annotations of its ServiceAccount, such as eks.amazonaws.com/role-arn.
+  # Annotations of its ServiceAccount, such as eks.amazonaws.com/role-arn or azure.workload.identity/client-id.
   serviceAccountAnnotations: {}
+  # Further labels of its pod, such as azure.workload.identity/use.
+  podLabels: {}
   # Resources of its container. Empty: requests of 100m and 128Mi.
   resources: {}

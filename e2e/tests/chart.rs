@@ -847,6 +847,51 @@ fn the_job_for_backups_is_an_administrator_and_exists_only_on_request() {
 
 #[test]
 #[ignore = "needs Helm: make e2e"]
+fn backups_go_to_any_cloud_or_a_volume_and_only_their_pod_gets_its_labels() {
+    for target in ["gs://b/", "az://c/weir/", "file:///backups/"] {
+        let backup = json!({"enabled": true, "target": target,
+            "podLabels": {"azure.workload.identity/use": "true"},
+            "extraVolumes": [{"name": "b", "persistentVolumeClaim": {"claimName": "b"}}],
+            "extraVolumeMounts": [{"name": "b", "mountPath": "/backups"}]});
+        for text in with(&json!({"backup": backup})) {
+            let pod = &documents(&text, "CronJob")[0]["spec"]["jobTemplate"]["spec"]["template"];
+            assert_eq!(pod["spec"]["containers"][0]["command"][2], target);
+            assert_eq!(pod["metadata"]["labels"]["azure.workload.identity/use"], "true");
+            assert_eq!(text.matches("azure.workload.identity/use").count(), 1);
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs Helm: make e2e"]
+fn a_backup_to_a_path_outside_its_volumes_is_refused() {
+    let values =
+        "backup.enabled=true,backup.target=file:///b2/,backup.extraVolumeMounts[0].mountPath=/b";
+    for result in template(&weir_e2e::chart(), &["--set", values]) {
+        assert!(result.unwrap_err().contains("backup.target is on no volume"));
+    }
+}
+
+#[test]
+#[ignore = "needs Helm: make e2e"]
+fn brokers_that_admit_only_listed_clients_admit_the_backup() {
+    let backup = json!({"enabled": true, "target": "s3://b/"});
+    let from = json!([{"podSelector": {"matchLabels": {"app": "shop"}}}]);
+    for text in with(&json!({"backup": backup, "cluster.networkPolicy.from": from})) {
+        let pods = json!({"matchLabels": {"app.kubernetes.io/name": "weir-backup"}});
+        let ingress = json!([{"ports": [{"port": 7420}], "from": [{"podSelector": pods}]}]);
+        assert_eq!(documents(&text, "NetworkPolicy")[0]["spec"]["ingress"], ingress);
+    }
+
+    // Without the brokers' own policy, this one would shut out every other client.
+    let disabled = json!({"enabled": false, "from": from});
+    for text in with(&json!({"backup": backup, "cluster.networkPolicy": disabled})) {
+        assert!(documents(&text, "NetworkPolicy").is_empty());
+    }
+}
+
+#[test]
+#[ignore = "needs Helm: make e2e"]
 fn a_backup_that_hangs_ends_before_the_next_one_unless_that_is_switched_off() {
     for (more, deadline) in [
         ("", json!(82_800)),

@@ -141,3 +141,29 @@ containers:
       - {name: weir, mountPath: /var/run/secrets/weir.dev}
     {{- end }}
 {{- end }}
+
+{{- /*
+Lets a pod of "weir.client" reach the brokers. Takes a dict with `root`, `name`, `metadata`, `selector` and `container`.
+*/ -}}
+{{- define "weir.admitClient" -}}
+{{- $network := (include "weir.spec" .root | fromYaml).networkPolicy | default dict }}
+{{- if and $network.from (ne (toString $network.enabled) "false") }}
+---
+# The policy of the brokers admits only the listed clients.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ .name }}-to-brokers
+  namespace: {{ .root.Release.Namespace }}
+  {{- .metadata | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels: {app.kubernetes.io/name: weir-broker, weir.dev/cluster: default}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: {{ (first .container.env).value | splitList ":" | last }}}]
+      from:
+        - podSelector:
+            matchLabels: {{- toYaml .selector | nindent 14 }}
+{{- end }}
+{{- end }}

@@ -3,6 +3,14 @@
 {{- if not .Values.cluster.create }}{{ fail "backup.enabled backs up the chart's own cluster; set cluster.create, or write a CronJob for yours" }}{{ end }}
 {{- $labels := dict "app.kubernetes.io/name" "weir-backup" }}
 {{- $command := list "/usr/local/bin/weir" "backup" (required "backup.enabled needs backup.target, such as s3://backups/weir/" $values.target) }}
+{{- if hasPrefix "file://" $values.target }}
+{{- $path := printf "%s/" (clean (urlParse $values.target).path) }}
+{{- $isMounted := false }}
+{{- range $values.extraVolumeMounts }}
+{{- $isMounted = or $isMounted (hasPrefix (printf "%s/" (clean .mountPath)) $path) }}
+{{- end }}
+{{- if not $isMounted }}{{ fail "backup.target is on no volume; add one with backup.extraVolumes and backup.extraVolumeMounts" }}{{ end }}
+{{- end }}
 {{- range $values.topics }}
 {{- $command = append $command (printf "--topic=%s" .) }}
 {{- end }}
@@ -48,9 +56,11 @@ spec:
       {{- end }}
       template:
         metadata:
-          {{- include "weir.jobPodMetadata" (dict "root" . "labels" $labels) | nindent 10 }}
+          {{- include "weir.jobPodMetadata" (dict "root" . "labels" (merge dict $labels ($values.podLabels | default dict))) | nindent 10 }}
         spec:
           restartPolicy: Never
           serviceAccountName: weir-backup
           {{- toYaml $pod | nindent 10 }}
+{{- $metadata := include "weir.metadata" (dict "root" . "labels" $labels) }}
+{{- include "weir.admitClient" (dict "root" . "name" "weir-backup" "metadata" $metadata "selector" $labels "container" $container) }}
 {{- end }}

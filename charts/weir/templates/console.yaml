@@ -112,24 +112,6 @@ spec:
     - ports: [{port: 7429}]
       from: {{- $console.from | default (list (dict "podSelector" dict)) | toYaml | nindent 8 }}
 {{- end }}
-{{- if $network.from }}
----
-# The policy of the brokers admits only the listed clients.
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata:
-  name: {{ $name }}-to-brokers
-  namespace: {{ .Release.Namespace }}
-  {{- $metadata | nindent 2 }}
-spec:
-  podSelector:
-    matchLabels: {app.kubernetes.io/name: weir-broker, weir.dev/cluster: default}
-  policyTypes: [Ingress]
-  ingress:
-    - ports: [{port: {{ (first $container.env).value | splitList ":" | last }}}]
-      from:
-        - podSelector:
-            matchLabels: {{- toYaml $selector | nindent 14 }}
-{{- end }}
+{{- include "weir.admitClient" (dict "root" . "name" $name "metadata" $metadata "selector" $selector "container" $container) }}
 {{- end }}
 {{- end }}

@@ -13,6 +13,8 @@ use crate::node::status::GroupStatus;
 pub const FIRST_SHARD: usize = 0;
 /// Limit of a broker's shards.
 pub const SHARDS_MAX: usize = 64;
+/// Usual distance between the ids of a topic's groups: each group and its three replicas take one id each.
+const ID_DISTANCE: u64 = 4;
 
 /// The number of a broker's shards. It is neither stored nor sent, so each start may have another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,8 +45,15 @@ impl Shards {
         if self == Self::ONE || group == METADATA_GROUP {
             return FIRST_SHARD;
         }
+
+        // A run of `count` neighbouring partitions has one in each shard. A hash rotates each run,
+        // so that other patterns of ids are spread too.
+        let count = self.0 as u64;
+        let position = group.0 / ID_DISTANCE % count;
+        let first_of_run = group.0 - position * ID_DISTANCE;
         // The lower bits of the hash choose the ticks in which an unused replica has its turn.
-        (mix(group.0) >> 32) as usize % self.0
+        let rotation = mix(first_of_run) >> 32;
+        ((position + rotation) % count) as usize
     }
 
     /// Delivers a message of another broker, or its parts, to the shards that need it.

@@ -238,6 +238,17 @@ fn groups_are_spread_evenly_whatever_the_distance_of_their_ids() {
 }
 
 #[test]
+fn each_shard_has_its_share_of_a_topic_to_within_one_partition() {
+    for count in [2, 3, 8, 16] {
+        for first in 1..100 {
+            let ids = (first..).step_by(ID_DISTANCE as usize).take(96).map(RaftGroupId);
+            let mut parts = Shards::new(count).split(ids, |group| *group);
+            assert!(parts.all(|(_, part)| part.len().abs_diff(96 / count) <= 1), "{count} {first}");
+        }
+    }
+}
+
+#[test]
 fn each_start_may_have_another_number_of_shards() {
     let mut cluster = Cluster::new(&[3, 1, 2]);
     for (start, counts) in (0..).zip([[1, 4, 3], [2, 2, 1], [4, 1, 4]]) {

@@ -79,7 +79,8 @@ pub struct Limits {
     pub clock_offset_ms_max: u64,
     /// Publishers are slowed only for a replica that lacks at least this much, bytes.
     pub behind_bytes_min: u64,
-    /// Old entries read at one time for a follower that is behind, bytes.
+    /// Old entries read at one time for a follower that is behind, bytes. The follower writes them
+    /// in one round, for which its live traffic waits.
     pub fetch_bytes: u64,
     /// Times of consumer groups.
     pub groups: GroupLimits,
@@ -195,7 +196,7 @@ impl Default for Limits {
             absent_ticks: 1_200,
             clock_offset_ms_max: 10_000,
             behind_bytes_min: BEHIND_BYTES_MIN,
-            fetch_bytes: 4 << 20,
+            fetch_bytes: 1 << 20,
             groups: GroupLimits::default(),
             balance: BalanceLimits::default(),
             producer_idle_ms: 86_400_000,

@@ -19,6 +19,9 @@ pub(super) struct Lag {
 
 /// Seconds after which another replica is caught up first if this one does not gain.
 const TURN_SECONDS: u32 = 15;
+/// Time without reads after which the saved budget lapses, ms. Each new replica would otherwise
+/// begin with a burst that delays the syncs of live traffic.
+const LAPSE_AFTER_MS: u64 = 100;
 
 /// The group whose replica is caught up before those of the others.
 struct First {
@@ -35,6 +38,8 @@ pub(super) struct CatchUp {
     waiting: VecDeque<Fetch>,
     /// Bytes that may be read.
     budget: Bucket,
+    /// Start of the period in which no read has waited.
+    idle_since_ms: Option<u64>,
     /// Whether a read has begun since [`Self::take_activity`].
     has_read: bool,
     /// Paces of the groups led here that have a replica far behind.
@@ -56,6 +61,7 @@ impl CatchUp {
         Self {
             waiting: VecDeque::new(),
             budget,
+            idle_since_ms: Some(now_ms),
             has_read: false,
             paces: BTreeMap::new(),
             first: None,
@@ -85,9 +91,18 @@ impl CatchUp {
     /// Returns the next read that the budget allows. It counts with its limit until
     /// [`Self::finished`].
     pub(super) fn next_read(&mut self, now_ms: u64) -> Option<Fetch> {
-        if self.budget.available(now_ms) == 0 {
+        let available = self.budget.available(now_ms);
+        if self.waiting.is_empty() {
+            self.idle_since_ms.get_or_insert(now_ms);
             return None;
         }
+        if self.idle_since_ms.take().is_some_and(|since_ms| now_ms >= since_ms + LAPSE_AFTER_MS) {
+            self.budget.take(available);
+        }
+        if available == 0 {
+            return None;
+        }
+
         let may_read = |f: &Fetch| match &self.first {
             Some(first) => f.group == first.group || !self.lags(f.group),
             None => true,
@@ -182,6 +197,24 @@ mod tests {
     use super::*;
 
     const MIB: u64 = 1 << 20;
+
+    /// Requests reads of 1 MiB, and returns how many reads begin at once.
+    fn begin_reads(catch_up: &mut CatchUp, count: u64, now_ms: u64) -> usize {
+        let fetch = |id| Fetch { group: RaftGroupId(id), low: 1, high: 2, bytes_max: MIB };
+        catch_up.request((1..=count).map(fetch));
+        std::iter::from_fn(|| catch_up.next_read(now_ms)).count()
+    }
+
+    #[test]
+    fn the_saved_budget_lapses_in_a_pause_but_makes_up_for_a_late_turn() {
+        let limits = Limits { catch_up_bytes_per_second: 100 * MIB, ..Limits::default() };
+        let mut catch_up = CatchUp::new(&limits, 0);
+
+        assert_eq!(begin_reads(&mut catch_up, 11, 1_000), 1);
+        assert_eq!(begin_reads(&mut catch_up, 0, 1_110), 10, "a late turn");
+        assert_eq!(begin_reads(&mut catch_up, 5, 1_160), 5, "a short gap");
+        assert_eq!(begin_reads(&mut catch_up, 5, 1_160 + LAPSE_AFTER_MS), 1, "a pause");
+    }
 
     /// Three partitions receive 10 MiB a second each and keep 512 MiB. The disks allow reading 15
     /// MiB a second for their replicas: 5 for each of them would never suffice.

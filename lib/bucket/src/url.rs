@@ -106,7 +106,8 @@ pub fn without_credentials(url: &str) -> String {
     // A secret key may contain slashes. Otherwise, an `@` after the host belongs to the path.
     let authority = rest.split_once('/').map_or(rest, |(authority, _)| authority);
     let has_password = authority.split_once(':').is_some_and(|(host, port)| {
-        !host.starts_with('[') && !(scheme.starts_with("http") && port.parse::<u16>().is_ok())
+        let is_port = scheme.starts_with("http") && port.parse::<u16>().is_ok();
+        !is_port && !host.starts_with('[')
     });
     match authority.rfind('@').or_else(|| rest.rfind('@').filter(|_| has_password)) {
         Some(at) => format!("{scheme}://***{}", &rest[at..]),

@@ -47,6 +47,22 @@ pub(crate) fn compare(load: &Load) -> anyhow::Result<Table> {
     Ok(table)
 }
 
+/// The raw client alone, with records of 1 KiB and each build of Weir.
+pub(crate) fn compare_raw(load: &Load) -> anyhow::Result<Table> {
+    let (size, bytes, _) = load.sizes()[1];
+    in_turns(load.rounds, load.builds(), |build| {
+        flush_disk();
+        let weir = Weir::start(load.brokers_of(build, 3).kafka(), "")?;
+        let tools = Tools { servers: weir.kafka_servers() };
+        tools.topic("raw", 6, 3)?;
+
+        let brokers = weir.processes();
+        let mut meter = Meter { brokers: &brokers, size, figures: Figures::default() };
+        meter.measure_raw(&tools.servers, "raw", bytes)?;
+        Ok(meter.figures)
+    })
+}
+
 /// Produces and consumes on new topics, with the tools and with the raw client.
 fn turn(
     tools: &Tools,
@@ -57,31 +73,54 @@ fn turn(
     let topics = ["load", "raw"].map(|name| format!("{name}-{bytes}-{number}"));
     let [topic, raw] = &topics;
     topics.iter().try_for_each(|topic| tools.topic(topic, 6, 3))?;
-    let (batch, count) = wire::batch(bytes, BATCH_BYTES)?;
-    let mut out = Figures::default();
-    // The work returns its records, and its rate if it measures that itself.
-    let mut measure = |name: &str, work: &dyn Fn() -> anyhow::Result<(u64, Option<f64>)>| {
+
+    let mut meter = Meter { brokers, size, figures: Figures::default() };
+    meter.measure("produce", || Ok((records, Some(tools.produce(topic, bytes, records)?))))?;
+    meter.measure("consume", || Ok((records, Some(tools.consume(topic, records)?))))?;
+    meter.measure_raw(&tools.servers, raw, bytes)?;
+
+    topics.iter().try_for_each(|topic| block_on(wire::delete_topic(&tools.servers, topic)))?;
+    clean_up();
+    Ok(meter.figures)
+}
+
+/// Collects the rates and the CPU times of one turn.
+struct Meter<'a> {
+    brokers: &'a [Process],
+    /// Name of the record size.
+    size: &'a str,
+    figures: Figures,
+}
+
+impl Meter<'_> {
+    /// The work returns its records, and its rate if it measures that itself.
+    fn measure(
+        &mut self,
+        name: &str,
+        work: impl FnOnce() -> anyhow::Result<(u64, Option<f64>)>,
+    ) -> anyhow::Result<()> {
+        let Self { brokers, size, figures } = self;
         // The client's time includes the start of its JVM.
         let client = || Process::this().cpu_time_with_children().as_secs_f64();
         let before = [cpu_seconds(brokers.to_vec()), client()];
         let begun = Instant::now();
         let (records, rate) = work()?;
+
         let rate = rate.unwrap_or(records as f64 / begun.elapsed().as_secs_f64());
         let us = |seconds: f64| seconds * 1e6 / records as f64;
-        out.put(format!("{name} {size}, records/s"), rate);
+        figures.put(format!("{name} {size}, records/s"), rate);
         let of_brokers = us(cpu_seconds(brokers.to_vec()) - before[0]);
-        out.put(format!("{name} {size}, broker CPU µs per record"), of_brokers);
-        out.put(format!("{name} {size}, client's µs for a record"), us(client() - before[1]));
-        anyhow::Ok(())
-    };
-    let produce = || block_on(wire::produce(&tools.servers, raw, &batch, RAW_RUN));
-    measure("produce", &|| Ok((records, Some(tools.produce(topic, bytes, records)?))))?;
-    measure("consume", &|| Ok((records, Some(tools.consume(topic, records)?))))?;
-    measure("raw produce", &|| Ok((produce()? * count, None)))?;
-    measure("raw consume", &|| Ok((block_on(wire::consume(&tools.servers, raw))?, None)))?;
-    topics.iter().try_for_each(|topic| block_on(wire::delete_topic(&tools.servers, topic)))?;
-    clean_up();
-    Ok(out)
+        figures.put(format!("{name} {size}, broker CPU µs per record"), of_brokers);
+        figures.put(format!("{name} {size}, client's µs for a record"), us(client() - before[1]));
+        Ok(())
+    }
+
+    fn measure_raw(&mut self, servers: &str, topic: &str, bytes: usize) -> anyhow::Result<()> {
+        let (batch, count) = wire::batch(bytes, BATCH_BYTES)?;
+        let produce = || block_on(wire::produce(servers, topic, &batch, RAW_RUN));
+        self.measure("raw produce", || Ok((produce()? * count, None)))?;
+        self.measure("raw consume", || Ok((block_on(wire::consume(servers, topic))?, None)))
+    }
 }
 
 /// Waits until the deleted topics and the writes of a turn cannot slow the next.

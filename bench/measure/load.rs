@@ -16,7 +16,7 @@ pub(crate) struct Load {
     /// Only these systems, parts or hot paths; nothing is recorded
     #[arg(long, env = "ONLY", value_delimiter = ',')]
     pub(crate) only: Vec<String>,
-    /// Folder with the programs of another build, for `disk` and `singles`; nothing is recorded
+    /// Folder with the programs of another build, for the measurements that name it; nothing is recorded
     #[arg(long, env = "BEFORE")]
     pub(crate) before: Option<PathBuf>,
 }

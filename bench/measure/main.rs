@@ -16,6 +16,7 @@ mod native;
 mod peers;
 mod queues;
 mod reach;
+mod rebuild;
 mod record;
 mod scale;
 mod security;
@@ -53,12 +54,16 @@ enum Measurement {
     Disk,
     /// Cost of a record with ten times the data, ten times the partitions, and three replicas
     Scale,
-    /// The serial share of brokers with one, four and eight shards
+    /// The serial share of brokers with one, four and eight shards; BEFORE compares eight
     Shards,
+    /// Publish latency during the rebuild of a disk, and its duration; BEFORE adds another build
+    Rebuild,
     /// Pauses while 100 brokers are killed under full load
     Kills,
     /// Weir and Kafka, with Kafka's tools
     KafkaTools,
+    /// The raw client of `kafka-tools` with Weir alone; BEFORE adds another build
+    KafkaRaw,
     /// Weir, and Kafka without and with syncs: latency from producer to consumer under load
     KafkaLatency,
     /// Weir and Kafka, with Kafka's share consumer
@@ -134,8 +139,15 @@ enum Measurement {
 fn main() -> anyhow::Result<()> {
     let Args { what, load } = Args::parse();
     weir_broker::files::raise();
-    let can_compare = matches!(what, Measurement::Disk | Measurement::Singles);
-    ensure!(can_compare || load.before.is_none(), "BEFORE is only for `disk` and `singles`");
+    let can_compare = matches!(
+        what,
+        Measurement::Disk
+            | Measurement::Shards
+            | Measurement::Rebuild
+            | Measurement::KafkaRaw
+            | Measurement::Singles
+    );
+    ensure!(can_compare || load.before.is_none(), "this measurement takes no BEFORE; see --help");
     measure(what, &load)
 }
 
@@ -147,8 +159,10 @@ fn measure(what: Measurement, load: &Load) -> anyhow::Result<()> {
         Measurement::Disk => disk::compare(load),
         Measurement::Scale => scale::measure(load),
         Measurement::Shards => shards::compare(load),
+        Measurement::Rebuild => rebuild::compare(load),
         Measurement::Kills => of_test("brokers_are_killed_one_after_the_other", "result"),
         Measurement::KafkaTools => kafka_tools::compare(load),
+        Measurement::KafkaRaw => kafka_tools::compare_raw(load),
         Measurement::KafkaLatency => kafka_latency::compare(load),
         Measurement::ShareGroups => share_groups::compare(load),
         Measurement::RocketmqClient => peers::rocket::compare_singles(load),

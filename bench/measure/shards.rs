@@ -4,20 +4,26 @@
 use crate::costs::{Publishing, SERVERS_US};
 use crate::load::Load;
 use crate::table::{Figures, Table, in_turns};
-use crate::weir::{brokers, cpu_seconds};
+use crate::weir::cpu_seconds;
 use weir_harness::{http_get_blocking, metric};
 
 const COUNTS: [u32; 3] = [1, 4, 8];
 
 pub(crate) fn compare(load: &Load) -> anyhow::Result<Table> {
+    if load.before.is_some() {
+        let [.., most] = COUNTS;
+        return in_turns(load.rounds, load.builds(), |build| turn(load, build, most));
+    }
+
     let names = COUNTS.map(|count| format!("`WEIR_SHARDS={count}`"));
-    in_turns(load.rounds, &names.each_ref().map(String::as_str), |at| turn(load, COUNTS[at]))
+    in_turns(load.rounds, &names.each_ref().map(String::as_str), |at| turn(load, 0, COUNTS[at]))
 }
 
-fn turn(load: &Load, shards: u32) -> anyhow::Result<Figures> {
+fn turn(load: &Load, build: usize, shards: u32) -> anyhow::Result<Figures> {
     let records = load.scaled(500_000);
     let publishing = Publishing { partitions: 96, replicas: 3, bytes: 1_024, records };
-    let (weir, cost) = publishing.on_new(brokers(3).env("WEIR_SHARDS", shards.to_string()))?;
+    let brokers = load.brokers_of(build, 3).env("WEIR_SHARDS", shards.to_string());
+    let (weir, cost) = publishing.on_new(brokers)?;
 
     let mut lock_seconds = 0.0;
     for address in weir.cluster.addresses("metrics") {

@@ -459,7 +459,9 @@ impl From<Refusal> for Error {
             Refusal::Sealed => ErrorKind::Restoring,
             Refusal::Misplaced { .. } => ErrorKind::UnderWay,
             Refusal::DiskFull => ErrorKind::DiskFull,
-            Refusal::Sequence(SequenceError::OutOfOrder { .. }) => ErrorKind::OutOfOrder,
+            Refusal::Sequence(SequenceError::OutOfOrder { .. } | SequenceError::Aborted { .. }) => {
+                ErrorKind::OutOfOrder
+            }
             Refusal::Sequence(SequenceError::Fenced { .. }) | Refusal::NotEnlisted => {
                 ErrorKind::Fenced
             }

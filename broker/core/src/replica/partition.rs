@@ -20,7 +20,8 @@ use std::collections::VecDeque;
 impl Replica {
     /// Proposes a batch whose header was validated. The reply follows once the batch is committed
     /// and applied, or once leadership is lost. `space_refusal` is the reason why disks or backlogs
-    /// accept no new batch; a batch that is already in the log is acknowledged nevertheless.
+    /// accept no new batch; a batch that is already in the log is acknowledged nevertheless,
+    /// unless it is transactional and the disk is full.
     pub fn publish(
         &mut self,
         ticket: Ticket,
@@ -38,7 +39,16 @@ impl Replica {
                 .check(stamp, header.count)
                 .map_err(|why| self.refusal(header, why))?
         {
-            self.answer_duplicate(ticket, base_offset, base_offset + u64::from(header.count));
+            let end_offset = base_offset + u64::from(header.count);
+            if header.is_transactional {
+                // The answer needs an entry. Kafka's clients repeat a batch after this refusal.
+                if matches!(space_refusal, Some(Refusal::DiskFull)) {
+                    return Err(Refusal::DiskFull);
+                }
+                let reply = self.reply_to_transactional_duplicate(stamp, base_offset, end_offset);
+                return self.answer_as_proven_leader(ticket, reply, now_ms);
+            }
+            self.answer_duplicate(ticket, base_offset, end_offset);
             return Ok(());
         }
         // Only now, because a refusal states that the batch is not in the log.
@@ -52,7 +62,8 @@ impl Replica {
             let is_enlisted =
                 |by: ProducerStamp| partition.transactions.is_enlisted(by.id, by.epoch);
             if !header.producer.is_some_and(is_enlisted) {
-                return self.refuse_not_enlisted(ticket, now_ms);
+                let refusal = Reply::Refused(Refusal::NotEnlisted);
+                return self.answer_as_proven_leader(ticket, refusal, now_ms);
             }
             if self.machine().partition().is_some_and(|state| state.transactions.is_full()) {
                 return Err(Refusal::Overloaded);
@@ -74,12 +85,39 @@ impl Replica {
         Ok(())
     }
 
-    /// This refusal makes a producer abort its transaction. A replaced leader misses what its
-    /// successor has enlisted, so it first commits an empty record to prove that it still leads.
+    /// When librdkafka aborts, it drops the batches that await a retry, although they may be stored,
+    /// and uses their sequence numbers again. Acknowledging the new records would lose them.
     #[cold]
-    fn refuse_not_enlisted(&mut self, ticket: Ticket, now_ms: u64) -> Result<(), Refusal> {
+    fn reply_to_transactional_duplicate(
+        &self,
+        stamp: &ProducerStamp,
+        base_offset: u64,
+        end_offset: u64,
+    ) -> Reply {
+        let ProducerStamp { id, epoch, sequence } = *stamp;
+        let proposed = &self.partition_lead().expect("only a leader finds duplicates").transactions;
+        let applied = self.machine().partition().map(|state| &state.transactions);
+
+        // The leader's state has the aborts of earlier terms, which may not be applied yet.
+        let mut states = applied.into_iter().chain([proposed]);
+        let is_aborted = states.any(|state| state.aborted().hides(base_offset, end_offset));
+        if is_aborted && proposed.is_enlisted(id, epoch) {
+            return Reply::Refused(Refusal::Sequence(SequenceError::Aborted { id, sequence }));
+        }
+        Reply::Published { base_offset, append_time_ms: self.applied.log_totals.append_time_ms }
+    }
+
+    /// A replaced leader misses the transactions that have begun or ended at its successor, so it
+    /// first commits an empty record to prove that it still leads.
+    #[cold]
+    fn answer_as_proven_leader(
+        &mut self,
+        ticket: Ticket,
+        reply: Reply,
+        now_ms: u64,
+    ) -> Result<(), Refusal> {
         self.control(Ticket::NO_REPLY, &Control::default(), now_ms)?;
-        self.answer_after(self.last_index(), [(ticket, Reply::Refused(Refusal::NotEnlisted))]);
+        self.answer_after(self.last_index(), [(ticket, reply)]);
         Ok(())
     }
 

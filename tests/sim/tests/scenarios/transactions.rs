@@ -8,6 +8,7 @@ use weir_core::limits::GroupLimits;
 use weir_core::machine::channel::{ChannelMessage, Content, Step, StepKind, Steps};
 use weir_core::machine::coordinator::transactions::records::{CheckPolicy, ProducerEpoch};
 use weir_core::machine::coordinator::transactions::requests::*;
+use weir_core::machine::partition::producer::SequenceError;
 use weir_core::replica::decisions::TransactionEnds;
 use weir_core::replica::tail::Isolation;
 use weir_records::{Compression, Record, Stamp};
@@ -174,6 +175,36 @@ fn a_leader_proves_that_it_still_leads_before_it_calls_a_producer_not_enlisted()
     till.node.store.write(&round.ops).unwrap();
     till.node.synced(round.id);
     assert_eq!(till.reply(), Reply::Refused(Refusal::NotEnlisted));
+}
+
+#[test]
+fn the_sequence_of_an_aborted_batch_acknowledges_nothing_in_the_next_transaction() {
+    let mut till = Till::with(TopicSpec::default());
+    till.write("aborted");
+    let end = End { producer: till.producer, commits: false, bumps: false, spare_id: 0 };
+    till.call(TransactionCall::End(end));
+
+    till.sequence = 0;
+    let reused = SequenceError::Aborted { id: 7, sequence: 0 };
+    assert_eq!(till.write("new"), Reply::Refused(Refusal::Sequence(reused)));
+}
+
+#[test]
+fn a_leader_proves_that_it_still_leads_before_it_acknowledges_a_repeated_batch() {
+    let mut till = Till::with(TopicSpec::default());
+    let first = till.write("once");
+    let stamp = Stamp { id: 7, epoch: till.producer.epoch as i16, sequence: 0 };
+    till.node.produce_batch(Ticket(1), in_transaction(&keyed("once", Some(stamp))));
+    let effects = till.node.take_effects();
+    assert_eq!(effects.replies, []);
+
+    let round = effects.round.unwrap();
+    till.node.store.write(&round.ops).unwrap();
+    till.node.synced(round.id);
+    assert_eq!(till.reply(), first);
+
+    till.end(true);
+    assert_eq!(till.values(Isolation::Committed), ["once"]);
 }
 
 #[test]

@@ -18,6 +18,11 @@ impl Average {
         }
     }
 
+    /// The average as if all values so far had been 0.
+    pub(super) fn cleared(self) -> Self {
+        Self { sum: 0.0, ..self }
+    }
+
     /// Returns `None` until some time has been measured.
     pub(super) fn value(self) -> Option<u64> {
         (self.weight > 0.0).then(|| (self.sum / self.weight).round() as u64)

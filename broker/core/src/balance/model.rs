@@ -222,7 +222,8 @@ impl Model {
 
     /// Lets only light partitions move while a broker may be restarting, or while a quarter of
     /// the load or of the bytes is not measured yet. The others would move for a passing state, and
-    /// then rest. Returns true if none are held.
+    /// then rest. Like a rest, this does not delay the relief of a full disk. Returns true if the
+    /// figures are reliable.
     pub(super) fn hold_unless_reliable(&mut self, situation: &Situation<'_>) -> bool {
         let is_measured = |figure: fn(&Weight) -> u64| {
             let movable = self.partitions.iter().filter(|partition| partition.is_movable);
@@ -236,8 +237,8 @@ impl Model {
             && !situation.outages.brokers_with(Outage::Silent).any(|id| situation.is_active(id));
 
         for partition in &mut self.partitions {
-            partition.is_movable &=
-                partition.is_light || is_reliable && !partition.weight.is_provisional;
+            let is_known = is_reliable && !partition.weight.is_provisional;
+            partition.is_resting |= !partition.is_light && !is_known;
         }
         is_reliable
     }

@@ -36,10 +36,12 @@ struct Search<'a> {
     steps: Vec<Step>,
     /// Hosts that were outside of a band, and have taken a step toward it.
     started: BTreeSet<(Goal, usize)>,
+    /// The hosts' loads before the last exchanges. While they are the same, all of those have failed.
+    tried_loads: Vec<f64>,
 }
 
-/// Takes steps until none helps. Returns the goals that remain unmet. Only counts are evened out
-/// unless the figures are reliable.
+/// Takes steps until none helps. Returns the goals that remain unmet. Load and bytes are evened out
+/// only if the figures are reliable.
 pub(super) async fn balance(
     model: &mut Model,
     is_reliable: bool,
@@ -54,6 +56,7 @@ pub(super) async fn balance(
         work: Work::default(),
         steps: Vec::new(),
         started: BTreeSet::new(),
+        tried_loads: Vec::new(),
         model,
     };
 
@@ -63,6 +66,8 @@ pub(super) async fn balance(
         search.started.clear();
         if is_reliable {
             search.even_out_weights().await;
+        } else {
+            search.even_out(Band::DISK, Means::Replicas).await;
         }
         search.even_out_counts().await;
         if search.steps_left == before {
@@ -170,6 +175,12 @@ impl Search<'_> {
     /// With few busy partitions, every single step may be too large. This tries such steps for the
     /// hosts that are well outside, and lets smaller ones make up for them.
     async fn exchange_load(&mut self) {
+        let loads = Vec::from_iter(self.model.hosts.iter().map(|host| host.load));
+        if loads == self.tried_loads {
+            return;
+        }
+        self.tried_loads = loads;
+
         let mut tries = EXCHANGES_MAX.min(EXCHANGE_WORK_MAX / self.model.partitions.len().max(1));
         let limit = self.load.width.midpoint(self.load.width / MARGIN);
         for host in Vec::from_iter(self.model.participants()) {

@@ -10,6 +10,8 @@ use std::collections::BTreeMap;
 
 /// A partition is light if this many of its size stay below the floors.
 const LIGHT: u64 = 8;
+/// A load is unsteady if it differs from its average by more than this factor.
+const STEADY_FACTOR: u64 = 2;
 /// Larger figures are cut, so that no sum of them overflows.
 const FIGURE_MAX: u64 = 1 << 48;
 
@@ -21,7 +23,7 @@ pub(crate) struct Weight {
     pub(crate) replica_load: u64,
     /// Further load of the leader.
     pub(crate) leader_load: u64,
-    /// Whether the load was measured too briefly to act on it.
+    /// Whether the load was measured, or steady, too briefly to act on it.
     pub(crate) is_provisional: bool,
 }
 
@@ -32,8 +34,12 @@ impl Weight {
 
     /// Returns true if a move of the partition costs and changes next to nothing.
     pub(crate) fn is_light(&self, limits: &BalanceLimits) -> bool {
-        self.is_small(limits) && self.replica_load + self.leader_load < limits.load_floor / LIGHT
+        self.is_small(limits) && is_light_load(self.replica_load + self.leader_load, limits)
     }
+}
+
+fn is_light_load(load: u64, limits: &BalanceLimits) -> bool {
+    load < limits.load_floor / LIGHT
 }
 
 #[derive(Default)]
@@ -47,6 +53,8 @@ struct GroupUsage {
     updated_ms: u64,
     /// Time of the first rates from a leader.
     measured_since_ms: Option<u64>,
+    /// Time of the last report that showed an [unsteady](Self::is_unsteady) load.
+    unsteady_ms: u64,
 }
 
 impl GroupUsage {
@@ -66,6 +74,36 @@ impl GroupUsage {
         let loads = self.present_loads();
         let elapsed_ms = now_ms.saturating_sub(self.updated_ms);
         [0, 1].map(|at| self.averages[at].with(loads[at] as f64, elapsed_ms, limits.window_ms))
+    }
+
+    fn average_loads(&self, now_ms: u64, limits: &BalanceLimits) -> [u64; 2] {
+        let averages = self.averages_at(now_ms, limits);
+        [0, 1].map(|at| averages[at].value().unwrap_or_else(|| self.present_loads()[at]))
+    }
+
+    /// Returns true if the load is far from an average that does not cover its window yet. Such an
+    /// average would take a burst for a lasting load.
+    fn is_unsteady(&self, now_ms: u64, limits: &BalanceLimits) -> bool {
+        if self.measured_since_ms.is_none_or(|since_ms| now_ms >= since_ms + limits.window_ms) {
+            return false;
+        }
+
+        let present: u64 = self.present_loads().iter().sum();
+        let average: u64 = self.average_loads(now_ms, limits).iter().sum();
+        let higher = present.max(average);
+        !is_light_load(higher, limits) && higher > STEADY_FACTOR * present.min(average)
+    }
+
+    /// Notes an unsteady load, and forgets a burst that is over.
+    fn watch_for_burst(&mut self, now_ms: u64, limits: &BalanceLimits) {
+        if !self.is_unsteady(now_ms, limits) {
+            return;
+        }
+        self.unsteady_ms = now_ms;
+
+        if is_light_load(self.present_loads().iter().sum(), limits) {
+            self.averages = self.averages.map(Average::cleared);
+        }
     }
 
     fn record(&mut self, from: BrokerId, new: ReplicaReport, group: &Assignment) {
@@ -123,6 +161,7 @@ impl Usage {
             usage.averages = usage.averages_at(now_ms, limits);
             usage.updated_ms = now_ms;
             usage.record(from, replica, group);
+            usage.watch_for_burst(now_ms, limits);
         }
         self.brokers.insert(from, report);
     }
@@ -134,14 +173,14 @@ impl Usage {
     /// A partition that no broker has reported is new, and weighs nothing.
     pub(super) fn weight(&self, group: u64, now_ms: u64, limits: &BalanceLimits) -> Weight {
         let Some(usage) = self.groups.get(&group) else { return Weight::default() };
-        let averages = usage.averages_at(now_ms, limits);
-        let load = |at: usize| averages[at].value().unwrap_or_else(|| usage.present_loads()[at]);
-        let is_recent = |since_ms| now_ms < since_ms + limits.measure_ms;
+        let [replica_load, leader_load] = usage.average_loads(now_ms, limits);
+        let is_recent = |since_ms| now_ms < usage.unsteady_ms.max(since_ms) + limits.measure_ms;
         Weight {
             bytes: usage.log.bytes.min(FIGURE_MAX),
-            replica_load: load(0),
-            leader_load: load(1),
-            is_provisional: usage.measured_since_ms.is_none_or(is_recent),
+            replica_load,
+            leader_load,
+            is_provisional: usage.measured_since_ms.is_none_or(is_recent)
+                || usage.is_unsteady(now_ms, limits),
         }
     }
 

@@ -130,6 +130,64 @@ fn leaders_move_for_load_once_it_is_measured_and_unless_balancing_is_paused() {
     assert!(cluster.meta.candidates().iter().all(|broker| broker.leaders == 6));
 }
 
+/// Gives every third partition a rate.
+fn set_rate(cluster: &mut Cluster, rate: u64) {
+    cluster.logs.values_mut().step_by(3).for_each(|log| log.rate = rate);
+}
+
+#[test]
+fn a_short_burst_on_young_partitions_moves_nothing() {
+    for age in [0, 10, 25, 40, 90] {
+        for (seconds, rate) in [(5, MIB / 4), (5, 20 * MIB), (15, MIB)] {
+            let mut cluster = Cluster::new("abcabc");
+            cluster.add_topic(12, 3, |_| (MIB, 0));
+            cluster.run(5 + age);
+            cluster.moves.clear();
+
+            set_rate(&mut cluster, rate);
+            cluster.run(seconds);
+            set_rate(&mut cluster, 0);
+            cluster.run(900);
+            assert_eq!(cluster.moves, [], "{rate} B/s for {seconds} s at the age of {age} s");
+        }
+    }
+}
+
+#[test]
+fn lasting_load_on_young_partitions_is_balanced_before_the_window_is_full() {
+    for age in [10, 25, 40, 90] {
+        let mut cluster = with_one_busy_leader();
+        set_rate(&mut cluster, 0);
+        cluster.run(age);
+
+        set_rate(&mut cluster, MIB);
+        cluster.run(90);
+        assert_eq!(deviation(&cluster.loads()), 0, "at the age of {age} s");
+    }
+}
+
+#[test]
+fn recurring_bursts_are_balanced_once_the_window_is_full() {
+    let mut cluster = with_one_busy_leader();
+    for _ in 0..6 {
+        cluster.run(10);
+        set_rate(&mut cluster, 0);
+        cluster.run(50);
+        set_rate(&mut cluster, MIB);
+    }
+    assert_eq!(deviation(&cluster.loads()), 0);
+}
+
+#[test]
+fn a_full_disk_does_not_wait_for_the_load_to_be_measured() {
+    let mut cluster = Cluster::new("  ");
+    cluster.add_topic(10, 1, |_| (GIB, MIB));
+    cluster.set_capacity(BrokerId(1), 6 * GIB);
+    cluster.set_capacity(BrokerId(2), 60 * GIB);
+    cluster.run(15);
+    assert_eq!(cluster.bytes(), [4 * GIB, 6 * GIB]);
+}
+
 #[test]
 fn a_busy_partition_is_exchanged_for_several_quiet_ones() {
     let mut cluster = Cluster::new("  ");

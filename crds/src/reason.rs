@@ -140,7 +140,7 @@ reasons! {
     Crashed => "Crashed",
     /// A majority of the brokers runs on one node.
     SharedNode => "Colocated",
-    /// A majority of the brokers runs in one zone.
+    /// A majority of the brokers, or of the replicas of a group, runs in one zone.
     SharedZone => "Colocated",
     /// The containers of the brokers have no memory limit.
     NoMemoryLimit => "MemoryUnlimited",

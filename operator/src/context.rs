@@ -18,6 +18,9 @@ use weir_crds::StreamCluster;
 /// Field manager of all objects that the operator writes.
 pub const MANAGER: &str = "weir-operator";
 
+/// The API server refuses an event with a longer note.
+const NOTE_BYTES_MAX: usize = 1_024;
+
 /// Settings of the operator from its command line.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -91,7 +94,7 @@ impl Context {
         let event = Event {
             type_,
             reason: reason.name().into(),
-            note: Some(note),
+            note: Some(note[..note.floor_char_boundary(NOTE_BYTES_MAX)].to_owned()),
             action: action.into(),
             secondary: None,
         };

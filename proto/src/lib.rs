@@ -80,6 +80,12 @@ pub fn running(metadata: &v1::GetMetadataResponse) -> impl Iterator<Item = &v1::
     metadata.brokers.iter().filter(|b| matches!(b.phase.as_str(), "active" | "draining"))
 }
 
+/// Returns true if a group with these voters stops when some brokers fail. Fewer than three voters
+/// survive no failure anywhere, as their topic has asked, so such a group does not count.
+pub fn loses_majority(voters: &[u64], fails: impl Fn(u64) -> bool) -> bool {
+    voters.len() >= 3 && 2 * voters.iter().filter(|broker| fails(**broker)).count() >= voters.len()
+}
+
 /// Returns the highest feature level that all running brokers support.
 pub fn common_feature_level(metadata: &v1::GetMetadataResponse) -> u32 {
     let levels = running(metadata).map(|b| b.feature_level_max);

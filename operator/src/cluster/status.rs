@@ -7,18 +7,24 @@ use crate::brokers::ClusterSnapshot;
 use crate::conditions::{ConditionUpdate, last_known};
 use crate::reason::Reason;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use weir_crds::cluster::{Member, Moves};
 use weir_proto::v1;
 
 /// Limit of the brokers that a message names. An event holds 1 KiB.
 const NAMED_MAX: usize = 10;
+/// The same for the metadata and topics, whose names are longer.
+const GROUPS_NAMED_MAX: usize = 4;
 
 /// Lists the names of brokers for a message.
 pub(super) fn listed(brokers: &[String]) -> String {
-    match brokers.len().saturating_sub(NAMED_MAX) {
-        0 => brokers.join(", "),
-        more => format!("{} and {more} more", brokers[..NAMED_MAX].join(", ")),
+    listed_up_to(brokers, NAMED_MAX)
+}
+
+fn listed_up_to(names: &[String], limit: usize) -> String {
+    match names.len().saturating_sub(limit) {
+        0 => names.join(", "),
+        more => format!("{} and {more} more", names[..limit].join(", ")),
     }
 }
 
@@ -112,7 +118,7 @@ pub(super) fn rolled_back(seen: &Seen, before: &[Condition]) -> Option<Condition
     Some(ConditionUpdate::new(KIND, true, Reason::OlderThanKnown, text))
 }
 
-/// Returns the condition of a cluster whose majority one failure would take. Fewer than three
+/// Returns the condition of a cluster in which one failure would take a majority. Fewer than three
 /// brokers survive no failure anywhere. While a pod has no node, the last known condition is kept.
 pub(super) fn colocated(seen: &Seen, pods: i32, before: &[Condition]) -> Option<ConditionUpdate> {
     const KIND: &str = "Colocated";
@@ -122,24 +128,83 @@ pub(super) fn colocated(seen: &Seen, pods: i32, before: &[Condition]) -> Option<
     if seen.pods.iter().filter(|pod| pod.node.is_some()).count() < pods as usize {
         return last_known(before, KIND);
     }
-    let shared = |reason, kind: &str, place: fn(&PodSeen) -> Option<&String>| {
-        let places = || seen.pods.iter().filter_map(place);
-        let mut counted = places().map(|at| (at, places().filter(|other| *other == at).count()));
-        // Half of the brokers count only with two places: four brokers in three cannot do better.
-        let in_halves = counted.clone().filter(|(_, count)| 2 * count == seen.pods.len());
-        let is_split_in_two = in_halves.count() == seen.pods.len();
-        let (at, count) =
-            counted.find(|(_, count)| is_split_in_two || 2 * count > seen.pods.len())?;
 
-        let text = format!(
-            "{count} of {} brokers are in {kind} {at}, whose failure would stop the cluster; see \
-             spec.placement.whenUnsatisfiable",
-            seen.pods.len()
-        );
-        Some(ConditionUpdate::new(KIND, true, reason, text))
+    if let Some(text) = crowded_brokers(seen, "node", &places(seen, |pod| pod.node.as_deref())) {
+        return Some(ConditionUpdate::new(KIND, true, Reason::SharedNode, text));
+    }
+
+    let zones = places(seen, |pod| pod.zone.as_deref());
+    let text = crowded_brokers(seen, "zone", &zones).or_else(|| crowded_replicas(seen, &zones))?;
+    Some(ConditionUpdate::new(KIND, true, Reason::SharedZone, text))
+}
+
+/// The names of the brokers, by node or by zone.
+type Places<'a> = BTreeMap<&'a str, Vec<&'a str>>;
+
+fn places(seen: &Seen, place_of: fn(&PodSeen) -> Option<&str>) -> Places<'_> {
+    let mut places = Places::new();
+    for pod in &seen.pods {
+        if let Some(place) = place_of(pod) {
+            places.entry(place).or_default().push(&pod.name);
+        }
+    }
+    places
+}
+
+/// Describes a place that has a majority of the brokers.
+fn crowded_brokers(seen: &Seen, kind: &str, places: &Places<'_>) -> Option<String> {
+    let total = seen.pods.len();
+    // Half of the brokers count only with two places: four brokers in three cannot do better.
+    let is_split_in_two = places.values().filter(|brokers| 2 * brokers.len() == total).count() == 2;
+    let (place, brokers) =
+        places.iter().find(|(_, brokers)| is_split_in_two || 2 * brokers.len() > total)?;
+
+    let effect = match stopped_groups(seen, brokers) {
+        Some(groups) => format!("stop {groups}"),
+        None => "leave no majority of the brokers".to_owned(),
     };
-    shared(Reason::SharedNode, "node", |pod| pod.node.as_ref())
-        .or_else(|| shared(Reason::SharedZone, "zone", |pod| pod.zone.as_ref()))
+    Some(format!(
+        "{} of {total} brokers are in {kind} {place}, whose failure would {effect}; see \
+         spec.placement.whenUnsatisfiable",
+        brokers.len()
+    ))
+}
+
+/// Describes a zone on which groups depend. With fewer than three zones, no move can end that.
+fn crowded_replicas(seen: &Seen, zones: &Places<'_>) -> Option<String> {
+    if zones.len() < 3 {
+        return None;
+    }
+
+    zones.iter().find_map(|(zone, brokers)| {
+        let groups = stopped_groups(seen, brokers)?;
+        Some(format!("the failure of zone {zone} would stop {groups}; see `weir cluster moves`"))
+    })
+}
+
+/// Names the groups that have no majority without some brokers; `None` if none is known.
+fn stopped_groups(seen: &Seen, brokers: &[&str]) -> Option<String> {
+    let snapshot = seen.snapshot.as_ref()?;
+    let failed =
+        BTreeSet::from_iter(brokers.iter().filter_map(|name| Some(snapshot.broker(name)?.id)));
+    let stops = |voters: &[u64]| weir_proto::loses_majority(voters, |id| failed.contains(&id));
+
+    // Only the report of the metadata's leader says which brokers vote.
+    let members = snapshot.statuses.get(&0).into_iter().flat_map(|status| &status.replicas);
+    let voters = Vec::from_iter(members.filter(|member| member.voter).map(|member| member.broker));
+    let mut groups = Vec::from_iter(stops(&voters).then(|| "the metadata".to_owned()));
+
+    for topic in &snapshot.metadata.topics {
+        let count = topic.partitions.iter().filter(|partition| stops(&partition.replicas)).count();
+        if count > 0 {
+            groups.push(format!(
+                "{} ({count} of {} partitions)",
+                topic.name,
+                topic.partitions.len()
+            ));
+        }
+    }
+    (!groups.is_empty()).then(|| listed_up_to(&groups, GROUPS_NAMED_MAX))
 }
 
 /// Returns the condition of brokers that size their pools by the memory of their nodes.
@@ -178,6 +243,46 @@ mod tests {
         ] {
             assert_eq!(found(nodes, zones), None, "{nodes} in {zones}");
         }
+    }
+
+    /// The message for a broker in the zone of each letter. The first three vote for the metadata.
+    fn colocation(zones: &str, partitions: &[&[u64]]) -> Option<String> {
+        let mut seen = Seen::default();
+        let mut snapshot = ClusterSnapshot::default();
+        for (id, zone) in (1..).zip(zones.chars()) {
+            let name = format!("b{id}");
+            let member = v1::ReplicaStatus { broker: id, voter: id <= 3, ..Default::default() };
+            snapshot.statuses.entry(0).or_default().replicas.push(member);
+            snapshot.metadata.brokers.push(v1::Broker {
+                id,
+                name: name.clone(),
+                ..Default::default()
+            });
+            let node = Some(name.clone());
+            seen.pods.push(PodSeen { name, node, zone: Some(zone.into()), ..Default::default() });
+        }
+
+        let partition =
+            |ids: &&[u64]| v1::Partition { replicas: ids.to_vec(), ..Default::default() };
+        let partitions = partitions.iter().map(partition).collect();
+        snapshot.metadata.topics.push(v1::Topic {
+            name: "n/t".into(),
+            partitions,
+            ..Default::default()
+        });
+        seen.snapshot = Some(snapshot.into());
+        colocated(&seen, zones.len() as i32, &[]).map(|condition| condition.message)
+    }
+
+    #[test]
+    fn the_groups_that_one_zone_would_stop_are_named() {
+        let text = colocation("xxy", &[&[1, 2, 3]]).unwrap();
+        assert!(text.contains("would stop the metadata, n/t (1 of 1 partitions);"), "{text}");
+
+        let text = colocation("xyzxyz", &[&[1, 2, 3], &[1, 2, 5]]).unwrap();
+        assert!(text.contains("zone y would stop n/t (1 of 2 partitions);"), "{text}");
+
+        assert_eq!(colocation("xyzx", &[&[2, 3, 4], &[1]]), None);
     }
 
     #[test]

@@ -44,6 +44,10 @@ pub(crate) enum Cluster {
     /// partition alone for 24 hours.
     #[command(after_help = "Example: weir cluster move-leader orders --partition 0 --to b2")]
     MoveLeader(moves::Destination),
+    /// Cancels the move of a replica, which stays on its former broker. Refused for repairs and
+    /// drains. Balancing then leaves the partition alone for 24 hours.
+    #[command(after_help = "Example: weir cluster cancel-move orders --partition 0")]
+    CancelMove(moves::PartitionRef),
     /// Registers a broker, which may then join. To keep a broker that is being drained, use `weir
     /// cluster drain ID --cancel`.
     #[command(after_help = "Example: weir cluster add b4")]
@@ -94,6 +98,7 @@ pub(crate) async fn cluster(
             moves::begin(client, Some(from), destination, output).await?;
         }
         Cluster::MoveLeader(destination) => moves::begin(client, None, destination, output).await?,
+        Cluster::CancelMove(moved) => moves::cancel(client, moved, output).await?,
         Cluster::Add { name } => {
             let answer =
                 client.admin().await?.add_broker(v1::AddBrokerRequest { name: name.clone() }).await;

@@ -1,4 +1,4 @@
-//! `weir cluster moves`, `move-replica` and `move-leader`.
+//! `weir cluster moves`, `move-replica`, `move-leader` and `cancel-move`.
 
 use crate::{Output, args};
 use anyhow::Context as _;
@@ -38,15 +38,22 @@ impl BrokerRef {
     }
 }
 
-/// A partition, and the broker to which it moves.
+/// A partition, as the command line gives it.
 #[derive(clap::Args)]
-pub(crate) struct Destination {
+pub(crate) struct PartitionRef {
     /// Name of the topic.
     #[arg(value_parser = args::name)]
     topic: String,
     /// Number of the partition.
     #[arg(long, value_parser = args::partition)]
     partition: u32,
+}
+
+/// A partition, and the broker to which it moves.
+#[derive(clap::Args)]
+pub(crate) struct Destination {
+    #[command(flatten)]
+    moved: PartitionRef,
     /// Name or id of the broker that takes over, as `weir cluster status` prints it.
     #[arg(long, value_name = "BROKER", value_parser = BrokerRef::parse)]
     to: BrokerRef,
@@ -75,7 +82,7 @@ pub(crate) async fn begin(
     output: Output,
 ) -> anyhow::Result<()> {
     check_versions(client)?;
-    let Destination { topic, partition, to } = destination;
+    let Destination { moved: PartitionRef { topic, partition }, to } = destination;
     let from = from.map(|broker| broker.id(client)).transpose()?;
     let to = to.id(client)?;
 
@@ -97,5 +104,21 @@ pub(crate) async fn begin(
     };
     let json = json!({"topic": topic, "partition": partition, "from": from, "to": to});
     output.done(format_args!("partition {partition} of {topic} {effect}"), json)?;
+    Ok(())
+}
+
+pub(crate) async fn cancel(
+    client: &Client,
+    moved: PartitionRef,
+    output: Output,
+) -> anyhow::Result<()> {
+    check_versions(client)?;
+    let topic = client.full_name(&moved.topic);
+    let partition = moved.partition;
+    let request = v1::CancelMoveRequest { topic: topic.clone(), partition };
+    balancing::cancel_move(client, &request).await?;
+
+    let json = json!({"topic": topic, "partition": partition});
+    output.done(format_args!("the move of partition {partition} of {topic} is cancelled"), json)?;
     Ok(())
 }

@@ -12,6 +12,8 @@ const ZONES: [&str; 5] = ["a", "b", "c", "a", "b"];
 const PARTITIONS: u32 = 6;
 const RECORDS: usize = 120;
 const RECORD_BYTES: usize = 10_000;
+/// The lowest rate, so that a large move lasts until it is cancelled.
+const COPY_RATE: u64 = 1 << 20;
 
 struct Brokers {
     running: Vec<Spawned>,
@@ -20,9 +22,20 @@ struct Brokers {
 }
 
 impl Brokers {
+    /// Starts the first three brokers, with balancing paused.
+    async fn start() -> Self {
+        let addresses = ZONES.map(|_| Addresses::free());
+        let folder = tempfile::tempdir().unwrap();
+        let mut brokers = Self { running: Vec::new(), addresses, folder };
+        brokers.set_paused(true);
+        brokers.grow_to(3).await;
+        brokers
+    }
+
     fn set_paused(&self, paused: bool) {
         let mut settings = Settings::open();
         settings.balancing.paused = paused;
+        settings.balancing.bytes_per_second = Some(COPY_RATE);
 
         let draft = self.folder.path().join("draft");
         std::fs::write(&draft, json!(settings).to_string()).unwrap();
@@ -74,11 +87,8 @@ fn broker(status: &Value, at: usize) -> &Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_brokers_get_data_by_request_and_by_balancing_but_never_against_the_zones() {
-    let addresses = ZONES.map(|_| Addresses::free());
-    let folder = tempfile::tempdir().unwrap();
-    let mut brokers = Brokers { running: Vec::new(), addresses, folder };
-    brokers.set_paused(true);
-    brokers.grow_to(3).await;
+    let mut brokers = Brokers::start().await;
+    let addresses = brokers.addresses;
 
     let client = Client::new(&addresses[0].client.to_string()).unwrap();
     make_topic(&client, "idle", PARTITIONS, 3).await;
@@ -147,4 +157,47 @@ async fn new_brokers_get_data_by_request_and_by_balancing_but_never_against_the_
     metadata_shows(&client, "the manual moves last", |known| first(known).leader == id(3)).await;
     in_sync(&client, "t", 3).await;
     assert_eq!(read_all(&client, "t", PARTITIONS).await.len(), RECORDS);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn health_reports_invalid_settings_until_they_are_corrected() {
+    let brokers = Brokers::start().await;
+    std::fs::write(brokers.folder.path().join("broker.yaml"), "balancing: {pased: true}").unwrap();
+    eventually("health names the brokers and the mistake", async || {
+        let report = brokers.cluster("health").err().unwrap_or_default();
+        let words = ["ReloadFailed", "b0", "b1", "b2", "pased"];
+        if words.iter().all(|word| report.contains(word)) { Ok(()) } else { Err(report) }
+    })
+    .await;
+
+    brokers.set_paused(true);
+    eventually("the cluster is healthy", async || brokers.cluster("health")).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cancelled_move_leaves_the_only_replica_where_it_was() {
+    let mut brokers = Brokers::start().await;
+    let client = Client::new(&brokers.addresses[0].client.to_string()).unwrap();
+    make_topic(&client, "t", 1, 1).await;
+    let record = Record { value: Some(vec![b'x'; 500_000].into()), ..Default::default() };
+    publish_all(&client, "t", std::iter::repeat_n(record, RECORDS)).await.unwrap();
+
+    let refusal = brokers.cluster("cancel-move t --partition=0").unwrap_err();
+    assert!(refusal.contains("MOVE_REFUSED"), "{refusal}");
+
+    let first = |known: &weir_client::Cluster| known.topic("t").unwrap().partitions[0].clone();
+    let source = first(&client.cluster()).replicas[0];
+    let status = brokers.cluster("status").unwrap();
+    let target = (1..3).find(|at| broker(&status, *at)["id"] != source).unwrap();
+    brokers
+        .cluster(&format!("move-replica t --partition=0 --from={source} --to=b{target}"))
+        .unwrap();
+    drop(brokers.running.remove(target));
+    brokers.status_shows("the move is blocked", |status| status["balancing"]["blocked"] == 1).await;
+
+    let cancelled = brokers.cluster("cancel-move t --partition=0").unwrap();
+    assert_eq!(cancelled, json!({"topic": "default/t", "partition": 0}));
+    brokers.status_shows("the move has ended", |status| status["moving"] == 0).await;
+    metadata_shows(&client, "the replica stays", |known| first(known).replicas == [source]).await;
+    assert_eq!(read_all(&client, "t", 1).await.len(), RECORDS);
 }

@@ -1124,7 +1124,9 @@ fn output_that_cannot_be_written_is_an_error_of_every_command() {
         &three,
         &["consume", "--subscription", "mail"],
     ];
-    let commands = COMMANDS.iter().filter(|line| !line.contains(&"move-replica"));
+    let commands = COMMANDS
+        .iter()
+        .filter(|line| !line.contains(&"move-replica") && !line.contains(&"cancel-move"));
     for line in more.iter().chain(commands).map(with_path) {
         let line: Vec<&str> = line.iter().map(String::as_str).collect();
         let (code, said) = writes_to(&served, &line, "/dev/full");

@@ -108,6 +108,10 @@ pub struct Checkpoint {
     /// Progress of compaction. It holds only for the replica that wrote the checkpoint.
     #[prost(message, optional, tag = "30")]
     pub cleaned: Option<Cleaned>,
+    /// Id of the last cancellation of a move; 0 for none. A leader whose metadata lacks this id
+    /// changes no members. Feature level 11.
+    #[prost(uint64, tag = "80")]
+    pub membership_fence: u64,
 }
 
 /// The result of a replica's last pass of compaction, whose writes are synced.

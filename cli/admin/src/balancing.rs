@@ -38,6 +38,15 @@ pub async fn begin_move(client: &Client, request: &v1::MovePartitionRequest) -> 
     begun.await.map(drop)
 }
 
+/// Cancels the move of a replica.
+pub async fn cancel_move(client: &Client, request: &v1::CancelMoveRequest) -> Result<(), Error> {
+    let cancelled = client.anywhere(|address| async move {
+        let mut broker = BalancingClient::new(client.channel(&address).map_err(unusable)?);
+        answer(broker.cancel_move(request.clone())).await
+    });
+    cancelled.await.map(drop)
+}
+
 /// Returns words such as `4 running, 9 waiting; 1.50 GiB left, about 3m`; `None` without moves.
 pub fn progress(balance: &v1::Balance) -> Option<String> {
     let counts =

@@ -20,6 +20,8 @@ pub struct Survey {
     pub metadata: v1::GetMetadataResponse,
     /// Errors of the brokers that did not answer at their advertised address, by id.
     pub silent: BTreeMap<u64, String>,
+    /// Why brokers cannot use their changed settings, by id. Only administrators see that.
+    pub reload_errors: BTreeMap<u64, String>,
     /// Reports of the leaders, by Raft group. Only administrators see that of the metadata.
     pub partitions: BTreeMap<u64, v1::PartitionStatus>,
     /// Report of the controller, if it has answered. Only administrators see it.
@@ -90,11 +92,8 @@ pub fn positions_of<'a>(
     logs.iter().filter_map(with_status).collect()
 }
 
-/// Returns the partitions that a broker leads.
-async fn describe(
-    client: &Client,
-    broker: &v1::Broker,
-) -> Result<Vec<v1::PartitionStatus>, String> {
+/// Returns the report of a broker, with the partitions that it leads.
+async fn describe(client: &Client, broker: &v1::Broker) -> Result<v1::DescribeResponse, String> {
     let channel = client.channel(&broker.client_address).map_err(|error| error.to_string())?;
     let page = |request: v1::DescribeRequest| {
         let mut metadata = v1::metadata_client::MetadataClient::new(channel.clone());
@@ -105,7 +104,7 @@ async fn describe(
         }
     };
     match pages::describe(v1::DescribeRequest::default(), page).await {
-        Ok(answer) if answer.broker == broker.id => Ok(answer.partitions),
+        Ok(answer) if answer.broker == broker.id => Ok(answer),
         Ok(answer) => Err(format!("the broker with the id {} answers there", answer.broker)),
         Err(status) => Err(status.message().to_owned()),
     }
@@ -130,11 +129,20 @@ impl Survey {
         let mut survey = Self { metadata, balance, taken_ms, ..Self::default() };
         for (broker, answer) in answers {
             match answer {
-                Ok(partitions) => partitions.into_iter().for_each(|status| survey.add(status)),
+                Ok(answer) => survey.add_answer(answer),
                 Err(error) => drop(survey.silent.insert(broker, error)),
             }
         }
         Ok(survey)
+    }
+
+    fn add_answer(&mut self, answer: v1::DescribeResponse) {
+        if !answer.reload_error.is_empty() {
+            self.reload_errors.insert(answer.broker, answer.reload_error);
+        }
+        for status in answer.partitions {
+            self.add(status);
+        }
     }
 
     /// Adds a report. Two brokers may report a partition while its leadership moves, and the one

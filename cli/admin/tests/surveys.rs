@@ -142,6 +142,7 @@ fn each_fault_of_brokers_and_partitions_is_found_and_its_cause_comes_first() {
         (|s| s.metadata.rolled_back_brokers = vec![2], "VolumeRolledBack"),
         (|s| s.metadata.full_brokers = vec![2], "DiskFull"),
         (|s| s.metadata.damaged_brokers = vec![2], "StoreDamaged"),
+        (|s| s.reload_errors = [1, 2].map(|id| (id, "invalid".into())).into(), "ReloadFailed"),
         (|s| place_in_zones(s, "abc"), ""),
         (|s| place_in_zones(s, "aab"), ""),
         (|s| place_in_zones(s, "aabc"), "Colocated Colocated"),

@@ -269,8 +269,8 @@ type PartitionMove struct {
 	ToBrokers []uint64 `protobuf:"varint,4,rep,packed,name=to_brokers,json=toBrokers,proto3" json:"to_brokers,omitempty"`
 	// Id of the broker that is to lead afterwards. Only that changes if both lists are empty.
 	Leader uint64 `protobuf:"varint,5,opt,name=leader,proto3" json:"leader,omitempty"`
-	// repair, drain, replicas, silence, zones, disk, load, bytes, topic, count, leaders or manual;
-	// unknown below feature level 11.
+	// repair, drain, replicas, silence, zones, disk, load, bytes, topic, count, leaders, manual or
+	// cancelled; unknown below feature level 11.
 	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Size of all its copies.
 	TotalBytes     uint64 `protobuf:"varint,7,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
@@ -580,6 +580,103 @@ func (x *MovePartitionResponse) GetVersion() uint64 {
 	return 0
 }
 
+type CancelMoveRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Partition     uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelMoveRequest) Reset() {
+	*x = CancelMoveRequest{}
+	mi := &file_weir_v1_balancing_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelMoveRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelMoveRequest) ProtoMessage() {}
+
+func (x *CancelMoveRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_balancing_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelMoveRequest.ProtoReflect.Descriptor instead.
+func (*CancelMoveRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_balancing_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *CancelMoveRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *CancelMoveRequest) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+type CancelMoveResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A version of the metadata that contains the cancellation.
+	Version       uint64 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelMoveResponse) Reset() {
+	*x = CancelMoveResponse{}
+	mi := &file_weir_v1_balancing_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelMoveResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelMoveResponse) ProtoMessage() {}
+
+func (x *CancelMoveResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_balancing_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelMoveResponse.ProtoReflect.Descriptor instead.
+func (*CancelMoveResponse) Descriptor() ([]byte, []int) {
+	return file_weir_v1_balancing_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *CancelMoveResponse) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 var File_weir_v1_balancing_proto protoreflect.FileDescriptor
 
 const file_weir_v1_balancing_proto_rawDesc = "" +
@@ -633,11 +730,18 @@ const file_weir_v1_balancing_proto_rawDesc = "" +
 	"\tto_broker\x18\x04 \x01(\x04R\btoBrokerB\x0e\n" +
 	"\f_from_broker\"1\n" +
 	"\x15MovePartitionResponse\x12\x18\n" +
-	"\aversion\x18\x01 \x01(\x04R\aversion2\x97\x01\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\"G\n" +
+	"\x11CancelMoveRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\rR\tpartition\".\n" +
+	"\x12CancelMoveResponse\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion2\xde\x01\n" +
 	"\tBalancing\x12:\n" +
 	"\n" +
 	"GetBalance\x12\x1a.weir.v1.GetBalanceRequest\x1a\x10.weir.v1.Balance\x12N\n" +
-	"\rMovePartition\x12\x1d.weir.v1.MovePartitionRequest\x1a\x1e.weir.v1.MovePartitionResponseb\x06proto3"
+	"\rMovePartition\x12\x1d.weir.v1.MovePartitionRequest\x1a\x1e.weir.v1.MovePartitionResponse\x12E\n" +
+	"\n" +
+	"CancelMove\x12\x1a.weir.v1.CancelMoveRequest\x1a\x1b.weir.v1.CancelMoveResponseb\x06proto3"
 
 var (
 	file_weir_v1_balancing_proto_rawDescOnce sync.Once
@@ -651,7 +755,7 @@ func file_weir_v1_balancing_proto_rawDescGZIP() []byte {
 	return file_weir_v1_balancing_proto_rawDescData
 }
 
-var file_weir_v1_balancing_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_weir_v1_balancing_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_weir_v1_balancing_proto_goTypes = []any{
 	(*GetBalanceRequest)(nil),     // 0: weir.v1.GetBalanceRequest
 	(*Balance)(nil),               // 1: weir.v1.Balance
@@ -660,6 +764,8 @@ var file_weir_v1_balancing_proto_goTypes = []any{
 	(*UnmetGoal)(nil),             // 4: weir.v1.UnmetGoal
 	(*MovePartitionRequest)(nil),  // 5: weir.v1.MovePartitionRequest
 	(*MovePartitionResponse)(nil), // 6: weir.v1.MovePartitionResponse
+	(*CancelMoveRequest)(nil),     // 7: weir.v1.CancelMoveRequest
+	(*CancelMoveResponse)(nil),    // 8: weir.v1.CancelMoveResponse
 }
 var file_weir_v1_balancing_proto_depIdxs = []int32{
 	2, // 0: weir.v1.Balance.brokers:type_name -> weir.v1.BrokerUsage
@@ -667,10 +773,12 @@ var file_weir_v1_balancing_proto_depIdxs = []int32{
 	4, // 2: weir.v1.Balance.unmet_goals:type_name -> weir.v1.UnmetGoal
 	0, // 3: weir.v1.Balancing.GetBalance:input_type -> weir.v1.GetBalanceRequest
 	5, // 4: weir.v1.Balancing.MovePartition:input_type -> weir.v1.MovePartitionRequest
-	1, // 5: weir.v1.Balancing.GetBalance:output_type -> weir.v1.Balance
-	6, // 6: weir.v1.Balancing.MovePartition:output_type -> weir.v1.MovePartitionResponse
-	5, // [5:7] is the sub-list for method output_type
-	3, // [3:5] is the sub-list for method input_type
+	7, // 5: weir.v1.Balancing.CancelMove:input_type -> weir.v1.CancelMoveRequest
+	1, // 6: weir.v1.Balancing.GetBalance:output_type -> weir.v1.Balance
+	6, // 7: weir.v1.Balancing.MovePartition:output_type -> weir.v1.MovePartitionResponse
+	8, // 8: weir.v1.Balancing.CancelMove:output_type -> weir.v1.CancelMoveResponse
+	6, // [6:9] is the sub-list for method output_type
+	3, // [3:6] is the sub-list for method input_type
 	3, // [3:3] is the sub-list for extension type_name
 	3, // [3:3] is the sub-list for extension extendee
 	0, // [0:3] is the sub-list for field type_name
@@ -689,7 +797,7 @@ func file_weir_v1_balancing_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_balancing_proto_rawDesc), len(file_weir_v1_balancing_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -23,6 +23,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Balancing_GetBalance_FullMethodName    = "/weir.v1.Balancing/GetBalance"
 	Balancing_MovePartition_FullMethodName = "/weir.v1.Balancing/MovePartition"
+	Balancing_CancelMove_FullMethodName    = "/weir.v1.Balancing/CancelMove"
 )
 
 // BalancingClient is the client API for Balancing service.
@@ -37,6 +38,10 @@ type BalancingClient interface {
 	// partition alone for 24 hours. Fails with the reason MOVE_REFUSED if the move would break the
 	// spread over zones or fill a disk, or if the partition is moving. Requires feature level 11.
 	MovePartition(ctx context.Context, in *MovePartitionRequest, opts ...grpc.CallOption) (*MovePartitionResponse, error)
+	// Cancels the move of a replica, so that the partition keeps the replicas that it had. Balancing
+	// then leaves it alone for 24 hours. Fails with the reason MOVE_REFUSED if no replica is moving,
+	// if the move is a repair or a drain, or if its source is down. Requires feature level 11.
+	CancelMove(ctx context.Context, in *CancelMoveRequest, opts ...grpc.CallOption) (*CancelMoveResponse, error)
 }
 
 type balancingClient struct {
@@ -67,6 +72,16 @@ func (c *balancingClient) MovePartition(ctx context.Context, in *MovePartitionRe
 	return out, nil
 }
 
+func (c *balancingClient) CancelMove(ctx context.Context, in *CancelMoveRequest, opts ...grpc.CallOption) (*CancelMoveResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CancelMoveResponse)
+	err := c.cc.Invoke(ctx, Balancing_CancelMove_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // BalancingServer is the server API for Balancing service.
 // All implementations must embed UnimplementedBalancingServer
 // for forward compatibility.
@@ -79,6 +94,10 @@ type BalancingServer interface {
 	// partition alone for 24 hours. Fails with the reason MOVE_REFUSED if the move would break the
 	// spread over zones or fill a disk, or if the partition is moving. Requires feature level 11.
 	MovePartition(context.Context, *MovePartitionRequest) (*MovePartitionResponse, error)
+	// Cancels the move of a replica, so that the partition keeps the replicas that it had. Balancing
+	// then leaves it alone for 24 hours. Fails with the reason MOVE_REFUSED if no replica is moving,
+	// if the move is a repair or a drain, or if its source is down. Requires feature level 11.
+	CancelMove(context.Context, *CancelMoveRequest) (*CancelMoveResponse, error)
 	mustEmbedUnimplementedBalancingServer()
 }
 
@@ -94,6 +113,9 @@ func (UnimplementedBalancingServer) GetBalance(context.Context, *GetBalanceReque
 }
 func (UnimplementedBalancingServer) MovePartition(context.Context, *MovePartitionRequest) (*MovePartitionResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method MovePartition not implemented")
+}
+func (UnimplementedBalancingServer) CancelMove(context.Context, *CancelMoveRequest) (*CancelMoveResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CancelMove not implemented")
 }
 func (UnimplementedBalancingServer) mustEmbedUnimplementedBalancingServer() {}
 func (UnimplementedBalancingServer) testEmbeddedByValue()                   {}
@@ -152,6 +174,24 @@ func _Balancing_MovePartition_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Balancing_CancelMove_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CancelMoveRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BalancingServer).CancelMove(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Balancing_CancelMove_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BalancingServer).CancelMove(ctx, req.(*CancelMoveRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Balancing_ServiceDesc is the grpc.ServiceDesc for Balancing service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -166,6 +206,10 @@ var Balancing_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "MovePartition",
 			Handler:    _Balancing_MovePartition_Handler,
+		},
+		{
+			MethodName: "CancelMove",
+			Handler:    _Balancing_CancelMove_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

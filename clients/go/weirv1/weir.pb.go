@@ -6935,6 +6935,9 @@ type DescribeResponse struct {
 	// Digest of the groups, terms and replicas of the partitions that `only_unhealthy` has left out
 	// of this page (`weir_proto::digests`). Absent if the broker has not applied that field.
 	HealthyDigest *uint64 `protobuf:"fixed64,4,opt,name=healthy_digest,json=healthyDigest,proto3,oneof" json:"healthy_digest,omitempty"`
+	// Why the broker cannot use its changed settings or certificates; empty if it can. At most 1,000
+	// characters. Only administrators see it.
+	ReloadError   string `protobuf:"bytes,5,opt,name=reload_error,json=reloadError,proto3" json:"reload_error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6995,6 +6998,13 @@ func (x *DescribeResponse) GetHealthyDigest() uint64 {
 		return *x.HealthyDigest
 	}
 	return 0
+}
+
+func (x *DescribeResponse) GetReloadError() string {
+	if x != nil {
+		return x.ReloadError
+	}
+	return ""
 }
 
 // Status of a partition, as its leader reports it.
@@ -7465,14 +7475,16 @@ func (x *SubscriptionStatus) GetPaused() bool {
 
 type GetMetadataRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Topics to return, at most 100000. Default: all. Subscriptions are always returned.
+	// Topics to return, at most 100000. Default: all. It does not restrict the subscriptions.
 	Topics []string `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
 	// Token from the previous page; empty for the first page.
 	PageToken string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	// Version of an earlier answer to the same request, which the caller still has.
 	KnownVersion *uint64 `protobuf:"varint,3,opt,name=known_version,json=knownVersion,proto3,oneof" json:"known_version,omitempty"`
 	// Digest of what can change in that answer within a version (`weir_proto::digests`).
-	KnownDigest   uint64 `protobuf:"fixed64,4,opt,name=known_digest,json=knownDigest,proto3" json:"known_digest,omitempty"`
+	KnownDigest uint64 `protobuf:"fixed64,4,opt,name=known_digest,json=knownDigest,proto3" json:"known_digest,omitempty"`
+	// Leaves out subscriptions, and all brokers but the called one and the leaders of the topics.
+	OnlyRoutes    bool `protobuf:"varint,5,opt,name=only_routes,json=onlyRoutes,proto3" json:"only_routes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7533,6 +7545,13 @@ func (x *GetMetadataRequest) GetKnownDigest() uint64 {
 		return x.KnownDigest
 	}
 	return 0
+}
+
+func (x *GetMetadataRequest) GetOnlyRoutes() bool {
+	if x != nil {
+		return x.OnlyRoutes
+	}
+	return false
 }
 
 type GetMetadataResponse struct {
@@ -15738,14 +15757,15 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x02 \x01(\tR\tpageToken\x12%\n" +
-	"\x0eonly_unhealthy\x18\x03 \x01(\bR\ronlyUnhealthy\"\xcb\x01\n" +
+	"\x0eonly_unhealthy\x18\x03 \x01(\bR\ronlyUnhealthy\"\xee\x01\n" +
 	"\x10DescribeResponse\x12\x16\n" +
 	"\x06broker\x18\x01 \x01(\x04R\x06broker\x128\n" +
 	"\n" +
 	"partitions\x18\x02 \x03(\v2\x18.weir.v1.PartitionStatusR\n" +
 	"partitions\x12&\n" +
 	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\x12*\n" +
-	"\x0ehealthy_digest\x18\x04 \x01(\x06H\x00R\rhealthyDigest\x88\x01\x01B\x11\n" +
+	"\x0ehealthy_digest\x18\x04 \x01(\x06H\x00R\rhealthyDigest\x88\x01\x01\x12!\n" +
+	"\freload_error\x18\x05 \x01(\tR\vreloadErrorB\x11\n" +
 	"\x0f_healthy_digest\"\xc0\x03\n" +
 	"\x0fPartitionStatus\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
@@ -15798,13 +15818,15 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x06paused\x18' \x01(\bR\x06pausedB\f\n" +
 	"\n" +
 	"_oldest_msB\x10\n" +
-	"\x0e_push_error_ms\"\xaa\x01\n" +
+	"\x0e_push_error_ms\"\xcb\x01\n" +
 	"\x12GetMetadataRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x02 \x01(\tR\tpageToken\x12(\n" +
 	"\rknown_version\x18\x03 \x01(\x04H\x00R\fknownVersion\x88\x01\x01\x12!\n" +
-	"\fknown_digest\x18\x04 \x01(\x06R\vknownDigestB\x10\n" +
+	"\fknown_digest\x18\x04 \x01(\x06R\vknownDigest\x12\x1f\n" +
+	"\vonly_routes\x18\x05 \x01(\bR\n" +
+	"onlyRoutesB\x10\n" +
 	"\x0e_known_version\"\xdf\x04\n" +
 	"\x13GetMetadataResponse\x12\x1d\n" +
 	"\n" +

@@ -1404,6 +1404,10 @@ pub struct DescribeResponse {
     /// of this page (`weir_proto::digests`). Absent if the broker has not applied that field.
     #[prost(fixed64, optional, tag = "4")]
     pub healthy_digest: ::core::option::Option<u64>,
+    /// Why the broker cannot use its changed settings or certificates; empty if it can. At most 1,000
+    /// characters. Only administrators see it.
+    #[prost(string, tag = "5")]
+    pub reload_error: ::prost::alloc::string::String,
 }
 /// Status of a partition, as its leader reports it.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1540,7 +1544,7 @@ pub struct SubscriptionStatus {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetMetadataRequest {
-    /// Topics to return, at most 100000. Default: all. Subscriptions are always returned.
+    /// Topics to return, at most 100000. Default: all. It does not restrict the subscriptions.
     #[prost(string, repeated, tag = "1")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Token from the previous page; empty for the first page.
@@ -1552,6 +1556,9 @@ pub struct GetMetadataRequest {
     /// Digest of what can change in that answer within a version (`weir_proto::digests`).
     #[prost(fixed64, tag = "4")]
     pub known_digest: u64,
+    /// Leaves out subscriptions, and all brokers but the called one and the leaders of the topics.
+    #[prost(bool, tag = "5")]
+    pub only_routes: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetMetadataResponse {
@@ -16844,8 +16851,8 @@ pub struct PartitionMove {
     /// Id of the broker that is to lead afterwards. Only that changes if both lists are empty.
     #[prost(uint64, tag = "5")]
     pub leader: u64,
-    /// repair, drain, replicas, silence, zones, disk, load, bytes, topic, count, leaders or manual;
-    /// unknown below feature level 11.
+    /// repair, drain, replicas, silence, zones, disk, load, bytes, topic, count, leaders, manual or
+    /// cancelled; unknown below feature level 11.
     #[prost(string, tag = "6")]
     pub reason: ::prost::alloc::string::String,
     /// Size of all its copies.
@@ -16895,6 +16902,19 @@ pub struct MovePartitionRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MovePartitionResponse {
     /// A version of the metadata that contains the move.
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelMoveRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelMoveResponse {
+    /// A version of the metadata that contains the cancellation.
     #[prost(uint64, tag = "1")]
     pub version: u64,
 }
@@ -17039,6 +17059,33 @@ pub mod balancing_client {
                 .insert(GrpcMethod::new("weir.v1.Balancing", "MovePartition"));
             self.inner.unary(req, path, codec).await
         }
+        /// Cancels the move of a replica, so that the partition keeps the replicas that it had. Balancing
+        /// then leaves it alone for 24 hours. Fails with the reason MOVE_REFUSED if no replica is moving,
+        /// if the move is a repair or a drain, or if its source is down. Requires feature level 11.
+        pub async fn cancel_move(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelMoveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelMoveResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Balancing/CancelMove",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Balancing", "CancelMove"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -17067,6 +17114,16 @@ pub mod balancing_server {
             request: tonic::Request<super::MovePartitionRequest>,
         ) -> std::result::Result<
             tonic::Response<super::MovePartitionResponse>,
+            tonic::Status,
+        >;
+        /// Cancels the move of a replica, so that the partition keeps the replicas that it had. Balancing
+        /// then leaves it alone for 24 hours. Fails with the reason MOVE_REFUSED if no replica is moving,
+        /// if the move is a repair or a drain, or if its source is down. Requires feature level 11.
+        async fn cancel_move(
+            &self,
+            request: tonic::Request<super::CancelMoveRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelMoveResponse>,
             tonic::Status,
         >;
     }
@@ -17222,6 +17279,51 @@ pub mod balancing_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = MovePartitionSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/weir.v1.Balancing/CancelMove" => {
+                    #[allow(non_camel_case_types)]
+                    struct CancelMoveSvc<T: Balancing>(pub Arc<T>);
+                    impl<
+                        T: Balancing,
+                    > tonic::server::UnaryService<super::CancelMoveRequest>
+                    for CancelMoveSvc<T> {
+                        type Response = super::CancelMoveResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CancelMoveRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Balancing>::cancel_move(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CancelMoveSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -2,7 +2,8 @@
 //! topic `orders` that has messages, two of them scheduled, and a subscription `mail` to it that
 //! has a dead-letter topic and a snapshot `before`. The compacted topic `addresses` has the
 //! key `ann`. A consumer answers the requests in the topic `prices`. The producer group `shop`
-//! has the undecided half messages `order-1` and `order-2`. Only `move-replica` needs a second broker.
+//! has the undecided half messages `order-1` and `order-2`. Only `move-replica` and `cancel-move`
+//! need a second broker.
 
 /// Placeholder for a file of manifests or a data folder. With `.policy` it is the manifest of the
 /// policy `erp`, with `.jwks` a key set, and with `.export` RabbitMQ's definitions.
@@ -60,6 +61,7 @@ pub const COMMANDS: &[&[&str]] = &[
     &["cluster", "connections"],
     &["cluster", "moves"],
     &["cluster", "move-replica", "orders", "--partition", "0", "--from", "1", "--to", "2"],
+    &["cluster", "cancel-move", "orders", "--partition", "0"],
     &["cluster", "move-leader", "orders", "--partition", "0", "--to", "1"],
     &["doctor"],
     &["top", "--interval", "500ms"],

@@ -4,7 +4,7 @@ use crate::host::Host;
 use crate::state::{Asked, Joining};
 use crate::{World, first_state, placed, small_limits};
 use bytes::Bytes;
-use weir_core::balance::status::{BalanceSettings, BalanceStatus, ManualMove};
+use weir_core::balance::status::{BalanceSettings, BalanceStatus, ManualMove, MoveRefusal};
 use weir_core::batch::{BatchHeader, synthetic};
 use weir_core::features::LEVEL_MAX;
 use weir_core::ids::{BrokerId, RaftGroupId, Ticket};
@@ -54,7 +54,7 @@ impl World {
         leader.log().tail().count_read(&[batch]);
     }
 
-    /// Adds load to some partition, changes the fill of a disk, and may ask for a move.
+    /// Adds load to some partition, changes the fill of a disk, and may begin or cancel moves.
     pub fn upset_balance(&mut self) {
         let Some(meta) = self.metadata() else { return };
         let groups = Vec::from_iter(meta.groups.keys().map(|id| RaftGroupId(*id)));
@@ -71,12 +71,28 @@ impl World {
         let wanted = match self.dice.roll(10) {
             0 => ManualMove::Leader { to },
             1 | 2 => ManualMove::Replica { from, to },
+            3 => {
+                for group in groups {
+                    let _ = self.request_move(group, ManualMove::Cancel);
+                }
+                return;
+            }
             _ => return,
         };
-        let controller = self.controller().expect("it has the metadata");
-        if let Ok(command) = self.node(controller).expect("it leads").check_move(group, wanted) {
-            self.propose(controller, Asked::Administer, command);
-        }
+        // Most random requests are refused.
+        let _ = self.request_move(group, wanted);
+    }
+
+    /// An administrator begins or cancels a move.
+    pub fn request_move(
+        &mut self,
+        group: RaftGroupId,
+        wanted: ManualMove,
+    ) -> Result<(), MoveRefusal> {
+        let controller = self.controller().ok_or(MoveRefusal::NotController)?;
+        let command = self.node(controller).expect("it leads").check_move(group, wanted)?;
+        self.propose(controller, Asked::Administer, command);
+        Ok(())
     }
 
     /// Changes the settings of the running brokers, until they restart.

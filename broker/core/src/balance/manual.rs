@@ -1,4 +1,4 @@
-//! The checks of a move that an administrator asks for.
+//! The checks of a move that an administrator asks for, or cancels.
 
 use super::planner::Planner;
 use super::situation::{FILL_MAX, Room, Situation};
@@ -8,8 +8,9 @@ use crate::machine::metadata::command::Command;
 use crate::machine::metadata::moves::replaced;
 use crate::machine::metadata::outages::Outage;
 use crate::machine::metadata::placement::{REPLICAS_MAX, in_rack_of, keeps_spread, rack_of};
+use crate::machine::metadata::state::Assignment;
 
-/// Returns the command that begins the move.
+/// Returns the command that begins or cancels the move.
 pub(crate) fn check(
     planner: &Planner,
     situation: &Situation<'_>,
@@ -21,38 +22,83 @@ pub(crate) fn check(
     if !situation.uses_reports() {
         return Err(MoveRefusal::NotEnabled);
     }
+
+    let mut members = Vec::from_iter(group.brokers());
+    let reason = match wanted {
+        ManualMove::Replica { from, to } => {
+            check_brokers(situation, group, from, to)?;
+            check_spread(situation, &members, from, to)?;
+            check_room(planner, situation, id, to)?;
+            members = replaced(&members, from, to);
+            MoveReason::Manual
+        }
+        ManualMove::Leader { to } => {
+            check_brokers(situation, group, to, to)?;
+            members.sort_by_key(|member| *member != to);
+            MoveReason::Manual
+        }
+        ManualMove::Cancel => {
+            check_cancellation(situation, group)?;
+            for (target, source) in group.joining().zip(group.sources()) {
+                members = replaced(&members, target, BrokerId(source.broker));
+            }
+            MoveReason::Cancelled
+        }
+    };
+    Ok(situation.reassign(id.0, &members, reason, situation.limits.manual_rest_ms))
+}
+
+fn check_cancellation(situation: &Situation<'_>, group: &Assignment) -> Result<(), MoveRefusal> {
+    if group.joining().next().is_none() {
+        return Err(MoveRefusal::NotMoving);
+    }
+    // Only these moves can put a successor on a source's broker, which then deletes the source.
+    if group.move_reason().is_required() {
+        return Err(MoveRefusal::Required);
+    }
+    if let Some(source) = group.sources().find(|source| !situation.runs(source.broker)) {
+        return Err(MoveRefusal::SourceDown { broker: name(situation, BrokerId(source.broker)) });
+    }
+    Ok(())
+}
+
+/// Checks that a move can begin: `holder` has a replica, and `to` can take over.
+fn check_brokers(
+    situation: &Situation<'_>,
+    group: &Assignment,
+    holder: BrokerId,
+    to: BrokerId,
+) -> Result<(), MoveRefusal> {
     if !group.is_settled() {
         return Err(MoveRefusal::AlreadyMoving);
     }
     if !situation.has_majority(group) {
         return Err(MoveRefusal::NoMajority);
     }
-
-    let mut members = Vec::from_iter(group.brokers());
-    let (ManualMove::Replica { from: holder, .. } | ManualMove::Leader { to: holder }) = wanted;
-    if !members.contains(&holder) {
+    if group.replica_on(holder).is_none() {
         return Err(MoveRefusal::NoReplica { broker: name(situation, holder) });
     }
-
-    let (ManualMove::Replica { to, .. } | ManualMove::Leader { to }) = wanted;
     if let Some(problem) = problem(situation, to) {
         return Err(MoveRefusal::UnfitTarget { broker: name(situation, to), problem });
     }
+    Ok(())
+}
 
-    if let ManualMove::Replica { from, .. } = wanted {
-        if members.contains(&to) {
-            return Err(MoveRefusal::HasReplica { broker: name(situation, to) });
-        }
-        if !keeps_spread(&members, from, to, |broker| rack_of(meta, broker)) {
-            let replicas = in_rack_of(meta, to, &members) + 1;
-            return Err(MoveRefusal::BreaksSpread { zone: rack_of(meta, to).into(), replicas });
-        }
-        check_room(planner, situation, id, to)?;
-        members = replaced(&members, from, to);
-    } else {
-        members.sort_by_key(|member| *member != to);
+fn check_spread(
+    situation: &Situation<'_>,
+    members: &[BrokerId],
+    from: BrokerId,
+    to: BrokerId,
+) -> Result<(), MoveRefusal> {
+    let meta = situation.meta;
+    if members.contains(&to) {
+        return Err(MoveRefusal::HasReplica { broker: name(situation, to) });
     }
-    Ok(situation.reassign(id.0, &members, MoveReason::Manual, situation.limits.manual_rest_ms))
+    if !keeps_spread(members, from, to, |broker| rack_of(meta, broker)) {
+        let replicas = in_rack_of(meta, to, members) + 1;
+        return Err(MoveRefusal::BreaksSpread { zone: rack_of(meta, to).into(), replicas });
+    }
+    Ok(())
 }
 
 fn check_room(

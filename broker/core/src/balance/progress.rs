@@ -37,10 +37,9 @@ pub(crate) fn status(planner: &Planner, situation: &Situation<'_>) -> BalanceSta
 fn begun(planner: &Planner, situation: &Situation<'_>) -> Vec<MoveStatus> {
     let describe = |id: u64| {
         let group = situation.meta.groups.get(&id).filter(|group| !group.is_settled())?;
-        let sources = group.leaving.iter().filter(|replica| !group.is_joining(replica));
         Some(MoveStatus {
             group: RaftGroupId(id),
-            from: sources.map(|replica| BrokerId(replica.broker)).collect(),
+            from: group.sources().map(|replica| BrokerId(replica.broker)).collect(),
             to: group.joining().collect(),
             leader: BrokerId(group.replicas.first()?.broker),
             reason: group.move_reason(),

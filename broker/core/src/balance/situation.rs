@@ -127,7 +127,7 @@ impl Situation<'_> {
     ) -> Command {
         let last_move = self.meta.groups[&group].last_move.as_deref().copied();
         let rests_until_ms = match rest_ms {
-            0 if reason.is_required() => {
+            0 if reason.is_required() || reason.is_manual() => {
                 last_move.filter(is_manual_rest).map_or(0, |note| note.rests_until_ms)
             }
             0 => 0,
@@ -149,7 +149,7 @@ impl Situation<'_> {
 
 /// Repairs and drains begin no rest of their own, and carry on the rest after a manual move.
 fn is_manual_rest(note: &MoveNote) -> bool {
-    note.reason() == MoveReason::Manual || note.reason().is_required()
+    note.reason().is_manual() || note.reason().is_required()
 }
 
 /// A broker's volume.

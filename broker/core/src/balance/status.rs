@@ -151,6 +151,8 @@ pub enum ManualMove {
     Replica { from: BrokerId, to: BrokerId },
     /// Makes another replica the preferred leader.
     Leader { to: BrokerId },
+    /// Cancels the move of a replica, which then stays where it was.
+    Cancel,
 }
 
 /// Why a manual move is refused. Brokers appear with their names.
@@ -171,8 +173,20 @@ pub enum MoveRefusal {
     #[error("only the partitions of stored topics can move")]
     NotMovable,
     /// Its assignment is not settled.
-    #[error("the partition is already moving; wait until that move has ended")]
+    #[error("the partition is already moving; wait until that move has ended, or cancel it")]
     AlreadyMoving,
+    /// There is nothing to cancel.
+    #[error("no replica of the partition is being copied; `weir cluster moves` lists the moves")]
+    NotMoving,
+    /// The controller would begin the move again at once.
+    #[error(
+        "only manual moves and moves for balance can be cancelled; remove the reason or the \
+         obstacle that `weir cluster moves` names"
+    )]
+    Required,
+    /// The replica that would stay is silent or lost.
+    #[error("broker {broker}, which would keep its replica, does not answer; start it first")]
+    SourceDown { broker: String },
     /// The partition has no leader.
     #[error("no majority of the partition's replicas runs; start their brokers first")]
     NoMajority,

@@ -52,8 +52,11 @@ impl Node {
 
     fn forget_emptied(&mut self, id: RaftGroupId) -> Option<()> {
         let leader = self.groups.get(&id).filter(|group| group.serves())?;
-        let emptied =
-            self.cleaner.emptying.get(&id)?.reached_by_all(leader, leader.emptied_offset())?;
+        let emptied = self.cleaner.emptying.get(&id)?.reached_by_all(
+            leader,
+            leader.emptied_offset(),
+            &self.meta,
+        )?;
         if emptied <= leader.first_excess_abort()? {
             return None;
         }

@@ -1,6 +1,7 @@
 //! What a node remembers about compaction: its compacted partitions, and the pass that runs.
 
 use crate::ids::{RaftGroupId, ReplicaId};
+use crate::machine::metadata::state::MetadataState;
 use crate::replica::Replica;
 use crate::storage::Cleaned;
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,10 +52,15 @@ impl Compacted {
     }
 
     /// Returns the offset that all replicas have reached, given that of their `leader`. Returns
-    /// `None` while its last decision is not applied.
-    pub(super) fn reached_by_all(&self, leader: &Replica, own_offset: u64) -> Option<u64> {
+    /// `None` while its last decision is not applied, or while a replica may return.
+    pub(super) fn reached_by_all(
+        &self,
+        leader: &Replica,
+        own_offset: u64,
+        meta: &MetadataState,
+    ) -> Option<u64> {
         let Self { reports, proposed: (term, index), .. } = self;
-        if *term == leader.term() && *index > leader.applied() {
+        if *term == leader.term() && *index > leader.applied() || may_regain_replica(leader, meta) {
             return None;
         }
 
@@ -66,6 +72,18 @@ impl Compacted {
         });
         reached.min()
     }
+}
+
+/// Returns true if the cancellation of a move could bring back a replica that is no member. Its log
+/// would still have records that the members have removed.
+fn may_regain_replica(leader: &Replica, meta: &MetadataState) -> bool {
+    let members = leader.raft.raft.prs();
+    let is_current = members.iter().all(|(id, _)| *id <= meta.last_id);
+    let Some(group) = meta.assignment(leader.id()).filter(|_| is_current) else { return true };
+
+    let staying = group.replicas.iter().filter(|replica| !group.is_joining(replica));
+    let sources = group.sources().filter(|_| !group.move_reason().is_required());
+    staying.chain(sources).any(|replica| members.get(replica.id).is_none())
 }
 
 impl Cleaner {

@@ -171,7 +171,7 @@ impl Node {
             end_offset: state.stable_offset(),
             kept_bytes: group.kept_bytes(),
             dirty_bytes: group.bytes_from(limits.records.offset),
-            cleaned_offset: compacted.reached_by_all(group, group.cleaned_offset())?,
+            cleaned_offset: compacted.reached_by_all(group, group.cleaned_offset(), &self.meta)?,
             position: needed_from(&self.meta, TopicId(topic.id), state),
         };
         let compaction = Some(decide(&topic.spec.compaction()?, &situation)?);

@@ -271,9 +271,10 @@ impl Node {
                 || lacks_space
                     && resign(group, &Vec::from_iter(full.map(|r| r.id).chain(leaving)), cause)
         };
-        // An earlier leader may have added members that the metadata here lacks yet.
+        // An earlier leader may have known members, or a cancellation, that the metadata here lacks.
         let is_known = |id: &u64| *id <= self.meta.last_id;
         let is_current = !self.is_outdated
+            && is_known(&group.membership_fence())
             && group.conf().voters.iter().chain(&group.conf().learners).all(is_known);
         let is_reached = !resigns
             && !self.resigning
@@ -571,7 +572,11 @@ fn succession<'a>(leader: &'a Replica, assignment: &'a Assignment) -> Succession
 /// Takes one step to the assigned membership. Returns true if it is reached.
 fn step_membership(group: &mut Replica, assignment: &Assignment, may_delete: bool) -> bool {
     match succession(group, assignment).next_step(may_delete, |id| group.caught_up(id)) {
-        Step::Settled => return true,
+        Step::Settled => match assignment.cancellation_id() {
+            // A leader with older metadata would resume the move, whose target deletes its copy.
+            Some(id) if group.membership_fence() < id => group.fence_membership(id),
+            _ => return true,
+        },
         Step::Wait => {}
         Step::Change(change) => group.change_membership(&change),
         Step::Transfer(to) => group.transfer(to, TransferCause::Reassigned),

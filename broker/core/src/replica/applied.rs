@@ -21,6 +21,8 @@ pub(super) struct AppliedState {
     pub(super) conf: ConfState,
     /// Index of the entry or checkpoint that set the membership.
     pub(super) conf_index: u64,
+    /// See [`Checkpoint::membership_fence`].
+    pub(super) membership_fence: u64,
     /// Progress of compaction. It is not a result of the entries, but is stored with it.
     pub(super) cleaned: Option<Cleaned>,
     /// Aborted batches before this offset are durably emptied. After a restart, a pass finds it again.
@@ -44,6 +46,7 @@ impl AppliedState {
             }),
             conf: checkpoint.map(Checkpoint::conf_state).unwrap_or_default(),
             conf_index: index,
+            membership_fence: checkpoint.map_or(0, |c| c.membership_fence),
             cleaned: checkpoint.and_then(|c| c.cleaned.clone()),
             emptied_offset: 0,
         })
@@ -75,6 +78,7 @@ impl AppliedState {
             state,
             kind: self.machine.kind().stored(),
             cleaned: self.cleaned.clone(),
+            membership_fence: self.membership_fence,
             ..Default::default()
         };
         checkpoint.set_conf_state(&self.conf);

@@ -14,6 +14,9 @@ struct WireChange {
     transition: i32,
     #[prost(message, repeated, tag = "2")]
     changes: Vec<WireSingle>,
+    /// Empty, or a membership fence in 8 bytes, big-endian; feature level 11.
+    #[prost(bytes = "bytes", tag = "3")]
+    context: Bytes,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -48,6 +51,7 @@ fn decode_change(data: &Bytes) -> Result<ConfChangeV2, UnknownRecord> {
         Ok(c)
     };
     out.set_changes(wire.changes.iter().map(single).collect::<Result<Vec<_>, _>>()?.into());
+    out.set_context(wire.context);
     Ok(out)
 }
 
@@ -60,6 +64,23 @@ impl Replica {
         }
     }
 
+    /// See [`Checkpoint::membership_fence`](crate::storage::Checkpoint::membership_fence).
+    pub(crate) fn membership_fence(&self) -> u64 {
+        self.applied.membership_fence
+    }
+
+    /// Proposes a fence as the removal of `id`, which no replica has. As with any membership
+    /// change, later leaders apply it before they propose their own.
+    pub(crate) fn fence_membership(&mut self, id: u64) {
+        let mut removal = ConfChangeSingle { node_id: id, ..Default::default() };
+        removal.set_change_type(ConfChangeType::RemoveNode);
+
+        let mut change = ConfChangeV2::default();
+        change.set_changes(vec![removal].into());
+        change.set_context(Bytes::copy_from_slice(&id.to_be_bytes()));
+        self.change_membership(&change);
+    }
+
     /// Applies a committed membership change.
     pub(super) fn apply_membership(&mut self, entry: &Entry) -> Result<(), UnknownRecord> {
         let change = decode_change(&entry.data)?;
@@ -68,6 +89,10 @@ impl Replica {
             conf.voters.contains(&self.replica.0) || conf.voters_outgoing.contains(&self.replica.0);
         self.applied.conf = conf;
         self.applied.conf_index = entry.index;
+        if let Ok(fence) = change.get_context().try_into() {
+            self.applied.membership_fence = u64::from_be_bytes(fence);
+        }
+
         // No leader removes itself, but a leader may have been elected after its removal was
         // proposed. Raft would let it continue, and panic at the next acknowledgement.
         if self.is_leader() && !votes {

@@ -8,7 +8,7 @@ use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
 use serde::{Deserialize, Serialize};
 use weir_core::balance::status::{BalanceSettings, ManualMove, MoveRefusal};
-use weir_core::ids::BrokerId;
+use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::node::Node;
 
 /// A move that an administrator asks for. Brokers exchange it as JSON, so keep its names.
@@ -22,6 +22,15 @@ pub struct MoveRequest {
     pub from: Option<u64>,
     /// Id of the broker that gets the replica or the leadership.
     pub to: u64,
+}
+
+/// The partition whose move an administrator cancels. Brokers exchange it as JSON, too.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct CancelRequest {
+    /// Full name of the topic.
+    pub topic: String,
+    /// Partition of the topic.
+    pub partition: u32,
 }
 
 impl From<MoveRefusal> for Error {
@@ -78,6 +87,16 @@ impl Engine {
             None => ManualMove::Leader { to },
         };
 
+        self.propose_move(group, wanted).await
+    }
+
+    /// As [`Self::move_here`], for the cancellation of a move.
+    pub(crate) async fn cancel_here(&self, request: CancelRequest) -> Result<u64, Error> {
+        let group = self.find_partition(&request.topic, request.partition)?.group;
+        self.propose_move(group, ManualMove::Cancel).await
+    }
+
+    async fn propose_move(&self, group: RaftGroupId, wanted: ManualMove) -> Result<u64, Error> {
         let command = self.driver.inspect(move |node| node.check_move(group, wanted)).await??;
         Ok(self.driver.propose(command).await?.version)
     }

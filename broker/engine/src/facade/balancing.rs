@@ -1,7 +1,7 @@
 //! The balance of the cluster, and the moves that administrators ask for.
 
 use super::broker::Broker;
-use crate::balancing::{Balance, MoveRequest};
+use crate::balancing::{Balance, CancelRequest, MoveRequest};
 use crate::error::Error;
 use crate::queues::visibility;
 use weir_security::{Action, Resource, Session};
@@ -31,6 +31,23 @@ impl Broker {
         let subject = format!("{topic} partition {partition} {moved} to broker {to}");
         let act = self.engine.metrics.audit.act(session, "MovePartition", &subject);
         let version = act.end(self.survey.begin_move(request).await)?;
+
+        self.engine.await_version(version).await;
+        Box::pin(visibility::spread(&self.engine)).await;
+        Ok(version)
+    }
+
+    /// Cancels the move of a replica. Returns the version of the metadata that contains that.
+    pub async fn cancel_move(
+        &self,
+        session: &Session,
+        request: CancelRequest,
+    ) -> Result<u64, Error> {
+        self.engine.authorize(session, Action::Administer, Resource::Cluster)?;
+
+        let subject = format!("{} partition {}", request.topic, request.partition);
+        let act = self.engine.metrics.audit.act(session, "CancelMove", &subject);
+        let version = act.end(self.survey.cancel_move(request).await)?;
 
         self.engine.await_version(version).await;
         Box::pin(visibility::spread(&self.engine)).await;

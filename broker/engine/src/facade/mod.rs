@@ -16,7 +16,7 @@
 //! | `catalog` | `catalog`: queues with their counts, exchanges, bindings and connections of all brokers |
 //! | `connections` | the `connections` of clients |
 //! | `admin` | changes of topics, subscriptions, snapshots, brokers, policies and users; restores |
-//! | `balancing` | `balance`: load, moves and unmet goals; `move_partition` |
+//! | `balancing` | `balance`: load, moves and unmet goals; `move_partition`, `cancel_move` |
 //! | `grants` | `check_access`, `who_can`, `denials` |
 //! | `broker` | memory budget, quotas, metrics, settings and readiness |
 //!

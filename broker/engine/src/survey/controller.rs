@@ -1,7 +1,7 @@
 //! Questions to the controller, which alone has the brokers' reports of bytes and load.
 
 use super::{Answer, Question, Survey, unreadable};
-use crate::balancing::{Balance, MoveRequest};
+use crate::balancing::{Balance, CancelRequest, MoveRequest};
 use crate::error::{Error, ErrorKind};
 use std::time::Duration;
 use weir_core::features::LEVEL_SAFEGUARDS;
@@ -21,6 +21,11 @@ impl Survey {
     /// Begins a move, and returns the version of the metadata that contains it.
     pub(crate) async fn begin_move(&self, request: MoveRequest) -> Result<u64, Error> {
         self.ask_controller(Question::Move(request)).await?.version.ok_or_else(no_controller)
+    }
+
+    /// Cancels a move, and returns the version of the metadata that contains the cancellation.
+    pub(crate) async fn cancel_move(&self, request: CancelRequest) -> Result<u64, Error> {
+        self.ask_controller(Question::CancelMove(request)).await?.version.ok_or_else(no_controller)
     }
 
     /// Unlike [`Self::ask`], this passes refusals on.

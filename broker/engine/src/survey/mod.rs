@@ -12,7 +12,7 @@ pub use counts::QueueCounts;
 pub use rates::Flow;
 
 use crate::auth::authenticate::Authenticator;
-use crate::balancing::{Balance, MoveRequest};
+use crate::balancing::{Balance, CancelRequest, MoveRequest};
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
 use bytes::Bytes;
@@ -36,6 +36,7 @@ enum Question {
     Connections(ConnectionFilter),
     Balance,
     Move(MoveRequest),
+    CancelMove(CancelRequest),
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -82,6 +83,10 @@ impl Survey {
             Question::Balance => {
                 Answer { balance: Some(self.engine.balance_here().await?), ..Answer::default() }
             }
+            Question::CancelMove(request) => Answer {
+                version: Some(self.engine.cancel_here(request).await?),
+                ..Answer::default()
+            },
             Question::Move(request) => {
                 Answer { version: Some(self.engine.move_here(request).await?), ..Answer::default() }
             }

@@ -2,7 +2,7 @@
 
 use crate::GrpcContext;
 use tonic::{Request, Response};
-use weir_engine::balancing::{Balance, MoveRequest};
+use weir_engine::balancing::{Balance, CancelRequest, MoveRequest};
 use weir_proto::v1;
 use weir_proto::v1::balancing_server::Balancing;
 use weir_rpc::api::RpcResult;
@@ -72,5 +72,20 @@ impl Balancing for GrpcContext {
 
         let version = self.broker.move_partition(&session, wanted).await.or_status()?;
         Ok(Response::new(v1::MovePartitionResponse { version }))
+    }
+
+    async fn cancel_move(
+        &self,
+        request: Request<v1::CancelMoveRequest>,
+    ) -> RpcResult<v1::CancelMoveResponse> {
+        let session = self.session(&request);
+        let request = request.into_inner();
+        let wanted = CancelRequest {
+            topic: Names(&session.namespace).full(&request.topic).or_status()?,
+            partition: request.partition,
+        };
+
+        let version = self.broker.cancel_move(&session, wanted).await.or_status()?;
+        Ok(Response::new(v1::CancelMoveResponse { version }))
     }
 }

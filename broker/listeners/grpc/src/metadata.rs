@@ -2,8 +2,8 @@
 
 use crate::GrpcContext;
 use crate::pages::{self, Behind, PageSpace, StatusPosition};
-use std::collections::HashSet;
-use std::ops::Bound::Unbounded;
+use std::collections::{BTreeSet, HashSet};
+use std::ops::Bound::{self, Unbounded};
 use tonic::Request;
 use weir_engine::PartitionStatus;
 use weir_engine::facade::cluster::ClusterView;
@@ -17,6 +17,9 @@ use weir_rpc::declare;
 use weir_rpc::names::Names;
 use weir_rpc::response::{self, EncodedResponse};
 use weir_rpc::status::OrStatus as _;
+
+/// Limit of the error about settings in a status, which may quote the file.
+const RELOAD_ERROR_CHARS_MAX: usize = 1_000;
 
 fn partition(cluster: &ClusterView<'_>, partition: u32, group: u64) -> v1::Partition {
     let assignment = cluster.assignment(RaftGroupId(group));
@@ -99,13 +102,35 @@ fn subscription(cluster: &ClusterView<'_>, s: &model::Subscription) -> v1::Subsc
     }
 }
 
-/// Returns [`digests::metadata`] of the answer with these topics, without building it.
-fn digest<'a>(cluster: &ClusterView<'_>, topics: impl Iterator<Item = &'a model::Topic>) -> u64 {
+/// Lists the wanted topics by name, starting at `from`. An empty set selects all.
+fn wanted_topics<'a>(
+    cluster: &'a ClusterView<'_>,
+    wanted: &'a BTreeSet<String>,
+    from: Bound<String>,
+) -> impl Iterator<Item = &'a model::Topic> {
+    let all = wanted.is_empty().then(|| cluster.topics(from.clone()));
+    let named = wanted.range((from, Unbounded)).filter_map(move |name| cluster.topic(name));
+    all.into_iter().flatten().chain(named)
+}
+
+/// Returns the ids of this broker and of the leaders of the wanted topics.
+fn brokers_of_routes(cluster: &ClusterView<'_>, wanted: &BTreeSet<String>) -> HashSet<u64> {
+    let groups = wanted_topics(cluster, wanted, Unbounded).flat_map(|topic| &topic.groups);
+    let leaders = groups.filter_map(|group| cluster.leader(RaftGroupId(*group)));
+    leaders.chain([cluster.this_broker()]).map(|broker| broker.0).collect()
+}
+
+/// Returns [`digests::metadata`] of the answer with this content, without building it.
+fn digest<'a>(
+    cluster: &ClusterView<'_>,
+    topics: impl Iterator<Item = &'a model::Topic>,
+    subscriptions: impl Iterator<Item = &'a model::Subscription>,
+) -> u64 {
     let leaders = topics.flat_map(|topic| &topic.groups).map(|group| {
         let (broker, epoch) = cluster.leader_with_epoch(RaftGroupId(*group)).unwrap_or_default();
         digests::leader(*group, broker.0, epoch)
     });
-    let subscriptions = cluster.subscriptions(Unbounded).map(|s| {
+    let subscriptions = subscriptions.map(|s| {
         let denied = cluster.access_denied(s).map(|error| error.message).unwrap_or_default();
         digests::subscription(s.id, cluster.topics_of(s).map(|t| t.name.as_str()), &denied)
     });
@@ -230,16 +255,21 @@ impl Metadata for GrpcContext {
     ) -> RpcResult<v1::GetMetadataResponse> {
         let session = self.session(&request);
         let answers = self.budget().metadata(self.connection(&request));
-        let v1::GetMetadataRequest { topics: wanted, page_token, known_version, known_digest } =
+        let v1::GetMetadataRequest { topics, page_token, known_version, known_digest, only_routes } =
             request.into_inner();
         let behind = Behind::parse(&page_token).or_status()?;
-        let wanted = bounds::topics(Names(&session.namespace), &wanted).or_status()?;
+        let wanted = bounds::topics(Names(&session.namespace), &topics).or_status()?;
+        let wanted = BTreeSet::from_iter(wanted);
         let held = answers.take(ANSWER_BYTES_MAX).await;
         let cluster = &self.cluster(&session).or_status()?;
+
+        let listed = only_routes.then(|| brokers_of_routes(cluster, &wanted));
+        let brokers =
+            cluster.brokers().filter(|b| listed.as_ref().is_none_or(|ids| ids.contains(&b.id)));
         let mut head = v1::GetMetadataResponse {
             cluster_id: cluster.id().to_owned(),
             version: cluster.version(),
-            brokers: cluster.brokers().map(|b| broker(b, &session.origin.listener)).collect(),
+            brokers: brokers.map(|b| broker(b, &session.origin.listener)).collect(),
             answered_by: cluster.this_broker().0,
             controller: cluster.leader(METADATA_GROUP).map_or(0, |b| b.0),
             metadata_group: Some(partition(cluster, 0, METADATA_GROUP.0)),
@@ -258,13 +288,15 @@ impl Metadata for GrpcContext {
         if !cluster.shows_internal_addresses() {
             head.brokers.iter_mut().for_each(|broker| broker.admin_address.clear());
         }
-        let is_wanted = |t: &&model::Topic| wanted.is_empty() || wanted.contains(&t.name);
-        let topics = |from| cluster.topics(from).filter(is_wanted).map(|t| topic(cluster, t));
-        let subscriptions = |from| cluster.subscriptions(from).map(|s| subscription(cluster, s));
+
+        let topics = |from| wanted_topics(cluster, &wanted, from);
+        let subscriptions = |from| cluster.subscriptions(from).take_while(move |_| !only_routes);
         head.unchanged = page_token.is_empty()
             && known_version == Some(head.version)
-            && known_digest == digest(cluster, cluster.topics(Unbounded).filter(is_wanted));
+            && known_digest == digest(cluster, topics(Unbounded), subscriptions(Unbounded));
 
+        let topics = |from| topics(from).map(|t| topic(cluster, t));
+        let subscriptions = |from| subscriptions(from).map(|s| subscription(cluster, s));
         let page =
             if head.unchanged { head } else { pages::fill(head, behind, topics, subscriptions) };
         Ok(response::once(Default::default(), EncodedResponse::new(&page, held)))
@@ -282,11 +314,24 @@ impl Metadata for GrpcContext {
         let held = answers.take(ANSWER_BYTES_MAX).await;
         let cluster = &self.cluster(&session).or_status()?;
         let mut healthy_digest = only_unhealthy.then_some(0);
+
+        let mut reload_error = String::new();
+        if cluster.shows_internal_addresses() {
+            reload_error.extend((self.report)().reload_error.chars().take(RELOAD_ERROR_CHARS_MAX));
+        }
+
+        let bytes_max = ANSWER_BYTES_MAX - prost::Message::encoded_len(&reload_error);
         let (partitions, next) =
-            describe_page(cluster, &topics, from, ANSWER_BYTES_MAX, &mut healthy_digest).await;
+            describe_page(cluster, &topics, from, bytes_max, &mut healthy_digest).await;
         let next_page_token = next.map_or(String::new(), StatusPosition::token);
         let broker = if cluster.is_hidden() { 0 } else { cluster.this_broker().0 };
-        let page = v1::DescribeResponse { broker, partitions, next_page_token, healthy_digest };
+        let page = v1::DescribeResponse {
+            broker,
+            partitions,
+            next_page_token,
+            healthy_digest,
+            reload_error,
+        };
         Ok(response::once(Default::default(), EncodedResponse::new(&page, held)))
     }
 }

@@ -62,7 +62,7 @@ pub(crate) fn needs(path: &str) -> Option<Needs> {
             | "ChangeTopic" | "ChangeSubscription"
             | "DeleteSubscription" | "TakeSnapshot" | "DeleteSnapshot" | "OpenRedrive" | "AddBroker"
             | "DrainBroker" | "SetBrokerRack" | "FinalizeUpgrade" | "SetLogLevel")
-        | ("weir.v1.Balancing", "GetBalance" | "MovePartition")
+        | ("weir.v1.Balancing", "GetBalance" | "MovePartition" | "CancelMove")
         | ("weir.v1.Exchanges", "ApplyExchange" | "DeleteExchange" | "Bind" | "Unbind"
             | "GetExchange" | "ListExchanges" | "ListBindings")
         | ("weir.v1.Queues", "DeclareDefinitions" | "ApplyQueuePolicy" | "DeleteQueuePolicy"

@@ -174,7 +174,7 @@ fn check_reassignment(assignment: &Assignment, wanted: Option<&[i32]>) -> Result
         _ => {
             let text = "the brokers place and balance replicas themselves; \
                         scale the cluster, change the replicas of the topic, \
-                        or use `weir cluster move-replica`";
+                        or use `weir cluster move-replica` and `cancel-move`";
             Err(AdminError::new(Code::INVALID_REPLICA_ASSIGNMENT, text))
         }
     }

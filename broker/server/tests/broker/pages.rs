@@ -118,6 +118,17 @@ async fn check_that_known_answers_are_not_repeated(client: &MetadataClient<Chann
     assert!(!ask(short.version, !digest).await.unchanged);
 }
 
+async fn check_that_routes_are_small(client: &MetadataClient<Channel>, whole_bytes: usize) {
+    let topics = vec![name(7), name(TOPICS), name(0)];
+    let request = v1::GetMetadataRequest { topics, only_routes: true, ..Default::default() };
+    let routes = client.clone().get(request).await.unwrap().into_inner();
+
+    assert_eq!(Vec::from_iter(routes.topics.iter().map(|t| t.name.clone())), [name(0), name(7)]);
+    assert_eq!((routes.brokers.len(), routes.subscriptions.len()), (1, 0));
+    println!("routes have {} of {whole_bytes} bytes", routes.encoded_len());
+    assert!(routes.encoded_len() < whole_bytes / 1_000);
+}
+
 fn names<'a>(all: impl Iterator<Item = &'a String>) -> Vec<&'a str> {
     let mut names: Vec<&str> = all.map(String::as_str).collect();
     names.sort_unstable();
@@ -166,6 +177,7 @@ async fn metadata_of_thousands_of_topics_and_subscriptions_reaches_clients_with_
     let digest = digests::sum(described.partitions.iter().map(digests::members));
     assert_eq!((unhealthy.partitions.len(), unhealthy.healthy_digest), (0, Some(digest)));
     check_that_known_answers_are_not_repeated(&client).await;
+    check_that_routes_are_small(&client, got.encoded_len()).await;
 
     // the same through the client library and the command line
     let weir = weir_client::Client::new(&address).unwrap();

@@ -24,6 +24,7 @@ pub fn of_cluster(survey: &Survey) -> Vec<Finding> {
     all.extend(of_metadata(survey, metadata_group));
     all.extend(of_voters(survey, metadata_group));
     all.extend(of_partitions(survey));
+    all.extend(of_settings(survey));
     all.extend(of_restore(&survey.metadata));
     all.extend(of_versions(&survey.metadata));
     all.sort_by_key(|finding| finding.severity);
@@ -205,12 +206,29 @@ fn zones(metadata: &v1::GetMetadataResponse) -> BTreeMap<u64, &str> {
     if BTreeSet::from_iter(zones.values()).len() < 3 { BTreeMap::new() } else { zones }
 }
 
-/// Fewer than three replicas survive no failure anywhere, as their topic has asked.
 fn depends_on_one_zone(zones: &BTreeMap<u64, &str>, brokers: &[u64]) -> bool {
-    let replicas = brokers.len();
-    let used = || brokers.iter().filter_map(|broker| zones.get(broker));
-    replicas >= 3
-        && used().any(|zone| 2 * used().filter(|other| *other == zone).count() >= replicas)
+    let mut used = brokers.iter().filter_map(|broker| zones.get(broker));
+    used.any(|zone| weir_proto::loses_majority(brokers, |broker| zones.get(&broker) == Some(zone)))
+}
+
+/// Brokers usually share their settings, so one finding covers all with the same error.
+fn of_settings(survey: &Survey) -> Vec<Finding> {
+    let mut brokers = BTreeMap::<&str, Vec<&str>>::new();
+    for broker in &survey.metadata.brokers {
+        if let Some(error) = survey.reload_errors.get(&broker.id) {
+            brokers.entry(error).or_default().push(&broker.name);
+        }
+    }
+
+    let finding = |(error, names): (&str, Vec<&str>)| Finding {
+        severity: Severity::Warning,
+        reason: "ReloadFailed",
+        subject: Subject::Cluster,
+        cause: format!("{} cannot use changed settings or certificates: {error}", listed(&names)),
+        remedy: "correct the file before a broker restarts; the previous version is still in use"
+            .to_owned(),
+    };
+    brokers.into_iter().map(finding).collect()
 }
 
 fn of_restore(metadata: &v1::GetMetadataResponse) -> Option<Finding> {

@@ -45,6 +45,11 @@ class BalancingStub(object):
                 request_serializer=weir_dot_v1_dot_balancing__pb2.MovePartitionRequest.SerializeToString,
                 response_deserializer=weir_dot_v1_dot_balancing__pb2.MovePartitionResponse.FromString,
                 _registered_method=True)
+        self.CancelMove = channel.unary_unary(
+                '/weir.v1.Balancing/CancelMove',
+                request_serializer=weir_dot_v1_dot_balancing__pb2.CancelMoveRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_balancing__pb2.CancelMoveResponse.FromString,
+                _registered_method=True)
 
 
 class BalancingServicer(object):
@@ -67,6 +72,15 @@ class BalancingServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def CancelMove(self, request, context):
+        """Cancels the move of a replica, so that the partition keeps the replicas that it had. Balancing
+        then leaves it alone for 24 hours. Fails with the reason MOVE_REFUSED if no replica is moving,
+        if the move is a repair or a drain, or if its source is down. Requires feature level 11.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_BalancingServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -79,6 +93,11 @@ def add_BalancingServicer_to_server(servicer, server):
                     servicer.MovePartition,
                     request_deserializer=weir_dot_v1_dot_balancing__pb2.MovePartitionRequest.FromString,
                     response_serializer=weir_dot_v1_dot_balancing__pb2.MovePartitionResponse.SerializeToString,
+            ),
+            'CancelMove': grpc.unary_unary_rpc_method_handler(
+                    servicer.CancelMove,
+                    request_deserializer=weir_dot_v1_dot_balancing__pb2.CancelMoveRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_balancing__pb2.CancelMoveResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -136,6 +155,33 @@ class Balancing(object):
             '/weir.v1.Balancing/MovePartition',
             weir_dot_v1_dot_balancing__pb2.MovePartitionRequest.SerializeToString,
             weir_dot_v1_dot_balancing__pb2.MovePartitionResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CancelMove(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Balancing/CancelMove',
+            weir_dot_v1_dot_balancing__pb2.CancelMoveRequest.SerializeToString,
+            weir_dot_v1_dot_balancing__pb2.CancelMoveResponse.FromString,
             options,
             channel_credentials,
             insecure,

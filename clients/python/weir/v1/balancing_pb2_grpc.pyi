@@ -40,6 +40,11 @@ class BalancingStub:
     partition alone for 24 hours. Fails with the reason MOVE_REFUSED if the move would break the
     spread over zones or fill a disk, or if the partition is moving. Requires feature level 11.
     """
+    CancelMove: _grpc.UnaryUnaryMultiCallable[_balancing_pb2.CancelMoveRequest, _balancing_pb2.CancelMoveResponse]
+    """Cancels the move of a replica, so that the partition keeps the replicas that it had. Balancing
+    then leaves it alone for 24 hours. Fails with the reason MOVE_REFUSED if no replica is moving,
+    if the move is a repair or a drain, or if its source is down. Requires feature level 11.
+    """
 
 @_typing.type_check_only
 class BalancingAsyncStub(BalancingStub):
@@ -52,6 +57,11 @@ class BalancingAsyncStub(BalancingStub):
     """Begins to move a replica, or the leadership, of one partition. Balancing then leaves the
     partition alone for 24 hours. Fails with the reason MOVE_REFUSED if the move would break the
     spread over zones or fill a disk, or if the partition is moving. Requires feature level 11.
+    """
+    CancelMove: _aio.UnaryUnaryMultiCallable[_balancing_pb2.CancelMoveRequest, _balancing_pb2.CancelMoveResponse]  # type: ignore[assignment]
+    """Cancels the move of a replica, so that the partition keeps the replicas that it had. Balancing
+    then leaves it alone for 24 hours. Fails with the reason MOVE_REFUSED if no replica is moving,
+    if the move is a repair or a drain, or if its source is down. Requires feature level 11.
     """
 
 class BalancingServicer(metaclass=_abc_1.ABCMeta):
@@ -74,6 +84,17 @@ class BalancingServicer(metaclass=_abc_1.ABCMeta):
         """Begins to move a replica, or the leadership, of one partition. Balancing then leaves the
         partition alone for 24 hours. Fails with the reason MOVE_REFUSED if the move would break the
         spread over zones or fill a disk, or if the partition is moving. Requires feature level 11.
+        """
+
+    @_abc_1.abstractmethod
+    def CancelMove(
+        self,
+        request: _balancing_pb2.CancelMoveRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_balancing_pb2.CancelMoveResponse, _abc.Awaitable[_balancing_pb2.CancelMoveResponse]]:
+        """Cancels the move of a replica, so that the partition keeps the replicas that it had. Balancing
+        then leaves it alone for 24 hours. Fails with the reason MOVE_REFUSED if no replica is moving,
+        if the move is a repair or a drain, or if its source is down. Requires feature level 11.
         """
 
 def add_BalancingServicer_to_server(servicer: BalancingServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

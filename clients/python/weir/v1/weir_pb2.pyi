@@ -1121,16 +1121,18 @@ class DescribeRequest(_message.Message):
     def __init__(self, topics: _Optional[_Iterable[str]] = ..., page_token: _Optional[str] = ..., only_unhealthy: bool = ...) -> None: ...
 
 class DescribeResponse(_message.Message):
-    __slots__ = ("broker", "partitions", "next_page_token", "healthy_digest")
+    __slots__ = ("broker", "partitions", "next_page_token", "healthy_digest", "reload_error")
     BROKER_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     HEALTHY_DIGEST_FIELD_NUMBER: _ClassVar[int]
+    RELOAD_ERROR_FIELD_NUMBER: _ClassVar[int]
     broker: int
     partitions: _containers.RepeatedCompositeFieldContainer[PartitionStatus]
     next_page_token: str
     healthy_digest: int
-    def __init__(self, broker: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[PartitionStatus, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., healthy_digest: _Optional[int] = ...) -> None: ...
+    reload_error: str
+    def __init__(self, broker: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[PartitionStatus, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., healthy_digest: _Optional[int] = ..., reload_error: _Optional[str] = ...) -> None: ...
 
 class PartitionStatus(_message.Message):
     __slots__ = ("topic", "partition", "group", "term", "start_offset", "high_watermark", "log_bytes", "replicas", "subscriptions", "slowed_percent", "held_back", "unrepaired_entries")
@@ -1223,16 +1225,18 @@ class SubscriptionStatus(_message.Message):
     def __init__(self, subscription: _Optional[str] = ..., position: _Optional[int] = ..., backlog: _Optional[int] = ..., acked_above: _Optional[int] = ..., oldest_ms: _Optional[int] = ..., backlog_bytes: _Optional[int] = ..., push_refusal: _Optional[str] = ..., consumers: _Optional[int] = ..., backlog_full: bool = ..., expired: _Optional[int] = ..., overflowed: _Optional[int] = ..., stalled_by: _Optional[str] = ..., filter_warning: _Optional[str] = ..., filter_failures: _Optional[int] = ..., push_error: _Optional[str] = ..., push_error_ms: _Optional[int] = ..., push_failing: bool = ..., skipped: _Optional[int] = ..., in_flight: _Optional[int] = ..., oldest_failures: _Optional[int] = ..., undecodable: _Optional[int] = ..., paused: bool = ...) -> None: ...
 
 class GetMetadataRequest(_message.Message):
-    __slots__ = ("topics", "page_token", "known_version", "known_digest")
+    __slots__ = ("topics", "page_token", "known_version", "known_digest", "only_routes")
     TOPICS_FIELD_NUMBER: _ClassVar[int]
     PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     KNOWN_VERSION_FIELD_NUMBER: _ClassVar[int]
     KNOWN_DIGEST_FIELD_NUMBER: _ClassVar[int]
+    ONLY_ROUTES_FIELD_NUMBER: _ClassVar[int]
     topics: _containers.RepeatedScalarFieldContainer[str]
     page_token: str
     known_version: int
     known_digest: int
-    def __init__(self, topics: _Optional[_Iterable[str]] = ..., page_token: _Optional[str] = ..., known_version: _Optional[int] = ..., known_digest: _Optional[int] = ...) -> None: ...
+    only_routes: bool
+    def __init__(self, topics: _Optional[_Iterable[str]] = ..., page_token: _Optional[str] = ..., known_version: _Optional[int] = ..., known_digest: _Optional[int] = ..., only_routes: bool = ...) -> None: ...
 
 class GetMetadataResponse(_message.Message):
     __slots__ = ("cluster_id", "version", "brokers", "topics", "subscriptions", "answered_by", "controller", "metadata_group", "rolled_back_brokers", "next_page_token", "feature_level", "namespace", "full_brokers", "damaged_brokers", "unchanged")

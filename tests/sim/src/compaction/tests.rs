@@ -4,10 +4,11 @@ use super::*;
 use crate::Faults;
 use proptest::collection::vec;
 use proptest::prelude::*;
+use weir_core::balance::status::{BalanceSettings, ManualMove};
 use weir_core::compaction::PassPlan;
 use weir_core::entry::{EntryContext, EntryKind, entry_bytes};
 use weir_core::eraftpb::Entry;
-use weir_core::ids::ReplicaId;
+use weir_core::ids::{METADATA_GROUP, ReplicaId};
 use weir_core::storage::{Checkpoint, Cleaned, WriteOp};
 use weir_store::mem::MemStore;
 
@@ -184,6 +185,45 @@ fn a_replica_that_is_away_over_a_tombstone_does_not_keep_the_key() {
         let away = world.roles().1[0];
         world.stop(away, u64::MAX);
         world.run(6_000, Faults::None);
+        world.check_after_removals();
+    }
+}
+
+#[test]
+fn a_replica_that_returns_by_a_cancellation_does_not_keep_a_deleted_key() {
+    for seed in 0..3 {
+        let mut world = World::compacted(seed, 5, false);
+        world.set_balancing(BalanceSettings { paused: true, ..Default::default() });
+        world.run(4_000, Faults::None);
+
+        let group = world.group();
+        let (leader, followers) = world.roles();
+        let from = followers[0];
+        let free =
+            Vec::from_iter(world.brokers().into_iter().filter(|at| world.replica(*at).is_none()));
+        let [to, controller] = free[..] else { panic!("{free:?}") };
+        let former = world.controller().unwrap();
+        world.node(former).unwrap().transfer_leadership(METADATA_GROUP, controller);
+        world.run(2_000, Faults::None);
+        assert_eq!(world.controller(), Some(controller));
+
+        let source = world.replica(from).unwrap();
+        world.request_move(group, ManualMove::Replica { from, to }).unwrap();
+        world.stop(from, u64::MAX);
+
+        // The group replaces the source, but the controller does not learn that.
+        world.run(300, Faults::None);
+        world.cut(leader, controller);
+        world.run(10_000, Faults::None);
+        assert!(!world.group_at(leader, group).unwrap().conf().voters.contains(&source.0));
+
+        world.start_again(from);
+        world.run(3_000, Faults::None);
+        world.request_move(group, ManualMove::Cancel).unwrap();
+        world.run(300, Faults::None);
+        world.heal();
+        world.run(4_000, Faults::None);
+        assert_eq!(world.replica(from), Some(source));
         world.check_after_removals();
     }
 }

@@ -1,7 +1,7 @@
 //! Balancing with real reports and moves.
 
 use super::*;
-use weir_core::balance::status::BalanceSettings;
+use weir_core::balance::status::{BalanceSettings, ManualMove};
 
 const PARTITIONS: u32 = 18;
 
@@ -59,5 +59,96 @@ fn a_broker_is_replaced_after_the_set_silence_and_refilled_when_it_returns() {
     world.start_again(BrokerId(4));
     world.run(40_000, Faults::None);
     assert!(replicas(&world) >= 2);
+    world.finish();
+}
+
+fn assignment(world: &World) -> Assignment {
+    world.metadata().unwrap().groups[&world.group().0].clone()
+}
+
+fn controller(world: &World) -> BrokerId {
+    world.claims_of(METADATA_GROUP)[0].1
+}
+
+/// Five brokers, of which one is asked to take the preferred leader's replica of the first
+/// partition. Returns that target, which is not the controller, and the replicas before the move.
+fn begin_move(seed: u64, replicas: u32) -> (World, BrokerId, Vec<ReplicaRecord>) {
+    let mut world = World::at_level(seed, 5, replicas, LEVEL_MAX);
+    world.set_balancing(BalanceSettings { paused: true, ..Default::default() });
+    world.run(4_000, Faults::None);
+
+    let before = assignment(&world).replicas;
+    let is_free = |at: &BrokerId| world.replica(*at).is_none() && *at != controller(&world);
+    let to = world.brokers().into_iter().find(is_free).unwrap();
+    let from = BrokerId(before[0].broker);
+    world.request_move(world.group(), ManualMove::Replica { from, to }).unwrap();
+    (world, to, before)
+}
+
+fn assert_settled_with(world: &World, replicas: &[ReplicaRecord]) {
+    assert!(assignment(world).is_settled());
+    assert_eq!(assignment(world).replicas, replicas);
+
+    let (_, leader) = world.claims()[0];
+    let leader = world.core(leader, world.group()).unwrap().group(world.group()).unwrap();
+    let members = leader.conf().voters.iter().chain(&leader.conf().learners).copied();
+    assert_eq!(BTreeSet::from_iter(members), replicas.iter().map(|replica| replica.id).collect());
+}
+
+#[test]
+fn a_move_to_a_stopped_broker_is_cancelled_without_that_broker() {
+    for replicas in 1..=3 {
+        let (mut world, target, before) = begin_move(1, replicas);
+        world.stop(target, u64::MAX);
+        world.run(3_000, Faults::None);
+
+        world.request_move(world.group(), ManualMove::Cancel).unwrap();
+        world.run(3_000, Faults::None);
+        assert_settled_with(&world, &before);
+
+        world.start_again(target);
+        world.finish();
+        assert_eq!(world.replica(target), None);
+    }
+}
+
+#[test]
+fn a_cancellation_at_any_stage_of_a_move_loses_no_record() {
+    for replicas in 1..=3 {
+        let mut cancelled = 0;
+        for stage in 1..=12 {
+            let (mut world, _, before) = begin_move(stage, replicas);
+            world.run(150 * stage, Faults::None);
+
+            let is_accepted = world.request_move(world.group(), ManualMove::Cancel).is_ok();
+            world.run(5_000, Faults::None);
+            if is_accepted && assignment(&world).move_reason() == MoveReason::Cancelled {
+                assert_settled_with(&world, &before);
+                cancelled += 1;
+            }
+            world.finish();
+        }
+        assert!((2..12).contains(&cancelled), "{cancelled} came before the end of the move");
+    }
+}
+
+#[test]
+fn a_leader_with_old_metadata_resumes_no_cancelled_move() {
+    let (mut world, target, before) = begin_move(1, 3);
+    world.stop(target, u64::MAX);
+    world.run(3_000, Faults::None);
+
+    let mut followers = before[1..].iter().map(|replica| BrokerId(replica.broker));
+    let outdated = followers.find(|at| *at != controller(&world)).unwrap();
+    world.isolate_metadata(outdated, 10_000);
+    world.request_move(world.group(), ManualMove::Cancel).unwrap();
+    world.run(3_000, Faults::None);
+
+    world.transfer_leadership(outdated);
+    world.run(2_000, Faults::None);
+    assert_eq!(world.claims()[0].1, outdated);
+    assert_settled_with(&world, &before);
+
+    world.start_again(target);
     world.finish();
 }

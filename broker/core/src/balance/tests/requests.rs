@@ -4,6 +4,7 @@ use super::*;
 use crate::balance::creation::Creations;
 use crate::balance::manual;
 use crate::features::LEVEL_QUEUES;
+use crate::machine::metadata::state::ReplicaRecord;
 
 fn check(cluster: &Cluster, group: u64, wanted: ManualMove) -> Result<Command, MoveRefusal> {
     manual::check(&cluster.planner, &cluster.situation(), RaftGroupId(group), wanted)
@@ -79,6 +80,73 @@ fn a_manual_move_outlasts_the_drain_of_another_replica() {
     let moved = &cluster.meta.groups[&group];
     assert_eq!(Vec::from_iter(moved.brokers()), [2, 1, 4].map(BrokerId));
     assert!(cluster.situation().is_resting(moved));
+}
+
+/// The replica on broker 1 has begun to move to broker 4. Returns the group, and its replicas before.
+fn with_a_manual_move(zones: &str, replicas: u32) -> (Cluster, u64, Vec<ReplicaRecord>) {
+    let mut cluster = Cluster::new(zones);
+    let group = cluster.add_topic(1, replicas, |_| (100 * GIB, 0))[0];
+    cluster.run(5);
+
+    let before = cluster.meta.groups[&group].replicas.clone();
+    cluster.begin(&check(&cluster, group, replica(1, 4)).unwrap());
+    (cluster, group, before)
+}
+
+#[test]
+fn a_cancelled_move_restores_the_same_replicas_and_they_rest() {
+    for replicas in 1..=3 {
+        let (mut cluster, group, before) = with_a_manual_move("    ", replicas);
+        cluster.outages.0.insert(BrokerId(4), Outage::Silent);
+
+        let command = check(&cluster, group, ManualMove::Cancel).unwrap();
+        assert!(!command.is_enabled(LEVEL_QUEUES));
+        cluster.begin(&command);
+        assert_eq!(cluster.status().moves[0].from, [BrokerId(4)]);
+        assert_eq!(check(&cluster, group, ManualMove::Cancel), Err(MoveRefusal::NotMoving));
+
+        cluster.add_brokers(" ");
+        cluster.run(3_600);
+        let after = &cluster.meta.groups[&group];
+        assert_eq!(after.replicas, before);
+        assert!(after.is_settled() && cluster.situation().is_resting(after));
+    }
+}
+
+#[test]
+fn a_manual_move_with_another_target_keeps_its_rest_and_can_be_cancelled() {
+    let (mut cluster, group, before) = with_a_manual_move("     ", 3);
+    cluster.outages.0.insert(BrokerId(4), Outage::DiskFull);
+    cluster.run(5);
+    assert_eq!(cluster.status().moves[0].to, [BrokerId(5)]);
+    assert!(cluster.situation().is_resting(&cluster.meta.groups[&group]));
+
+    cluster.begin(&check(&cluster, group, ManualMove::Cancel).unwrap());
+    assert_eq!(cluster.status().moves[0].from, [4, 5].map(BrokerId));
+    assert!(before.iter().all(|replica| cluster.meta.groups[&group].replicas.contains(replica)));
+}
+
+#[test]
+fn a_cancellation_that_follows_the_end_of_its_move_fails() {
+    let (mut cluster, group, _) = with_a_manual_move("    ", 3);
+    let cancellation = check(&cluster, group, ManualMove::Cancel).unwrap();
+    cluster.apply(CommandKind::Settled(Settled { group, epoch: 1 }));
+
+    assert!(MetadataState::clone(&cluster.meta).apply(&cancellation).is_err());
+}
+
+#[test]
+fn a_cancellation_is_refused_for_a_silent_source_and_for_a_drain() {
+    let (mut cluster, group, _) = with_a_manual_move("    ", 3);
+    cluster.outages.0.insert(BrokerId(1), Outage::Silent);
+    let refusal = MoveRefusal::SourceDown { broker: "b-1".into() };
+    assert_eq!(check(&cluster, group, ManualMove::Cancel), Err(refusal));
+
+    cluster.outages.0.clear();
+    cluster.begin(&check(&cluster, group, ManualMove::Cancel).unwrap());
+    cluster.drain(BrokerId(1));
+    cluster.run(5);
+    assert_eq!(check(&cluster, group, ManualMove::Cancel), Err(MoveRefusal::Required));
 }
 
 #[test]

@@ -6,8 +6,8 @@ use super::command::{
 };
 use super::names;
 use super::state::{
-    Assignment, MetadataState, Phase, ReplicaRecord, Start, Subscription, SubscriptionSpec, Topic,
-    TopicSpec,
+    Assignment, MetadataState, MoveReason, Phase, ReplicaRecord, Start, Subscription,
+    SubscriptionSpec, Topic, TopicSpec,
 };
 use crate::features::{LEVEL_ADMINISTRATION, LEVEL_ASSIGNMENTS, LEVEL_QUEUES};
 use crate::machine::MachineKind;
@@ -208,6 +208,20 @@ impl MetadataState {
         if assignment.is_volatile || change.brokers.iter().any(|b| !self.brokers.contains_key(b)) {
             return Err(MetadataError::Stale);
         }
+
+        if change.note.is_some_and(|note| note.reason() == MoveReason::Cancelled) {
+            // A move settles within its epoch, and its sources are deleted then.
+            if assignment.is_settled() {
+                return Err(MetadataError::Stale);
+            }
+
+            let sources = Vec::from_iter(assignment.sources().copied());
+            assignment.leaving.retain(|replica| !sources.contains(replica));
+            assignment.replicas.extend(sources);
+            // The targets may vote already, so they count as former members from now on.
+            assignment.joining_from = self.take_id();
+        }
+
         let old: BTreeMap<u64, ReplicaRecord> = assignment
             .replicas
             .iter()

@@ -226,6 +226,7 @@ async fn refusals(channel: Channel) -> BTreeMap<String, Vec<u8>> {
     let mut balancing = v1::balancing_client::BalancingClient::new(channel.clone());
     denied!(balancing.get_balance(GetBalanceRequest {}));
     denied!(balancing.move_partition(MovePartitionRequest { topic: name(), to_broker: 1 }));
+    denied!(balancing.cancel_move(CancelMoveRequest { topic: name() }));
 
     let mut exchanges = v1::exchanges_client::ExchangesClient::new(channel.clone());
     let spec = Some(v1::ExchangeSpec::default());

@@ -52,12 +52,19 @@ pub enum MoveReason {
     Leaders = 11,
     /// An administrator has asked for it.
     Manual = 12,
+    /// An administrator has cancelled a move. The replicas that were leaving stay, with their ids.
+    Cancelled = 13,
 }
 
 impl MoveReason {
     /// Returns true for repairs, drains and the other moves that come before any balance.
     pub(crate) fn is_required(self) -> bool {
         self < Self::Disk
+    }
+
+    /// Returns true for the decisions of an administrator.
+    pub(crate) fn is_manual(self) -> bool {
+        matches!(self, Self::Manual | Self::Cancelled)
     }
 }
 
@@ -131,6 +138,17 @@ impl Assignment {
     /// Brokers of the replicas that are [joining](Self::is_joining).
     pub(crate) fn joining(&self) -> impl Iterator<Item = BrokerId> {
         self.replicas.iter().filter(|r| self.is_joining(r)).map(|r| BrokerId(r.broker))
+    }
+
+    /// The replicas that leave, without the former targets of the same move.
+    pub(crate) fn sources(&self) -> impl Iterator<Item = &ReplicaRecord> {
+        self.leaving.iter().filter(|replica| !self.is_joining(replica))
+    }
+
+    /// The id that the cancellation of a move has taken, until the group has settled.
+    pub(crate) fn cancellation_id(&self) -> Option<u64> {
+        let is_cancelling = !self.is_settled() && self.move_reason() == MoveReason::Cancelled;
+        is_cancelling.then_some(self.joining_from)
     }
 
     /// Those of some brokers that have no assigned replica.

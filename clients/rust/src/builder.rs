@@ -42,7 +42,7 @@ impl Builder {
     }
 
     /// Names the zone of this client, so that [`read_partition`](crate::consumer::read_partition)
-    /// uses a replica there. An empty name means no zone.
+    /// and [`Client::subscribe`] use a replica there. An empty name means no zone.
     pub fn zone(mut self, zone: impl Into<String>) -> Self {
         self.sources.zone = Some(zone.into());
         self

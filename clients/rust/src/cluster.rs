@@ -50,6 +50,16 @@ impl Cluster {
         self.metadata.brokers.iter().find(|b| b.client_address == address).map(|b| b.id)
     }
 
+    /// Returns the address of a random replica of a topic in a zone.
+    pub(crate) fn random_replica_in(&self, zone: &str, topic: &str) -> Option<String> {
+        let in_zone = self.metadata.brokers.iter().filter(|broker| broker.rack == zone);
+        let in_zone: Vec<u64> = in_zone.map(|broker| broker.id).collect();
+
+        let replicas = self.topic(topic)?.partitions.iter().flat_map(|found| &found.replicas);
+        let near: Vec<u64> = replicas.copied().filter(|id| in_zone.contains(id)).collect();
+        self.address(fastrand::choice(near)?)
+    }
+
     /// Returns true if a broker has answered.
     pub(crate) fn is_known(&self) -> bool {
         !self.metadata.brokers.is_empty()

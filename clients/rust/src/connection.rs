@@ -1,5 +1,8 @@
 //! Connection to a cluster: transports to its brokers, and the metadata that they return.
 
+mod routes;
+
+use self::routes::RouteRequests;
 use crate::cluster::{Cluster, is_older, with_known_broker};
 use crate::error::Error;
 use crate::keyring::Keyring;
@@ -35,6 +38,7 @@ struct Inner {
     answered_at: Mutex<Option<String>>,
     /// Start and result of the last refresh that several tasks shared.
     refreshed: tokio::sync::Mutex<Option<(Instant, Result<(), Error>)>>,
+    routes: RouteRequests,
 }
 
 /// A connection to a cluster. Cheap to clone.
@@ -66,6 +70,7 @@ impl Client {
             cluster: Mutex::default(),
             answered_at: Mutex::default(),
             refreshed: Default::default(),
+            routes: RouteRequests::default(),
         })))
     }
 
@@ -136,6 +141,8 @@ impl Client {
     /// Records the address at which a broker has answered. If it is that of another broker, a
     /// resolver was out of date, and the next call connects anew.
     fn note_response(&self, address: &str, cluster: &Cluster) {
+        self.prefer(address, cluster);
+
         let is_other = cluster.answered_by().is_some_and(|own| own != address);
         if is_other && cluster.broker_at(address).is_some() {
             self.0.channels.lock().remove(address);
@@ -200,6 +207,19 @@ impl Client {
     /// Requests the metadata from the brokers, one shortly after the other, and uses the first
     /// valid answer. A broker that is not available therefore causes no delay.
     pub async fn refresh(&self) -> Result<Arc<Cluster>, Error> {
+        let (address, metadata) = self.first_answer(&v1::GetMetadataRequest::default()).await?;
+        let cluster = Arc::new(Cluster { metadata });
+
+        self.note_response(&address, &cluster);
+        *self.0.cluster.lock() = cluster.clone();
+        Ok(cluster)
+    }
+
+    /// Returns the first valid answer to a request, and the address that has given it.
+    async fn first_answer(
+        &self,
+        request: &v1::GetMetadataRequest,
+    ) -> Result<(String, v1::GetMetadataResponse), Error> {
         let known = self.cluster();
         let mut asked = futures::stream::FuturesUnordered::new();
         let mut next_delay = Duration::ZERO;
@@ -219,7 +239,7 @@ impl Client {
                     let mut client = client.clone();
                     async move { response_of(client.get(request), ANSWER_WITHIN).await }
                 };
-                (address, pages::metadata(Default::default(), page).await)
+                (address, pages::metadata(request.clone(), page).await)
             });
         }
         let mut last = "no broker is reachable".to_owned();
@@ -233,13 +253,7 @@ impl Client {
                 Ok(answer) if is_older(&answer, &known.metadata) => {
                     last = format!("{address}: the metadata of the broker is outdated")
                 }
-                Ok(metadata) => {
-                    let cluster = Arc::new(Cluster { metadata });
-                    self.prefer(&address, &cluster);
-                    self.note_response(&address, &cluster);
-                    *self.0.cluster.lock() = cluster.clone();
-                    return Ok(cluster);
-                }
+                Ok(metadata) => return Ok((address, metadata)),
                 Err(status) => {
                     self.give_up(&address);
                     last = format!("{address}: {}", status.message());

@@ -27,8 +27,8 @@ impl Links for Client {
         self.cluster().metadata.brokers.len() > 1
     }
 
-    async fn refresh_routes(&self, age: Duration) {
-        let _ = self.refresh_once(age).await;
+    async fn refresh_routes(&self, topic: &str, age: Duration) {
+        self.refresh_leaders(topic, age).await;
     }
 
     async fn look_up(&self, topic: &str, partition: u32) -> Result<(), Error> {

@@ -28,6 +28,7 @@ mod pubsub;
 mod push;
 mod quotas;
 mod rocketmq;
+mod routes;
 mod secured;
 mod services;
 mod small_clients;

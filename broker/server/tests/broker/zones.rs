@@ -1,17 +1,22 @@
 //! Consumers at a gateway that is in another zone than their leader.
 
-use crate::trio::Trio;
+use crate::node::available;
+use crate::trio::{NAMES, Trio};
 use std::ops::Range;
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 use weir_broker::Running;
+use weir_client::Client;
+use weir_client::handler::Delivery;
 use weir_engine::model::RaftGroupId;
+use weir_engine::subscribe::response::Message;
 use weir_engine::{Identity, Messages};
 use weir_gateway::{Credit, ReceiveSpec, Received, Receiver, Settlement};
 use weir_harness::{PATIENCE, eventually};
-use weir_proto::v1;
+use weir_proto::v1::{self, admin_client::AdminClient, balancing_client::BalancingClient};
 use weir_records::Record;
-use weir_security::Session;
 use weir_security::settings::Settings;
+use weir_security::{Action, Session};
 
 const TOPIC: &str = "default/t";
 const SUBSCRIPTION: &str = "default/s";
@@ -33,6 +38,10 @@ fn replicated() -> v1::TopicSpec {
     v1::TopicSpec { partitions: 1, replicas: 3, ..Default::default() }
 }
 
+async fn trio_in_zones() -> Trio {
+    Trio::start_with(Settings::open(), |config| config.rack = config.name.clone()).await
+}
+
 async fn next(receiver: &mut Receiver) -> Received {
     timeout(PATIENCE, receiver.next()).await.unwrap().unwrap()
 }
@@ -46,14 +55,13 @@ struct Zones {
 
 impl Zones {
     async fn start(topic: v1::TopicSpec) -> Self {
-        let trio = Trio::start_with(Settings::open(), |config| config.rack = config.name.clone());
-        Self::of(trio.await, topic).await
+        Self::of(trio_in_zones().await, topic, "t").await
     }
 
-    async fn of(trio: Trio, topic: v1::TopicSpec) -> Self {
+    async fn of(trio: Trio, topic: v1::TopicSpec, reads: &str) -> Self {
         trio.topic_of(TOPIC, topic).await;
         let spec = v1::SubscriptionSpec {
-            topic: "t".into(),
+            topic: reads.into(),
             mode: v1::SubscriptionMode::Shared.into(),
             ack_deadline_ms: Some(600_000),
             ..Default::default()
@@ -70,6 +78,10 @@ impl Zones {
 
     fn gateway(&self) -> &Running {
         &self.trio.brokers[(self.leader + 1) % 3]
+    }
+
+    fn third(&self) -> &Running {
+        &self.trio.brokers[(self.leader + 2) % 3]
     }
 
     fn group(&self) -> RaftGroupId {
@@ -110,6 +122,68 @@ impl Zones {
         self.gateway().gateway().receive(&self.session, SUBSCRIPTION, spec, &answers).await.unwrap()
     }
 
+    /// Moves the replica of `from`, or else the leadership.
+    async fn move_partition(&self, from: Option<&Running>, to: &Running) {
+        let request = v1::MovePartitionRequest {
+            topic: TOPIC.into(),
+            partition: 0,
+            from_broker: from.map(|from| from.broker.0),
+            to_broker: to.broker.0,
+        };
+        let mut balancing = BalancingClient::new(self.trio.operator());
+        eventually("the move begins", async || balancing.move_partition(request.clone()).await)
+            .await;
+
+        eventually("the move ends", async || match from {
+            Some(from) => from.view.partition(self.group()).is_none(),
+            None => to.view.serves(self.group()),
+        })
+        .await;
+    }
+
+    async fn recreate_topic(&self) {
+        let mut admin = AdminClient::new(self.trio.operator());
+        let request = v1::DeleteRequest { name: TOPIC.into(), ..Default::default() };
+        available(async || admin.delete_topic(request.clone()).await).await.unwrap();
+        let lacks_topic = |broker: &Running| !broker.view.metadata().topics.contains_key(TOPIC);
+        eventually("the topic is gone", async || self.trio.brokers.iter().all(lacks_topic)).await;
+
+        self.trio.topic_of(TOPIC, replicated()).await;
+        if self.trio.leader(TOPIC, 0).await != self.leader {
+            self.move_partition(None, self.leader()).await;
+        }
+    }
+
+    /// Takes offsets 0 and 1. Until both are handed out, the gateway reads no further response.
+    async fn block(&self, receiver: &mut Receiver) -> Vec<Received> {
+        let mut blocking = Vec::new();
+        for offset in 0..2 {
+            self.publish(offset..offset + 1).await;
+            blocking.push(next(receiver).await);
+        }
+        blocking
+    }
+
+    /// Publishes one batch, and waits until its response is on the way to the gateway.
+    async fn send(&self, offsets: Range<u64>) {
+        self.wait_for_replica().await;
+        let before = self.metric(CROSSED).await;
+        self.publish(offsets).await;
+        eventually("the leader responds", async || self.metric(CROSSED).await > before).await;
+    }
+
+    /// Publishes and receives from `offset` on, until the gateway accepts a further offer.
+    async fn expect_accepted_offer(&self, receiver: &mut Receiver, mut offset: u64) {
+        let before = self.metric(ACCEPTED).await;
+        eventually("the gateway accepts an offer", async || {
+            self.publish(offset..offset + 10).await;
+            self.expect(receiver, offset..offset + 10).await;
+            offset += 10;
+            self.metric(ACCEPTED).await > before
+        })
+        .await;
+    }
+
     /// Receives and acknowledges exactly these messages, in order and as first deliveries.
     async fn expect(&self, receiver: &mut Receiver, mut offsets: Range<u64>) {
         while !offsets.is_empty() {
@@ -147,20 +221,11 @@ async fn less_than_a_twentieth_of_the_delivered_bytes_cross_zones() {
 async fn messages_keep_their_order_if_the_replica_has_lost_offered_records() {
     let zones = Zones::start(replicated()).await;
     let mut receiver = zones.open().await;
-
-    // With two responses that are not handed out, the gateway reads no further one.
-    let mut blocking = Vec::new();
-    for offset in 0..2 {
-        zones.publish(offset..offset + 1).await;
-        blocking.push(next(&mut receiver).await);
-    }
+    let blocking = zones.block(&mut receiver).await;
 
     // Two offers, and a message that is too small for one.
     for offsets in [2..12, 12..22, 22..23] {
-        zones.wait_for_replica().await;
-        let before = zones.metric(CROSSED).await;
-        zones.publish(offsets).await;
-        eventually("the leader responds", async || zones.metric(CROSSED).await > before).await;
+        zones.send(offsets).await;
     }
 
     // The replica could still serve the second offer.
@@ -171,14 +236,7 @@ async fn messages_keep_their_order_if_the_replica_has_lost_offered_records() {
     zones.expect(&mut receiver, 2..23).await;
     assert_eq!(zones.metric(REFUSED).await, 2.0);
 
-    let mut offset = 23;
-    eventually("the gateway accepts offers again", async || {
-        zones.publish(offset..offset + 10).await;
-        zones.expect(&mut receiver, offset..offset + 10).await;
-        offset += 10;
-        zones.metric(ACCEPTED).await > 0.0
-    })
-    .await;
+    zones.expect_accepted_offer(&mut receiver, 23).await;
     receiver.close().await;
     zones.trio.stop().await;
 }
@@ -210,8 +268,140 @@ async fn nothing_is_offered_without_zones_or_without_a_replica() {
         crossed as usize
     };
 
-    assert_eq!(check(Zones::of(Trio::open().await, replicated()).await).await, 0);
+    assert_eq!(check(Zones::of(Trio::open().await, replicated(), "t").await).await, 0);
 
     let in_memory = v1::TopicSpec { memory: true, replicas: 1, ..replicated() };
     assert!(check(Zones::start(in_memory).await).await > 10 * VALUE_BYTES);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn offers_end_when_the_replica_moves_away_and_begin_when_it_returns() {
+    let zones = Zones::start(v1::TopicSpec { replicas: 2, ..replicated() }).await;
+    if zones.gateway().view.partition(zones.group()).is_none() {
+        zones.move_partition(Some(zones.third()), zones.gateway()).await;
+    }
+    let mut receiver = zones.open().await;
+    let blocking = zones.block(&mut receiver).await;
+    zones.send(2..12).await;
+
+    zones.move_partition(Some(zones.gateway()), zones.third()).await;
+    blocking.into_iter().for_each(|received| received.handover.complete());
+    zones.expect(&mut receiver, 2..12).await;
+    assert_eq!(zones.metric(REFUSED).await, 1.0);
+
+    let led = zones.leader().view.partition(zones.group()).unwrap().tail;
+    eventually("the leader forgets the replica", async || {
+        !led.gate().followers_in_sync().contains(&zones.gateway().broker)
+    })
+    .await;
+    zones.publish(12..22).await;
+    zones.expect(&mut receiver, 12..22).await;
+
+    zones.move_partition(Some(zones.third()), zones.gateway()).await;
+    zones.expect_accepted_offer(&mut receiver, 22).await;
+    receiver.close().await;
+    zones.trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn offered_messages_arrive_if_the_leadership_moves_to_the_gateway() {
+    let zones = Zones::start(replicated()).await;
+    let mut receiver = zones.open().await;
+    let blocking = zones.block(&mut receiver).await;
+    zones.send(2..12).await;
+
+    zones.move_partition(None, zones.gateway()).await;
+    blocking.into_iter().for_each(|received| received.handover.complete());
+
+    // The new leader begins again at offset 0, perhaps after the offer of the old one.
+    let mut offsets = Vec::new();
+    while !offsets.ends_with(&Vec::from_iter(0..12)) {
+        let Received { messages, handover, .. } = next(&mut receiver).await;
+        handover.complete();
+        for message in messages {
+            assert_eq!(message.record, record(message.offset));
+            offsets.push(message.offset);
+        }
+    }
+    receiver.close().await;
+    zones.trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_of_a_pattern_gets_offers_of_a_topic_that_is_created_again() {
+    let zones = Zones::of(trio_in_zones().await, replicated(), "*").await;
+    let mut receiver = zones.open().await;
+    let blocking = zones.block(&mut receiver).await;
+    zones.send(2..12).await;
+
+    zones.recreate_topic().await;
+    zones.publish(0..12).await;
+    zones.wait_for_replica().await;
+
+    // If the new replica completed the old offer, its offsets would arrive twice.
+    blocking.into_iter().for_each(|received| received.handover.complete());
+    zones.expect(&mut receiver, 0..12).await;
+    zones.expect_accepted_offer(&mut receiver, 12).await;
+    receiver.close().await;
+    zones.trio.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lease_of_a_deleted_topic_gets_no_record_of_its_successor_even_with_the_same_time() {
+    let zones = Zones::of(trio_in_zones().await, replicated(), "*").await;
+    let subscriptions = zones.gateway().api().subscriptions.clone();
+    let place = || {
+        let all =
+            subscriptions.partitions(&zones.session, Action::Consume, SUBSCRIPTION, None, None);
+        subscriptions.permit(&zones.session, all.unwrap().remove(0)).unwrap()
+    };
+    let deleted = place();
+
+    zones.recreate_topic().await;
+    zones.publish(0..1).await;
+    zones.wait_for_replica().await;
+    let append_time_ms = next(&mut zones.open().await).await.messages[0].append_time_ms;
+    let lease = || vec![Message { append_time_ms, is_in_run: true, ..Default::default() }];
+
+    let completed = subscriptions.add_records(&place(), lease(), VALUE_BYTES, PATIENCE).await;
+    assert_eq!(completed.unwrap()[0].record, record(0));
+    assert!(subscriptions.add_records(&deleted, lease(), VALUE_BYTES, PATIENCE).await.is_none());
+
+    drop(subscriptions);
+    zones.trio.stop().await;
+}
+
+/// Handles exactly these messages with `Client::subscribe`.
+async fn handle(client: &Client, offsets: Range<u64>) {
+    let (handled, mut records) = mpsc::unbounded_channel();
+    let handler = move |delivery: Delivery| {
+        handled.send(delivery.message.record.clone()).unwrap();
+        async { Ok(()) }
+    };
+    let stop = async {
+        for offset in offsets {
+            assert_eq!(records.recv().await, Some(record(offset)));
+        }
+    };
+
+    let subscribed = client.subscribe(SUBSCRIPTION, Default::default(), stop, handler);
+    timeout(PATIENCE, subscribed).await.unwrap().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rust_handlers_receive_in_their_zone_and_elsewhere_while_its_broker_is_down() {
+    let mut zones = Zones::start(replicated()).await;
+    let gateway = (zones.leader + 1) % 3;
+    let seed = zones.leader().client.to_string();
+    let client = Client::builder().zone(NAMES[gateway]).build(&seed).unwrap();
+
+    zones.publish(0..20).await;
+    zones.wait_for_replica().await;
+    handle(&client, 0..20).await;
+    assert!(zones.metric(ACCEPTED).await > 0.0);
+
+    zones.publish(20..40).await;
+    zones.trio.stop_broker(gateway).await;
+    handle(&client, 20..40).await;
+    zones.trio.stop().await;
 }

@@ -46,8 +46,8 @@ pub trait Links: Clone + Send + Sync + 'static {
         true
     }
 
-    /// Refreshes the routes unless they are at most `age` old.
-    fn refresh_routes(&self, _age: Duration) -> impl Future<Output = ()> + Send {
+    /// Refreshes the routes of a topic unless they are at most `age` old.
+    fn refresh_routes(&self, _topic: &str, _age: Duration) -> impl Future<Output = ()> + Send {
         async {}
     }
 

@@ -124,7 +124,7 @@ pub struct PartitionSender<L: Links> {
     paced: u32,
     /// Number of streams in a row that were given up without any outcome.
     silent_streams: u32,
-    /// Duration of the last refresh of the routes. Large metadata is requested less often.
+    /// Duration of the last refresh of the routes. Slow brokers are asked less often.
     refresh_time: Duration,
 }
 
@@ -249,7 +249,7 @@ impl<L: Links> PartitionSender<L> {
             // Another partition, or a check of the leader, may have refreshed the metadata already.
             if !self.knows_new_leader() {
                 let begun = Instant::now();
-                self.links.refresh_routes(REFRESH_TOGETHER).await;
+                self.links.refresh_routes(&self.topic, REFRESH_TOGETHER).await;
                 self.refresh_time = begun.elapsed();
             }
             if Instant::now() >= end || self.knows_new_leader() {
@@ -297,7 +297,7 @@ impl<L: Links> PartitionSender<L> {
                 if !links.has_other_brokers() {
                     continue; // no other broker can be asked
                 }
-                let refresh = links.refresh_routes(LEADER_CHECK_INTERVAL / 2);
+                let refresh = links.refresh_routes(&topic, LEADER_CHECK_INTERVAL / 2);
                 let _ = tokio::time::timeout(LEADER_CHECK_INTERVAL, refresh).await;
                 let known = links.leader(&topic, partition).filter(|l| !l.is_before(&leader));
                 if let Some(Leader { broker, .. }) = known.filter(|l| l.broker != *address) {

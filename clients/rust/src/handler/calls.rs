@@ -25,7 +25,11 @@ const IDS_OF_CALL_MAX: usize = 1_000;
 
 fn stub(client: &Client) -> Result<SubscriberClient<Transport>, Status> {
     let unknown = || Status::unavailable("no broker has announced its address yet");
-    let channel = client.call_channel(&client.any_address().ok_or_else(unknown)?)?;
+    stub_at(client, &client.any_address().ok_or_else(unknown)?)
+}
+
+fn stub_at(client: &Client, address: &str) -> Result<SubscriberClient<Transport>, Status> {
+    let channel = client.call_channel(address)?;
     Ok(SubscriberClient::new(channel).max_decoding_message_size(weir_proto::MESSAGE_BYTES_MAX))
 }
 
@@ -49,6 +53,24 @@ pub(super) fn receive(
     opened.map_ok(move |receiver| stream::unfold(receiver, next)).try_flatten_stream().boxed()
 }
 
+/// Prefers a broker in the client's zone, which takes the records from its own replica.
+async fn open_stream(
+    client: &Client,
+    topic: &str,
+    request: v1::ReceiveRequest,
+) -> Result<Streaming<v1::ReceiveResponse>, Status> {
+    if let Some(address) = client.replica_in_zone(topic).await {
+        let mut near = stub_at(client, &address)?;
+        // That broker may not know the subscription yet, so none of its errors is final.
+        if let Ok(responses) = response_of(near.receive(request.clone()), CALL_WITHIN).await {
+            return Ok(responses);
+        }
+    }
+
+    let mut any = stub(client)?;
+    response_of(any.receive(request), CALL_WITHIN).await
+}
+
 struct Receiver {
     responses: Streaming<v1::ReceiveResponse>,
     /// Messages name their topic only if the subscription has several.
@@ -62,8 +84,7 @@ impl Receiver {
         let found = client.subscription(&request.subscription, v1::Action::Consume).await?;
         let topic = found.topics.into_iter().next().unwrap_or_default();
 
-        let mut stub = stub(&client).map_err(error_of)?;
-        let responses = response_of(stub.receive(request), CALL_WITHIN).await.map_err(error_of)?;
+        let responses = open_stream(&client, &topic, request).await.map_err(error_of)?;
         Ok(Self { responses, topic, silence_seconds: SILENCE_SECONDS_WITHOUT_TERMS })
     }
 

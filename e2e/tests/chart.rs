@@ -856,6 +856,8 @@ fn backups_go_to_any_cloud_or_a_volume_and_only_their_pod_gets_its_labels() {
         for text in with(&json!({"backup": backup})) {
             let pod = &documents(&text, "CronJob")[0]["spec"]["jobTemplate"]["spec"]["template"];
             assert_eq!(pod["spec"]["containers"][0]["command"][2], target);
+            let owns_volumes = pod["spec"]["securityContext"]["fsGroup"] == 65532;
+            assert_eq!(owns_volumes, target.starts_with("file:"));
             assert_eq!(pod["metadata"]["labels"]["azure.workload.identity/use"], "true");
             assert_eq!(text.matches("azure.workload.identity/use").count(), 1);
         }

@@ -28,6 +28,10 @@
 {{- with $values.extraVolumeMounts }}
 {{- $_ = set $container "volumeMounts" (concat ($container.volumeMounts | default list) .) }}
 {{- end }}
+{{- if and (hasPrefix "file://" $values.target) $pod.securityContext.runAsGroup }}
+{{- $_ = set $pod.securityContext "fsGroup" $pod.securityContext.runAsGroup }}
+{{- $_ = set $pod.securityContext "fsGroupChangePolicy" "OnRootMismatch" }}
+{{- end }}
 {{- with $values.secretName }}
 {{- $_ = set $container "envFrom" (list (dict "secretRef" (dict "name" .))) }}
 {{- end }}

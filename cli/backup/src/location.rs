@@ -147,6 +147,10 @@ impl Location {
             Self::File(path) if path.exists() && !path.is_file() => {
                 Target::Stream(Arc::new(File::options().write(true).open(path)?))
             }
+            // Otherwise only the final rename would fail.
+            Self::File(path) if path.to_string_lossy().ends_with('/') => {
+                anyhow::bail!("there is no such folder; create it first")
+            }
             Self::File(path) => {
                 let named =
                     tempfile::Builder::new().prefix(".weir-").tempfile_in(folder_of(path))?;
@@ -243,6 +247,18 @@ impl Output {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_missing_folder_is_refused_before_anything_is_written() {
+        let parent = tempfile::tempdir().unwrap();
+        for scheme in ["", "file://"] {
+            let text = format!("{scheme}{}/missing/", parent.path().display());
+            let location = text.parse::<Location>().unwrap().or_within("weir.backup");
+
+            let error = location.create().await.err().unwrap();
+            assert!(error.to_string().contains("no such folder"), "{error}");
+        }
+    }
 
     #[test]
     fn a_refused_argument_is_shown_without_its_credentials() {

@@ -56,8 +56,11 @@ fn check_cancellation(situation: &Situation<'_>, group: &Assignment) -> Result<(
     if group.move_reason().is_required() {
         return Err(MoveRefusal::Required);
     }
-    if let Some(source) = group.sources().find(|source| !situation.runs(source.broker)) {
-        return Err(MoveRefusal::SourceDown { broker: name(situation, BrokerId(source.broker)) });
+
+    for source in group.sources().map(|source| BrokerId(source.broker)) {
+        if let Some(problem) = problem(situation, source) {
+            return Err(MoveRefusal::UnfitSource { broker: name(situation, source), problem });
+        }
     }
     Ok(())
 }

@@ -184,9 +184,9 @@ pub enum MoveRefusal {
          obstacle that `weir cluster moves` names"
     )]
     Required,
-    /// The replica that would stay is silent or lost.
-    #[error("broker {broker}, which would keep its replica, does not answer; start it first")]
-    SourceDown { broker: String },
+    /// The replica that would stay could not catch up.
+    #[error("broker {broker}, which would keep its replica, {problem}")]
+    UnfitSource { broker: String, problem: &'static str },
     /// The partition has no leader.
     #[error("no majority of the partition's replicas runs; start their brokers first")]
     NoMajority,

@@ -136,17 +136,34 @@ fn a_cancellation_that_follows_the_end_of_its_move_fails() {
 }
 
 #[test]
-fn a_cancellation_is_refused_for_a_silent_source_and_for_a_drain() {
+fn a_cancellation_is_refused_for_an_unfit_source_and_for_a_drain() {
     let (mut cluster, group, _) = with_a_manual_move("    ", 3);
-    cluster.outages.0.insert(BrokerId(1), Outage::Silent);
-    let refusal = MoveRefusal::SourceDown { broker: "b-1".into() };
-    assert_eq!(check(&cluster, group, ManualMove::Cancel), Err(refusal));
+    for (outage, problem) in
+        [(Outage::Silent, "does not answer"), (Outage::DiskFull, "has a full disk")]
+    {
+        cluster.outages.0.insert(BrokerId(1), outage);
+        let refusal = MoveRefusal::UnfitSource { broker: "b-1".into(), problem };
+        assert_eq!(check(&cluster, group, ManualMove::Cancel), Err(refusal));
+    }
 
     cluster.outages.0.clear();
     cluster.begin(&check(&cluster, group, ManualMove::Cancel).unwrap());
     cluster.drain(BrokerId(1));
     cluster.run(5);
     assert_eq!(check(&cluster, group, ManualMove::Cancel), Err(MoveRefusal::Required));
+}
+
+#[test]
+fn a_drain_ends_a_cancellation_that_waits_for_its_source() {
+    let (mut cluster, group, _) = with_a_manual_move("     ", 3);
+    cluster.begin(&check(&cluster, group, ManualMove::Cancel).unwrap());
+    cluster.outages.0.insert(BrokerId(1), Outage::Absent);
+
+    cluster.drain(BrokerId(1));
+    cluster.plan();
+    let drained = &cluster.meta.groups[&group];
+    assert_eq!((drained.move_reason(), drained.settled_epoch), (MoveReason::Drain, 0));
+    assert_eq!(Vec::from_iter(drained.joining()), [BrokerId(5)]);
 }
 
 #[test]

@@ -156,9 +156,12 @@ impl Planner<'_> {
         group.is_joining(replica) && outage.is_some_and(|outage| *outage != Outage::Silent)
     }
 
-    /// A move gets another target if it waits for a broker that is lost or given up.
+    /// A move gets another target if it waits for a broker that is lost or given up. A
+    /// cancellation may wait for its source, so a drain ends it, too.
     fn may_redirect(&self, group: &Assignment) -> bool {
+        let is_drained = |broker| !self.situation.is_active(broker);
         waits_for_the_lost(self.meta, group)
+            || group.cancellation_id().is_some() && group.brokers().any(is_drained)
             || group.replicas.iter().any(|replica| self.is_given_up(group, replica))
     }
 

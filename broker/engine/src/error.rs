@@ -459,7 +459,7 @@ impl From<Refusal> for Error {
             Refusal::Sealed => ErrorKind::Restoring,
             Refusal::Misplaced { .. } => ErrorKind::UnderWay,
             Refusal::DiskFull => ErrorKind::DiskFull,
-            Refusal::Sequence(SequenceError::OutOfOrder { .. } | SequenceError::Aborted { .. }) => {
+            Refusal::Sequence(SequenceError::OutOfOrder { .. } | SequenceError::Reused { .. }) => {
                 ErrorKind::OutOfOrder
             }
             Refusal::Sequence(SequenceError::Fenced { .. }) | Refusal::NotEnlisted => {

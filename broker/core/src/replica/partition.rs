@@ -41,9 +41,9 @@ impl Replica {
         {
             let end_offset = base_offset + u64::from(header.count);
             if header.is_transactional {
-                // The answer needs an entry. Kafka's clients repeat a batch after this refusal.
-                if matches!(space_refusal, Some(Refusal::DiskFull)) {
-                    return Err(Refusal::DiskFull);
+                // The answer needs an entry. Kafka's clients repeat a batch after these refusals.
+                if let Some(refusal @ (Refusal::DiskFull | Refusal::NotLeader)) = space_refusal {
+                    return Err(refusal);
                 }
                 let reply = self.reply_to_transactional_duplicate(stamp, base_offset, end_offset);
                 return self.answer_as_proven_leader(ticket, reply, now_ms);
@@ -96,13 +96,15 @@ impl Replica {
     ) -> Reply {
         let ProducerStamp { id, epoch, sequence } = *stamp;
         let proposed = &self.partition_lead().expect("only a leader finds duplicates").transactions;
-        let applied = self.machine().partition().map(|state| &state.transactions);
+        let applied = self.machine().partition().expect("it leads a partition");
 
+        // Aborted ranges may be forgotten, so this asks where the open transaction begins.
+        let first_open = applied.transactions.first_open_of(id).unwrap_or(applied.next_offset);
         // The leader's state has the aborts of earlier terms, which may not be applied yet.
-        let mut states = applied.into_iter().chain([proposed]);
-        let is_aborted = states.any(|state| state.aborted().hides(base_offset, end_offset));
-        if is_aborted && proposed.is_enlisted(id, epoch) {
-            return Reply::Refused(Refusal::Sequence(SequenceError::Aborted { id, sequence }));
+        let has_ended =
+            base_offset < first_open || proposed.aborted().hides(base_offset, end_offset);
+        if has_ended && proposed.is_enlisted(id, epoch) {
+            return Reply::Refused(Refusal::Sequence(SequenceError::Reused { id, sequence }));
         }
         Reply::Published { base_offset, append_time_ms: self.applied.log_totals.append_time_ms }
     }

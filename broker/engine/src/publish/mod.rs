@@ -11,6 +11,7 @@ mod appender;
 mod check;
 mod commit;
 pub mod forward;
+mod gaps;
 #[cfg(test)]
 mod overload;
 pub(crate) mod producer_ids;

@@ -10,6 +10,7 @@
 use super::appender::{Appender, Rules};
 use super::check::{Batch, Encoding};
 use super::commit::{self, InFlight, Memory};
+use super::gaps::{Gaps, Span};
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
 use crate::metrics::Metrics;
@@ -18,7 +19,7 @@ use crate::runtime::driver::{AckTo, Committed, Promise};
 use crate::runtime::view::BrokerView;
 use parking_lot::Mutex;
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::future::pending;
 use std::sync::Arc;
 use weir_core::batch::ProducerStamp;
@@ -65,6 +66,7 @@ impl Refused {
 pub struct RequestAppender {
     appender: Appender<'static>,
     refused: Arc<Mutex<Refused>>,
+    gaps: Arc<Mutex<Gaps>>,
 }
 
 /// A batch of a request that is committed.
@@ -86,13 +88,17 @@ pub struct Submitted {
     view: Arc<BrokerView>,
     metrics: Arc<Metrics>,
     batches: Vec<Result<(InFlight, Promise<Committed>), Error>>,
+    /// The transactional batches, by their positions.
+    spans: BTreeMap<usize, Span>,
     refused: Arc<Mutex<Refused>>,
+    gaps: Arc<Mutex<Gaps>>,
 }
 
 impl RequestAppender {
     pub(crate) fn new(engine: Engine) -> Self {
         let rules = Rules { encoding: Encoding::Supported, is_call: false };
-        Self { appender: Appender::new(Cow::Owned(engine), rules), refused: Arc::default() }
+        let appender = Appender::new(Cow::Owned(engine), rules);
+        Self { appender, refused: Arc::default(), gaps: Arc::default() }
     }
 
     /// Submits the batches of a request. Waits for quotas, memory and the windows of its
@@ -103,7 +109,11 @@ impl RequestAppender {
         // Batches wait for quotas before any of them holds memory that other publishers need.
         let mut admitted = Vec::with_capacity(request.len());
         let mut pause_ms = 0;
+        let mut spans = BTreeMap::new();
         for batch in request {
+            if let Some(span) = Span::of(&batch) {
+                spans.insert(admitted.len(), span);
+            }
             let batch = self.appender.admit(session, batch, pending()).await;
             match &batch {
                 Ok(batch) => {
@@ -132,20 +142,26 @@ impl RequestAppender {
             view: engine.view.clone(),
             metrics: engine.metrics.clone(),
             batches,
+            spans,
             refused: self.refused.clone(),
+            gaps: self.gaps.clone(),
         }
     }
 }
 
 impl Submitted {
-    /// Waits until all batches are committed or refused.
+    /// Waits until all batches are committed or refused. Call it in the order of the requests.
     /// [`ErrorKind::UnknownProducer`] means that the batch must be sent again.
     pub async fn outcomes(mut self) -> Vec<Result<Stored, Error>> {
         let mut outcomes = Vec::with_capacity(self.batches.len());
         for batch in std::mem::take(&mut self.batches) {
+            let span = self.spans.remove(&outcomes.len());
             let outcome = match batch {
-                Ok((batch, outcome)) => self.stored(&batch, outcome.await),
-                Err(error) => Err(error),
+                Ok((batch, outcome)) => {
+                    let outcome = outcome.await;
+                    self.stored(&batch, self.unless_behind_gap(span, outcome))
+                }
+                Err(error) => self.unless_behind_gap(span, Err(error)),
             };
             if let Err(error) = &outcome {
                 self.metrics.rejected.with_label_values(&[error.kind.reason()]).inc();
@@ -154,6 +170,19 @@ impl Submitted {
             outcomes.push(outcome);
         }
         outcomes
+    }
+
+    fn unless_behind_gap<T>(
+        &self,
+        span: Option<Span>,
+        outcome: Result<T, Error>,
+    ) -> Result<T, Error> {
+        if span.is_none_or(|span| self.gaps.lock().acknowledges(span, outcome.is_ok())) {
+            return outcome;
+        }
+
+        let text = "the batch before this one was refused; repeat both";
+        outcome.and(Err(Error::new(ErrorKind::Overloaded, text)))
     }
 
     fn stored(

@@ -179,14 +179,22 @@ fn a_leader_proves_that_it_still_leads_before_it_calls_a_producer_not_enlisted()
 
 #[test]
 fn the_sequence_of_an_aborted_batch_acknowledges_nothing_in_the_next_transaction() {
-    let mut till = Till::with(TopicSpec::default());
-    till.write("aborted");
-    let end = End { producer: till.producer, commits: false, bumps: false, spare_id: 0 };
-    till.call(TransactionCall::End(end));
+    for aborted_ranges_kept in [1, 0] {
+        let meta = with_coordinator(TopicSpec::default(), LEVEL_MAX);
+        let limits = Limits { aborted_ranges_kept, ..Default::default() };
+        let mut till = Till::with_limits(&meta, limits).started();
+        till.write("aborted");
+        let end = End { producer: till.producer, commits: false, bumps: false, spare_id: 0 };
+        till.call(TransactionCall::End(end));
 
-    till.sequence = 0;
-    let reused = SequenceError::Aborted { id: 7, sequence: 0 };
-    assert_eq!(till.write("new"), Reply::Refused(Refusal::Sequence(reused)));
+        till.compact();
+        let known = till.node.replica().log().tail().aborted_in(OffsetRange { start: 0, end: 1 });
+        assert_eq!(known, aborted_ranges_kept as u64);
+
+        till.sequence = 0;
+        let reused = SequenceError::Reused { id: 7, sequence: 0 };
+        assert_eq!(till.write("new"), Reply::Refused(Refusal::Sequence(reused)));
+    }
 }
 
 #[test]

@@ -31,9 +31,9 @@ pub enum SequenceError {
     /// The partition has forgotten the producer or the batch.
     #[error("producer {id} sequence {sequence} is not remembered; take a new producer id")]
     Unknown { id: u64, sequence: i32 },
-    /// The batch has the sequence numbers of one in an aborted transaction.
-    #[error("producer {id} used sequence {sequence} in an aborted transaction; take a new epoch")]
-    Aborted { id: u64, sequence: i32 },
+    /// The batch has the sequence numbers of one in an earlier transaction.
+    #[error("producer {id} used sequence {sequence} in an earlier transaction; take a new epoch")]
+    Reused { id: u64, sequence: i32 },
     /// A message id was used for another number of messages.
     #[error("the message id was used for {first} messages, not {found}; use a new id")]
     ReusedId { first: u32, found: u32 },

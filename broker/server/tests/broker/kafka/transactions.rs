@@ -273,6 +273,37 @@ async fn committed_readers_see_a_transaction_after_its_commit_and_never_after_it
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn no_batch_is_acknowledged_behind_those_that_reuse_an_aborted_sequence() {
+    let broker = single().await;
+    with_topic(&broker, 1).await;
+    let mut producer = Producer::start(&broker.running, First, LONG_MS).await;
+    let produce_once = async |producer: &mut Producer, sequence, values: &[i64]| {
+        let stamp = Stamp { id: producer.id, epoch: producer.epoch, sequence };
+        let batch =
+            weir_core::batch::in_transaction(&timed(values, Compression::None, Some(stamp)));
+        let request =
+            ProduceRequest { transactional_id: Some(ID.into()), ..producing([(0, batch)]) };
+        producer.client.call(11, &request).await.responses[0].partition_responses[0].error_code
+    };
+
+    producer.send(0, 1).await;
+    assert_eq!(produce_once(&mut producer, 1, &[2, 3]).await, Code::NONE);
+    assert_eq!(producer.end(false).await, Code::NONE);
+    assert_eq!(producer.add(3, &[0]).await, [Code::NONE]);
+
+    for (sequence, code) in [
+        (1, Code::NOT_ENOUGH_REPLICAS),
+        (2, Code::NOT_ENOUGH_REPLICAS),
+        (3, Code::REQUEST_TIMED_OUT),
+        (4, Code::REQUEST_TIMED_OUT),
+        (1, Code::OUT_OF_ORDER_SEQUENCE_NUMBER),
+    ] {
+        assert_eq!(produce_once(&mut producer, sequence, &[4]).await, code, "{sequence}");
+    }
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_share_group_acquires_only_committed_records() {
     let broker = single().await;
     with_topic(&broker, 1).await;

@@ -147,8 +147,7 @@ impl Location {
             Self::File(path) if path.exists() && !path.is_file() => {
                 Target::Stream(Arc::new(File::options().write(true).open(path)?))
             }
-            // Otherwise only the final rename would fail.
-            Self::File(path) if path.to_string_lossy().ends_with('/') => {
+            Self::File(path) if lacks_folder(path) => {
                 anyhow::bail!("there is no such folder; create it first")
             }
             Self::File(path) => {
@@ -162,6 +161,11 @@ impl Location {
             }
         }))
     }
+}
+
+/// A path that still ends with a slash names a missing folder. Only the final rename would fail.
+fn lacks_folder(file: &Path) -> bool {
+    file.to_string_lossy().ends_with('/') || matches!(folder_of(file).try_exists(), Ok(false))
 }
 
 fn folder_of(file: &Path) -> &Path {
@@ -251,8 +255,8 @@ mod tests {
     #[tokio::test]
     async fn a_missing_folder_is_refused_before_anything_is_written() {
         let parent = tempfile::tempdir().unwrap();
-        for scheme in ["", "file://"] {
-            let text = format!("{scheme}{}/missing/", parent.path().display());
+        for (scheme, name) in [("", ""), ("file://", ""), ("", "a.backup")] {
+            let text = format!("{scheme}{}/missing/{name}", parent.path().display());
             let location = text.parse::<Location>().unwrap().or_within("weir.backup");
 
             let error = location.create().await.err().unwrap();

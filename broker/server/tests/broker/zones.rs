@@ -80,10 +80,6 @@ impl Zones {
         &self.trio.brokers[(self.leader + 1) % 3]
     }
 
-    fn third(&self) -> &Running {
-        &self.trio.brokers[(self.leader + 2) % 3]
-    }
-
     fn group(&self) -> RaftGroupId {
         RaftGroupId(self.leader().view.metadata().topics[TOPIC].groups[0])
     }
@@ -122,23 +118,18 @@ impl Zones {
         self.gateway().gateway().receive(&self.session, SUBSCRIPTION, spec, &answers).await.unwrap()
     }
 
-    /// Moves the replica of `from`, or else the leadership.
-    async fn move_partition(&self, from: Option<&Running>, to: &Running) {
+    async fn move_leader(&self, to: &Running) {
         let request = v1::MovePartitionRequest {
             topic: TOPIC.into(),
             partition: 0,
-            from_broker: from.map(|from| from.broker.0),
+            from_broker: None,
             to_broker: to.broker.0,
         };
         let mut balancing = BalancingClient::new(self.trio.operator());
         eventually("the move begins", async || balancing.move_partition(request.clone()).await)
             .await;
 
-        eventually("the move ends", async || match from {
-            Some(from) => from.view.partition(self.group()).is_none(),
-            None => to.view.serves(self.group()),
-        })
-        .await;
+        eventually("the move ends", async || to.view.serves(self.group())).await;
     }
 
     async fn recreate_topic(&self) {
@@ -150,7 +141,7 @@ impl Zones {
 
         self.trio.topic_of(TOPIC, replicated()).await;
         if self.trio.leader(TOPIC, 0).await != self.leader {
-            self.move_partition(None, self.leader()).await;
+            self.move_leader(self.leader()).await;
         }
     }
 
@@ -275,16 +266,17 @@ async fn nothing_is_offered_without_zones_or_without_a_replica() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn offers_end_when_the_replica_moves_away_and_begin_when_it_returns() {
-    let zones = Zones::start(v1::TopicSpec { replicas: 2, ..replicated() }).await;
-    if zones.gateway().view.partition(zones.group()).is_none() {
-        zones.move_partition(Some(zones.third()), zones.gateway()).await;
-    }
+async fn offers_end_when_the_replica_is_removed_and_begin_when_it_returns() {
+    let zones = Zones::start(replicated()).await;
+    // The replica of the preferred leader is the last one to go.
+    zones.move_leader(zones.leader()).await;
     let mut receiver = zones.open().await;
     let blocking = zones.block(&mut receiver).await;
     zones.send(2..12).await;
 
-    zones.move_partition(Some(zones.gateway()), zones.third()).await;
+    zones.trio.topic_of(TOPIC, v1::TopicSpec { replicas: 1, ..replicated() }).await;
+    let is_gone = async || zones.gateway().view.partition(zones.group()).is_none();
+    eventually("the gateway deletes its replica", is_gone).await;
     blocking.into_iter().for_each(|received| received.handover.complete());
     zones.expect(&mut receiver, 2..12).await;
     assert_eq!(zones.metric(REFUSED).await, 1.0);
@@ -297,7 +289,7 @@ async fn offers_end_when_the_replica_moves_away_and_begin_when_it_returns() {
     zones.publish(12..22).await;
     zones.expect(&mut receiver, 12..22).await;
 
-    zones.move_partition(Some(zones.third()), zones.gateway()).await;
+    zones.trio.topic_of(TOPIC, replicated()).await;
     zones.expect_accepted_offer(&mut receiver, 22).await;
     receiver.close().await;
     zones.trio.stop().await;
@@ -310,7 +302,7 @@ async fn offered_messages_arrive_if_the_leadership_moves_to_the_gateway() {
     let blocking = zones.block(&mut receiver).await;
     zones.send(2..12).await;
 
-    zones.move_partition(None, zones.gateway()).await;
+    zones.move_leader(zones.gateway()).await;
     blocking.into_iter().for_each(|received| received.handover.complete());
 
     // The new leader begins again at offset 0, perhaps after the offer of the old one.

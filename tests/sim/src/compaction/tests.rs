@@ -192,7 +192,8 @@ fn a_replica_that_is_away_over_a_tombstone_does_not_keep_the_key() {
 #[test]
 fn a_replica_that_returns_by_a_cancellation_does_not_keep_a_deleted_key() {
     for seed in 0..3 {
-        let mut world = World::compacted(seed, 5, false);
+        let mut world =
+            World::compacted(seed, 5, false).with_limits(|limits| limits.balance_after_ms = 60_000);
         world.set_balancing(BalanceSettings { paused: true, ..Default::default() });
         world.run(4_000, Faults::None);
 

@@ -73,7 +73,9 @@ fn controller(world: &World) -> BrokerId {
 /// Five brokers, of which one is asked to take the preferred leader's replica of the first
 /// partition. Returns that target, which is not the controller, and the replicas before the move.
 fn begin_move(seed: u64, replicas: u32) -> (World, BrokerId, Vec<ReplicaRecord>) {
-    let mut world = World::at_level(seed, 5, replicas, LEVEL_MAX);
+    // Otherwise a move to a stopped broker would soon get another target.
+    let mut world = World::at_level(seed, 5, replicas, LEVEL_MAX)
+        .with_limits(|limits| limits.absent_ticks = 1_200);
     world.set_balancing(BalanceSettings { paused: true, ..Default::default() });
     world.run(4_000, Faults::None);
 

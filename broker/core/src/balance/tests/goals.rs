@@ -223,6 +223,8 @@ fn load_that_chases_the_leaders_moves_a_partition_once_in_a_rest() {
         cluster.change_controller();
         cluster.run(100);
     }
+    // The last controller does not judge a load that still falls.
+    cluster.run(250);
 
     let moved = BTreeSet::from_iter(cluster.moves.iter().map(|(group, _)| group));
     assert!(moved.len() > 4 && moved.len() == cluster.moves.len(), "{:?}", cluster.moves);

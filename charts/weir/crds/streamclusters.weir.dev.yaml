@@ -1678,7 +1678,8 @@ spec:
                   credentials and grants. `CertificateInvalid`: a certificate of the spec cannot be used.
                   These exist only while they are true: `Reconciling`: the spec is not carried out yet.
                   `Stalled`: that needs an administrator. `Colocated`: a majority of the brokers shares a node
-                  or a zone. `MemoryUnlimited`: the brokers have no memory limit. `TemplateIgnored`:
+                  or a zone, or one zone's failure would stop the topics that the message names.
+                  `MemoryUnlimited`: the brokers have no memory limit. `TemplateIgnored`:
                   `spec.template` has fields that it cannot change. `AcceptsDataLoss`: `spec.acceptDataLoss`
                   is set.
                 items:

@@ -3,6 +3,7 @@
 
 use crate::World;
 use crate::host::{GONE, ROUND_MS_MAX};
+use crate::points::delays;
 use crate::shard::Shard;
 use weir_core::effects::{Damage, DiskSpace, Effects, PeerMessage, Round};
 use weir_core::ids::{BrokerId, RaftGroupId};
@@ -82,7 +83,7 @@ impl World {
         first.node.set_rewrite_space(if space < DiskSpace::Spent { u64::MAX } else { 0 });
         first.has_input |= std::mem::replace(&mut host.reported_space, space) != space;
 
-        for shard in host.shards.iter_mut().filter(|shard| shard.stalled_until <= self.now) {
+        for shard in host.shards.iter_mut().filter(|shard| shard.runs(self.now)) {
             shard.node.tick(now);
             shard.has_input |= shard.wake_at_ms <= now.mono_ms;
         }
@@ -97,6 +98,9 @@ impl World {
             let mut effects = shard.node.take_effects();
             shard.has_input = false;
             shard.wake_at_ms = shard.node.next_tick_ms();
+            if let Some(points) = &mut self.points {
+                points.oracle.observe(&shard.node, effects.round.as_ref());
+            }
 
             if let Some(record) = effects.fatal {
                 return self.too_old(id, &record);
@@ -121,7 +125,11 @@ impl World {
 
         let host = self.hosts.get_mut(&id).expect("a host");
         let pace = if host.slow_until > self.now { 500 } else { ROUND_MS_MAX };
-        let due = host.stalled_until.max(self.now + self.dice.roll(pace));
+        let round_ms = match self.stopwatch {
+            Some(_) => delays::round_ms(self.dice.roll(u64::MAX)),
+            None => self.dice.roll(pace),
+        };
+        let due = host.stalled_until.max(self.now + round_ms);
         // Otherwise later rounds of other shards overtake this one, and survive a crash without it.
         let writes_at_once = host.shards.len() == 1 || self.dice.chance(50);
 

@@ -273,6 +273,7 @@ impl World {
         // The first of the writes that were not synced may have reached the disk.
         host.store.crash(if keep == 3 { usize::MAX } else { keep });
         host.shards.clear();
+        host.points = None;
         host.greetings.clear();
         host.failing = false;
         host.restart_at = now + down_ms;

@@ -1,5 +1,6 @@
 //! One simulated broker: its process, its disk and its clocks.
 
+use crate::points::state::Process;
 use crate::shard::Shard;
 use crate::state::{Frame, Greeting, Stream, Work};
 use std::collections::BTreeMap;
@@ -24,6 +25,8 @@ pub(crate) struct Host {
     pub(crate) name: String,
     /// Empty while the broker's process is stopped.
     pub(crate) shards: Vec<Shard>,
+    /// `None` unless the process runs in a cluster that takes points.
+    pub(crate) points: Option<Process>,
     /// Number of the processes that were started.
     pub(crate) starts: u64,
     pub(crate) store: Arc<MemStore>,
@@ -72,6 +75,7 @@ impl Host {
         Self {
             name,
             shards: Vec::new(),
+            points: None,
             starts: 0,
             store: Arc::default(),
             last_due: BTreeMap::new(),
@@ -132,6 +136,13 @@ impl Host {
             Some(9) => DiskSpace::Low,
             _ => DiskSpace::Available,
         }
+    }
+
+    /// The arrival of a frame that is due at `due`, and overtakes no other frame of its stream.
+    pub(crate) fn keep_order(&mut self, to: BrokerId, stream: Stream, due: u64) -> u64 {
+        let last = self.last_due.entry((to, stream)).or_default();
+        *last = due.max(*last);
+        *last
     }
 
     /// The broker's clocks at the simulated time `now`.

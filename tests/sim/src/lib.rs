@@ -16,6 +16,7 @@
 //! | `policies.rs` | changes of a policy and a user, and the generations that brokers enforce |
 //! | `queues.rs` | declarations of queues, exchanges and bindings |
 //! | `memory.rs` | a memory topic and temporary queues, with their publishers |
+//! | `points/` | pauses that give the state of all groups at one instant |
 //! | `oracle.rs`, `inspect.rs` | what must be true at the end, and the state of the cluster |
 //! | `state.rs` | what these parts remember |
 //! | `single.rs` | one core, whose disk and messages a test controls |
@@ -37,6 +38,7 @@ mod large;
 pub mod memory;
 mod network;
 mod oracle;
+pub mod points;
 mod policies;
 pub mod queues;
 pub mod restores;
@@ -123,6 +125,10 @@ pub struct World {
     consumers: Option<Consumers>,
     /// `None` in a cluster without transactions.
     transactors: Option<transactions::state::Transactors>,
+    /// `None` in a cluster that takes no points.
+    points: Option<points::state::Points>,
+    /// `None` outside measurements, which have their own delays.
+    stopwatch: Option<points::state::Stopwatch>,
     policies: Policies,
     /// Offsets that memory topics and temporary queues have acknowledged.
     in_memory: BTreeMap<RaftGroupId, BTreeSet<u64>>,
@@ -307,6 +313,8 @@ impl World {
             allocator: Allocator::default(),
             consumers: None,
             transactors: None,
+            points: None,
+            stopwatch: None,
             policies: Default::default(),
             in_memory: BTreeMap::new(),
             compaction: meta.topics[TOPIC].spec.compaction().map(|_| Default::default()),
@@ -417,6 +425,7 @@ impl World {
                 self.step(id);
             }
             self.deliver();
+            self.run_points();
             self.administer();
             self.report_versions();
             self.produce();

@@ -33,6 +33,8 @@ pub(crate) struct Shard {
     pub(crate) handoffs: Vec<VecDeque<(u64, Handoff)>>,
     /// The shard has no ticks and no effects until then, as during one long turn.
     pub(crate) stalled_until: u64,
+    /// Whether a point keeps it from taking turns.
+    pub(crate) is_gated: bool,
     /// Its disk thread finishes no further round until then.
     pub(crate) disk_stalled_until: u64,
 }
@@ -47,6 +49,7 @@ impl Shard {
             repair_reads: VecDeque::new(),
             handoffs: (0..node.shards().count()).map(|_| VecDeque::new()).collect(),
             stalled_until: 0,
+            is_gated: false,
             disk_stalled_until: 0,
             node,
         }
@@ -58,9 +61,14 @@ impl Shard {
         &mut self.node
     }
 
+    /// Returns true if the shard has ticks and turns.
+    pub(crate) fn runs(&self, now: u64) -> bool {
+        self.stalled_until <= now && !self.is_gated
+    }
+
     /// Gives the core the hand-offs that have arrived. Returns true if a turn is due.
     pub(crate) fn prepare_turn(&mut self, now: u64) -> bool {
-        if self.stalled_until > now {
+        if !self.runs(now) {
             return false;
         }
 

@@ -6,6 +6,7 @@ use std::sync::Mutex;
 use weir_core::balance::status::{BalanceSettings, MoveReason};
 use weir_core::features::{LEVEL_BASE, LEVEL_MAX};
 use weir_core::limits::BalanceLimits;
+use weir_sim::points::rules::PointLimits;
 use weir_sim::{Faults, ShardCount, World};
 
 fn run(seed: u64) -> World {
@@ -98,6 +99,48 @@ fn schedules<T: Send>(count: u64, run: impl Fn(u64) -> T + Sync + RefUnwindSafe)
 /// Returns the number of brokers, and their faults.
 fn setting(seed: u64) -> (u64, Faults) {
     if seed % 2 == 1 { (3, Faults::Crashes) } else { (5, Faults::All) }
+}
+
+#[test]
+fn exact_points_are_causally_closed_whatever_breaks() {
+    let counts = schedules(runs().div_ceil(2), |seed| {
+        let (brokers, faults) = if seed % 25 == 24 { (30, Faults::All) } else { setting(seed) };
+        let limits = PointLimits {
+            roll_calls_max: 1,
+            pause_ms: [20, 80, 200][seed as usize % 3],
+            reports_ms: 100,
+            retry_ms: 0,
+            attempts_max: 2,
+            ..Default::default()
+        };
+        let limits = if brokers == 30 {
+            PointLimits { pause_ms: 350, reports_ms: 400, ..limits }
+        } else {
+            limits
+        };
+
+        let mut world = World::with_transactions(seed, brokers).varied().with_points(limits);
+        for second in 0..15 {
+            // Under unceasing faults, few points would be exact.
+            if second % 3 == 0 {
+                world.heal();
+            }
+            for change in
+                [World::transfer_any_leadership, World::upset_balance, World::change_queues]
+            {
+                world.run(333, faults);
+                change(&mut world);
+            }
+        }
+
+        let points = world.check_points();
+        (points.iter().filter(|point| point.is_exact()).count(), points.len())
+    });
+
+    let exact: usize = counts.iter().map(|(exact, _)| exact).sum();
+    let all: usize = counts.iter().map(|(_, all)| all).sum();
+    println!("{exact} of {all} points in {} schedules are exact", counts.len());
+    assert!(number("SEED").is_some() || (all / 10..all).contains(&exact));
 }
 
 #[test]
@@ -330,6 +373,12 @@ fn acknowledged_records_survive_balancing_whatever_breaks() {
 
     let reasons = BTreeSet::from_iter(schedules.iter().flatten().copied());
     println!("{} schedules with moves for {reasons:?}", schedules.len());
-    let expected = [MoveReason::Disk, MoveReason::Load, MoveReason::Bytes, MoveReason::Manual];
+    let expected = [
+        MoveReason::Disk,
+        MoveReason::Load,
+        MoveReason::Bytes,
+        MoveReason::Manual,
+        MoveReason::Cancelled,
+    ];
     assert!(reasons.is_superset(&expected.into()) || schedules.len() < 20);
 }

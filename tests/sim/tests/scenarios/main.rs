@@ -16,6 +16,7 @@ mod memory;
 mod metadata;
 mod neighbours;
 mod origins;
+mod points;
 mod publishing;
 mod quiescence;
 mod racks;

@@ -1,0 +1,181 @@
+//! Checks points against what happened. It sees the turns of all shards in their true order, and
+//! nothing of pauses, terms or leaders.
+//!
+//! Any entry that was visible before another one was proposed counts as its cause. That covers all
+//! that clients could tell each other.
+
+use super::rules::verdict::Point;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use weir_core::effects::Round;
+use weir_core::entry::EntryContext;
+use weir_core::eraftpb::{Entry, EntryType};
+use weir_core::features::LEVEL_MAX;
+use weir_core::ids::{METADATA_GROUP, RaftGroupId};
+use weir_core::machine::Machine;
+use weir_core::machine::channel::Taken;
+use weir_core::machine::coordinator::transactions::requests::TransactionCounts;
+use weir_core::machine::metadata::state::MetadataState;
+use weir_core::node::Node;
+use weir_core::replica::Replica;
+use weir_core::storage::{Checkpoint, WriteOp};
+
+/// A log begins after a checkpoint at index 1.
+const FIRST_INDEX: u64 = 2;
+
+/// A committed entry, and parts of the state after it.
+#[derive(Default)]
+struct Committed {
+    /// The turn in which a replica first wrote it. Its proposal was no later.
+    written: u64,
+    /// The turn in which a leader or follower first applied it. No client saw it earlier.
+    visible: u64,
+    append_time_ms: Option<u64>,
+    metadata: Option<Arc<MetadataState>>,
+    /// The steps of transactions that a partition has taken.
+    taken: Taken,
+    /// The last step that a coordinator has decided.
+    decided: u64,
+    /// A coordinator repeats no step up to this one.
+    forgotten: u64,
+}
+
+/// The committed entries of a group, replayed on a machine of its own.
+struct Log {
+    machine: Machine,
+    entries: Vec<Committed>,
+}
+
+impl Log {
+    fn empty(replica: &Replica) -> Self {
+        let first = Checkpoint { kind: replica.machine().kind().stored(), ..Default::default() };
+        let machine = Machine::decode(replica.id(), Some(&first), LEVEL_MAX).expect("it is empty");
+        Self { machine, entries: Vec::new() }
+    }
+
+    fn next_index(&self) -> u64 {
+        FIRST_INDEX + self.entries.len() as u64
+    }
+
+    fn push(&mut self, entry: &Entry, written: u64, visible: u64) {
+        if entry.get_entry_type() == EntryType::EntryNormal {
+            self.machine.apply(entry, LEVEL_MAX).expect("a broker has applied it");
+        }
+
+        let append_time_ms = EntryContext::of(entry).map(|context| context.append_time_ms);
+        let mut committed = Committed { written, visible, append_time_ms, ..Default::default() };
+        match &self.machine {
+            Machine::Metadata(state) => committed.metadata = Some(state.clone()),
+            Machine::Partition(state) => committed.taken = state.transactions.taken.clone(),
+            Machine::Coordinator(state) => {
+                let mut counts = TransactionCounts::default();
+                state.transactions.count(&mut counts);
+                committed.decided = state.transactions.last_number();
+                committed.forgotten =
+                    counts.unconfirmed_ms.map_or(committed.decided, |ms| self.decided_before(ms));
+            }
+        }
+        self.entries.push(committed);
+    }
+
+    fn decided_before(&self, time_ms: u64) -> u64 {
+        let is_older = |entry: &&Committed| entry.append_time_ms.is_some_and(|ms| ms < time_ms);
+        self.entries.iter().rfind(is_older).map_or(0, |entry| entry.decided)
+    }
+}
+
+pub(crate) struct Oracle {
+    /// Number of the turns of all shards so far.
+    pub(super) turn: u64,
+    /// See [`Committed::written`]; by group, index and term.
+    written: BTreeMap<(RaftGroupId, u64, u64), u64>,
+    logs: BTreeMap<RaftGroupId, Log>,
+}
+
+impl Oracle {
+    pub(super) fn new(first: Arc<MetadataState>) -> Self {
+        let log = Log { machine: Machine::Metadata(first), entries: Vec::new() };
+        Self { turn: 0, written: BTreeMap::new(), logs: [(METADATA_GROUP, log)].into() }
+    }
+
+    /// Records what a shard has written and applied in a turn.
+    pub(crate) fn observe(&mut self, node: &Node, round: Option<&Round>) {
+        self.turn += 1;
+        for op in round.iter().flat_map(|round| &round.ops) {
+            let WriteOp::Append { group, entries, .. } = op else { continue };
+            for entry in entries {
+                self.written.entry((*group, entry.index, entry.term)).or_insert(self.turn);
+            }
+        }
+
+        for replica in node.groups().filter(|replica| replica.applied() >= FIRST_INDEX) {
+            let group = replica.id();
+            let log = self.logs.entry(group).or_insert_with(|| Log::empty(replica));
+            for index in log.next_index()..=replica.applied() {
+                let entries = replica.log().tail().entries(index, index + 1, u64::MAX);
+                let entry = &entries.expect("it was applied in this turn")[0];
+                // The entries of memory topics are in no round.
+                let written = self.written.remove(&(group, index, entry.term));
+                log.push(entry, written.unwrap_or(self.turn), self.turn);
+            }
+        }
+    }
+
+    /// Checks a point that was begun after the turn `begun`. The cluster must have recovered since.
+    pub(super) fn check(&self, point: &Point, begun: u64) {
+        let newest = self.logs[&METADATA_GROUP].machine.metadata().expect("it is the metadata");
+        for (group, end) in point.ends.iter().filter(|(group, _)| !newest.is_deleted(**group)) {
+            assert!(*end < self.logs[group].next_index(), "{end} of {group} was never committed");
+        }
+        if !point.is_exact() {
+            return;
+        }
+
+        let last = self.split(point, METADATA_GROUP).0;
+        let meta = last.and_then(|entry| entry.metadata.as_ref()).expect("a point has metadata");
+        self.check_transactions(point, meta);
+        self.check_causes(point, meta, begun);
+
+        let stored = meta.groups.iter().filter(|(_, assignment)| !assignment.is_volatile);
+        let stored = BTreeSet::from_iter(stored.map(|(id, _)| RaftGroupId(*id)));
+        assert!(point.ends.keys().eq(&stored), "the metadata has other groups than {point:?}");
+    }
+
+    /// The last entry of a group in a point, and the entries after it.
+    fn split(&self, point: &Point, group: RaftGroupId) -> (Option<&Committed>, &[Committed]) {
+        let entries = self.logs.get(&group).map_or(&[][..], |log| &log.entries);
+        let count = point.ends.get(&group).map_or(0, |end| (end + 1 - FIRST_INDEX) as usize);
+        // A group may be deleted before any replica has applied its last committed entries.
+        let (inside, outside) = entries.split_at(count.min(entries.len()));
+        (inside.last(), outside)
+    }
+
+    fn check_causes(&self, point: &Point, meta: &MetadataState, begun: u64) {
+        let lasts = point.ends.keys().filter_map(|group| self.split(point, *group).0);
+        let newest = lasts.map(|entry| entry.written).max().unwrap_or(0);
+
+        for group in self.logs.keys().copied().filter(|group| !meta.is_deleted(*group)) {
+            let is_volatile = meta.assignment(group).is_some_and(|found| found.is_volatile);
+            if let Some(omitted) = self.split(point, group).1.first().filter(|_| !is_volatile) {
+                assert!(omitted.visible > newest, "a cause in {group} is not in {point:?}");
+                assert!(omitted.visible > begun, "an older entry of {group} is not in {point:?}");
+            }
+        }
+    }
+
+    /// A partition has taken only decided steps, and its coordinators still have all further ones.
+    fn check_transactions(&self, point: &Point, meta: &MetadataState) {
+        for (source, coordinator) in (0..).zip(meta.coordinators()) {
+            let Some(coordinator) = self.split(point, coordinator).0 else { continue };
+            for group in point.ends.keys() {
+                let (last, later) = self.split(point, *group);
+                let taken = last.map_or(0, |entry| entry.taken.last(source));
+                assert!(taken <= coordinator.decided, "torn: {group} has an undecided step");
+
+                let mut steps = later.iter().map(|entry| entry.taken.last(source));
+                let next = steps.find(|number| *number > taken).unwrap_or(u64::MAX);
+                assert!(next > coordinator.forgotten, "torn: {group} would never get step {next}");
+            }
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! The rules in cases that random schedules rarely reach.
+
+use super::gate::Gate;
+use super::verdict::{LeaderNote, Report, ShardNote, TermNote, judge};
+use super::{Answer, CallId, ClosingId, PointLimits, Request};
+use crate::World;
+use std::sync::Arc;
+use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
+use weir_core::machine::metadata::state::{Assignment, MetadataState};
+
+const CONTROLLER: BrokerId = BrokerId(1);
+const CALL: CallId = CallId(1);
+
+fn close(gate: &mut Gate) -> ClosingId {
+    let Some(Answer::Paused(closing)) = gate.receive(CONTROLLER, CALL, Request::Pause, 0) else {
+        panic!("the gate does not close");
+    };
+    gate.add_note(0, ShardNote::default());
+    closing
+}
+
+fn has_held(mut gate: Gate, known: ClosingId) -> bool {
+    gate.receive(CONTROLLER, CALL, Request::Release(Some(known)), 0);
+    gate.take_report().unwrap().2.has_held
+}
+
+#[test]
+fn only_the_closing_that_the_controller_knows_counts() {
+    let limits = PointLimits::default();
+    let mut undisturbed = Gate::new(1, &limits, 100);
+    let known = close(&mut undisturbed);
+    assert!(has_held(undisturbed, known));
+
+    let mut late = Gate::new(1, &limits, 100);
+    close(&mut late);
+    late.receive(CONTROLLER, CALL, Request::Release(None), 0);
+    assert!(!late.take_report().unwrap().2.has_held);
+
+    let mut restarted = Gate::new(1, &limits, 200);
+    close(&mut restarted);
+    assert!(!has_held(restarted, known));
+
+    for is_repeated in [false, true] {
+        let mut expired = Gate::new(1, &limits, 300);
+        let known = close(&mut expired);
+        expired.tick(limits.pause_ms);
+        assert!(expired.admits(0));
+        if is_repeated {
+            close(&mut expired);
+        }
+        assert!(!has_held(expired, known));
+    }
+}
+
+/// A report of groups with the voters 1 to 3, in which these replicas have paused.
+fn report(groups: u64, paused: &[u64]) -> Report {
+    let mut meta = MetadataState::default();
+    let mut note = ShardNote::default();
+    for group in (0..groups).map(RaftGroupId) {
+        meta.groups.insert(group.0, Assignment::default());
+        note.terms.extend(paused.iter().map(|&replica| TermNote { group, replica, term: 1 }));
+        let voters = vec![1, 2, 3];
+        note.leaders.push(LeaderNote { group, term: 1, commit: 5, voters, ..Default::default() });
+    }
+
+    note.leaders[0].metadata = Some(Arc::new(meta));
+    Report { has_held: true, shards: vec![note] }
+}
+
+#[test]
+fn a_joint_membership_needs_both_majorities() {
+    for (paused, is_exact) in [(&[1, 2][..], false), (&[1, 4], false), (&[1, 2, 4], true)] {
+        let mut joint = report(1, paused);
+        joint.shards[0].leaders[0].outgoing = vec![1, 4, 5];
+        assert_eq!(judge(&[joint]).is_exact(), is_exact, "{paused:?}");
+    }
+}
+
+#[test]
+fn a_late_report_advances_only_unproven_groups() {
+    let mut late = Report { has_held: false, ..report(2, &[3]) };
+    late.shards[0].leaders.iter_mut().for_each(|leader| leader.commit = 9);
+    let mut held = report(2, &[1, 2]);
+    held.shards[0].leaders.pop();
+
+    let point = judge(&[held, late]);
+    assert_eq!(point.ends, [(METADATA_GROUP, 5), (RaftGroupId(1), 9)].into());
+    assert_eq!(point.unproven, [RaftGroupId(1)]);
+}
+
+#[test]
+fn a_deleted_group_is_left_out_although_its_leader_still_serves() {
+    let mut outdated = report(2, &[1, 2]);
+    outdated.shards[0].leaders.remove(0);
+
+    let point = judge(&[report(1, &[1, 2]), outdated]);
+    assert!(point.is_exact());
+    assert_eq!(point.ends, [(METADATA_GROUP, 5)].into());
+}
+
+#[test]
+fn one_unconfirmed_group_among_a_hundred_thousand_is_named() {
+    let mut large = report(100_000, &[1, 2]);
+    large.shards[0].terms.pop();
+    assert_eq!(judge(&[large]).unproven, [RaftGroupId(99_999)]);
+}
+
+#[test]
+fn a_broker_whose_volume_is_not_confirmed_vouches_for_no_term() {
+    let mut world = World::new(1, 3, 3);
+    let note = |world: &World| ShardNote::of(world.core(CONTROLLER, METADATA_GROUP).unwrap());
+    world.settle();
+    assert!(!note(&world).terms.is_empty());
+
+    world.crash(CONTROLLER);
+    world.start(CONTROLLER);
+    assert!(note(&world).terms.is_empty());
+}

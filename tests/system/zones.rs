@@ -179,6 +179,14 @@ async fn a_follower_hides_open_and_aborted_transactions() {
     let zones = Zones::start().await;
     let zone = zones.follower.name.as_str();
     let count = |isolation| zones.count_with_kcat(zone, isolation);
+    // The leader learns only from the response to a heartbeat that the follower takes readers.
+    let crossed_before = eventually("the leader names the follower", async || {
+        let before = zones.cross_zone_bytes("read").await;
+        assert_eq!(count("read_committed").await, RECORDS);
+        (zones.cross_zone_bytes("read").await - before < TOPIC_BYTES).then_some(before)
+    })
+    .await;
+
     let mut producer =
         zones.kcat("-P -X transactional.id=open").stdin(Stdio::piped()).spawn().unwrap();
     let mut input = producer.stdin.take().unwrap();
@@ -198,7 +206,8 @@ async fn a_follower_hides_open_and_aborted_transactions() {
         .await;
     assert_eq!(count("read_committed").await, 2 * RECORDS);
     assert_eq!(read_all(&zones.client_in(zone), "t", 1).await.len(), 2 * RECORDS);
-    assert!(zones.cross_zone_bytes("read").await < TOPIC_BYTES, "the leader has served a reader");
+    let crossed = zones.cross_zone_bytes("read").await - crossed_before;
+    assert!(crossed < TOPIC_BYTES, "the leader has served a reader");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -87,10 +87,15 @@ jms-client:
   - 'vs. OpenWire: one broker, publish 1 KiB, records/s | 4,304 | 2,480 | 1.72 (1.13 to 2.03)'
   - 'vs. OpenWire: one broker, consume 1 KiB, records/s | 12,488 | 11,045 | 1.06 (0.80 to 1.61)'
 kafka-latency:
-  commit: ''
-  machine: ''
-  command: make bench WHAT=kafka-latency
-  table: []
+  commit: 5ea6f013
+  machine: 2 cores, 24 GiB, a disk with 212 µs and 391 MB/s
+  command: make bench WHAT=kafka-latency ROUNDS=3 SCALE=0.4
+  table:
+  - measurement | Weir | Kafka 4.3.1 | Kafka with `flush.messages=1`
+  - records of 1 KiB per second | 15,646 (15,646 to 15,646) | 15,646 (15,646 to 15,646) | 15,646 (15,646 to 15,646)
+  - end-to-end latency, p50 µs | 9,233 (8,585 to 9,725) | 8,277 (7,364 to 10,487) | 42,902 (17,207 to 44,193)
+  - end-to-end latency, p99 µs | 121,843 (112,978 to 125,416) | 64,510 (23,838 to 167,084) | 553,899 (461,890 to 653,022)
+  - ratio of Weir's p99 to Kafka's |  | 1.89 (0.68 to 5.26) | 0.23 (0.19 to 0.24)
 kafka-tools:
   commit: ebbf8031
   machine: 2 cores, 24 GiB, a disk with 224 µs and 441 MB/s
@@ -135,16 +140,16 @@ nats:
   - peak memory of a broker, MiB | 116 (115 to 118) | 103 (101 to 109) | 99.2 (96.4 to 102)
   - ratio of Weir's latency to NATS's |  | 1.39 (1.35 to 1.86) | 0.62 (0.47 to 0.79)
 queues:
-  commit: d27d10d1
-  machine: 2 cores, 24 GiB, a disk with 163 µs and 344 MB/s
+  commit: 5ea6f013
+  machine: 2 cores, 24 GiB, a disk with 181 µs and 334 MB/s
   command: make bench WHAT=queues
   table:
   - measurement | result
-  - memory of a broker, MiB | 429
-  - CPU use of a broker, % of a core | 4.90
-  - declare queues and start their consumers, queues/s | 518
-  - failover of all queues after a broker is killed, s | 9.15
-  - catch-up of all replicas after the broker restarts, s | 9.00
+  - memory of a broker, MiB | 485
+  - CPU use of a broker, % of a core | 5.70
+  - declare queues and start their consumers, queues/s | 430
+  - failover of all queues after a broker is killed, s | 1.87
+  - catch-up of all replicas after the broker restarts, s | 7.33
 rabbitmq-client:
   commit: d27d10d1
   machine: 2 cores, 24 GiB, a disk with 370 µs and 205 MB/s
@@ -210,10 +215,15 @@ services:
   - handle, client's MiB after a fifth | 65.9 | 29.2 | 272 | 193
   - handle, client's MiB at the end | 64.4 | 22.6 | 284 | 187
 shards:
-  commit: ''
-  machine: ''
-  command: make bench WHAT=shards
-  table: []
+  commit: 5ea6f013
+  machine: 2 cores, 24 GiB, a disk with 250 µs and 275 MB/s
+  command: make bench WHAT=shards ROUNDS=3 SCALE=0.25
+  table:
+  - measurement | `WEIR_SHARDS=1` | `WEIR_SHARDS=4` | `WEIR_SHARDS=8`
+  - publish 1 KiB, records/s | 88,028 (86,719 to 92,886) | 99,424 (96,023 to 112,155) | 109,517 (102,853 to 116,783)
+  - broker CPU time per record, µs | 14.4 (12.9 to 15.1) | 14.0 (12.4 to 14.7) | 13.8 (12.9 to 14.0)
+  - busiest disk thread, % of CPU time | 38.3 (36.0 to 38.4) | 7.94 (7.64 to 9.60) | 3.80 (3.39 to 4.31)
+  - busiest lock is held, % of CPU time | 11.7 (11.2 to 13.6) | 7.73 (6.31 to 8.10) | 6.05 (5.68 to 6.65)
 share-groups:
   commit: d391ddd9
   machine: 2 cores, 24 GiB, a disk with 159 µs and 326 MB/s

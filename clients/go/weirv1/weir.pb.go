@@ -108,6 +108,79 @@ func (MessageState) EnumDescriptor() ([]byte, []int) {
 	return file_weir_v1_weir_proto_rawDescGZIP(), []int{0}
 }
 
+type ArchiveState int32
+
+const (
+	// The controller did not answer, or has just begun.
+	ArchiveState_ARCHIVE_STATE_UNSPECIFIED ArchiveState = 0
+	// The newest point is recent and exact.
+	ArchiveState_ARCHIVE_STATE_CURRENT ArchiveState = 1
+	// There is no point yet, the newest is older than three intervals, or old records are still being
+	// uploaded.
+	ArchiveState_ARCHIVE_STATE_BEHIND ArchiveState = 2
+	// The newest point is recent, but does not show all partitions at the same instant.
+	ArchiveState_ARCHIVE_STATE_INEXACT ArchiveState = 3
+	// The address is wrong, rights are missing, or the bucket is away.
+	ArchiveState_ARCHIVE_STATE_BUCKET_UNREACHABLE ArchiveState = 4
+	// The store overwrites objects that must be created only once, or the brokers do not share it.
+	ArchiveState_ARCHIVE_STATE_BUCKET_UNSUITABLE ArchiveState = 5
+	// The URL holds the archive of another cluster. Nothing is written.
+	ArchiveState_ARCHIVE_STATE_ARCHIVE_IN_USE ArchiveState = 6
+	// Another cluster has taken over this cluster's archive. Nothing is written.
+	ArchiveState_ARCHIVE_STATE_FENCED ArchiveState = 7
+)
+
+// Enum value maps for ArchiveState.
+var (
+	ArchiveState_name = map[int32]string{
+		0: "ARCHIVE_STATE_UNSPECIFIED",
+		1: "ARCHIVE_STATE_CURRENT",
+		2: "ARCHIVE_STATE_BEHIND",
+		3: "ARCHIVE_STATE_INEXACT",
+		4: "ARCHIVE_STATE_BUCKET_UNREACHABLE",
+		5: "ARCHIVE_STATE_BUCKET_UNSUITABLE",
+		6: "ARCHIVE_STATE_ARCHIVE_IN_USE",
+		7: "ARCHIVE_STATE_FENCED",
+	}
+	ArchiveState_value = map[string]int32{
+		"ARCHIVE_STATE_UNSPECIFIED":        0,
+		"ARCHIVE_STATE_CURRENT":            1,
+		"ARCHIVE_STATE_BEHIND":             2,
+		"ARCHIVE_STATE_INEXACT":            3,
+		"ARCHIVE_STATE_BUCKET_UNREACHABLE": 4,
+		"ARCHIVE_STATE_BUCKET_UNSUITABLE":  5,
+		"ARCHIVE_STATE_ARCHIVE_IN_USE":     6,
+		"ARCHIVE_STATE_FENCED":             7,
+	}
+)
+
+func (x ArchiveState) Enum() *ArchiveState {
+	p := new(ArchiveState)
+	*p = x
+	return p
+}
+
+func (x ArchiveState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ArchiveState) Descriptor() protoreflect.EnumDescriptor {
+	return file_weir_v1_weir_proto_enumTypes[1].Descriptor()
+}
+
+func (ArchiveState) Type() protoreflect.EnumType {
+	return &file_weir_v1_weir_proto_enumTypes[1]
+}
+
+func (x ArchiveState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ArchiveState.Descriptor instead.
+func (ArchiveState) EnumDescriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{1}
+}
+
 // The mechanism that removes the records of a topic.
 type CleanupPolicy int32
 
@@ -146,11 +219,11 @@ func (x CleanupPolicy) String() string {
 }
 
 func (CleanupPolicy) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_weir_proto_enumTypes[1].Descriptor()
+	return file_weir_v1_weir_proto_enumTypes[2].Descriptor()
 }
 
 func (CleanupPolicy) Type() protoreflect.EnumType {
-	return &file_weir_v1_weir_proto_enumTypes[1]
+	return &file_weir_v1_weir_proto_enumTypes[2]
 }
 
 func (x CleanupPolicy) Number() protoreflect.EnumNumber {
@@ -159,7 +232,7 @@ func (x CleanupPolicy) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CleanupPolicy.Descriptor instead.
 func (CleanupPolicy) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{1}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{2}
 }
 
 // Distribution of messages among the consumers of a subscription.
@@ -210,11 +283,11 @@ func (x SubscriptionMode) String() string {
 }
 
 func (SubscriptionMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_weir_proto_enumTypes[2].Descriptor()
+	return file_weir_v1_weir_proto_enumTypes[3].Descriptor()
 }
 
 func (SubscriptionMode) Type() protoreflect.EnumType {
-	return &file_weir_v1_weir_proto_enumTypes[2]
+	return &file_weir_v1_weir_proto_enumTypes[3]
 }
 
 func (x SubscriptionMode) Number() protoreflect.EnumNumber {
@@ -223,7 +296,7 @@ func (x SubscriptionMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SubscriptionMode.Descriptor instead.
 func (SubscriptionMode) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{3}
 }
 
 // How an exchange selects among its bindings.
@@ -273,11 +346,11 @@ func (x ExchangeType) String() string {
 }
 
 func (ExchangeType) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_weir_proto_enumTypes[3].Descriptor()
+	return file_weir_v1_weir_proto_enumTypes[4].Descriptor()
 }
 
 func (ExchangeType) Type() protoreflect.EnumType {
-	return &file_weir_v1_weir_proto_enumTypes[3]
+	return &file_weir_v1_weir_proto_enumTypes[4]
 }
 
 func (x ExchangeType) Number() protoreflect.EnumNumber {
@@ -286,7 +359,7 @@ func (x ExchangeType) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ExchangeType.Descriptor instead.
 func (ExchangeType) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{4}
 }
 
 // Free space on the disk of the sender.
@@ -326,11 +399,11 @@ func (x DiskState) String() string {
 }
 
 func (DiskState) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_weir_proto_enumTypes[4].Descriptor()
+	return file_weir_v1_weir_proto_enumTypes[5].Descriptor()
 }
 
 func (DiskState) Type() protoreflect.EnumType {
-	return &file_weir_v1_weir_proto_enumTypes[4]
+	return &file_weir_v1_weir_proto_enumTypes[5]
 }
 
 func (x DiskState) Number() protoreflect.EnumNumber {
@@ -339,7 +412,7 @@ func (x DiskState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DiskState.Descriptor instead.
 func (DiskState) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{5}
 }
 
 // A single message, as opposed to a record batch.
@@ -7585,7 +7658,9 @@ type GetMetadataResponse struct {
 	// Ids of running brokers whose stores are damaged, and cannot be rebuilt from the others yet.
 	DamagedBrokers []uint64 `protobuf:"varint,14,rep,packed,name=damaged_brokers,json=damagedBrokers,proto3" json:"damaged_brokers,omitempty"`
 	// True if topics and subscriptions are left out, because those of `known_version` are current.
-	Unchanged     bool `protobuf:"varint,15,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
+	Unchanged bool `protobuf:"varint,15,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
+	// Absent without an archive. Only administrators see it.
+	Archive       *ArchiveStatus `protobuf:"bytes,16,opt,name=archive,proto3" json:"archive,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7725,6 +7800,147 @@ func (x *GetMetadataResponse) GetUnchanged() bool {
 	return false
 }
 
+func (x *GetMetadataResponse) GetArchive() *ArchiveStatus {
+	if x != nil {
+		return x.Archive
+	}
+	return nil
+}
+
+// Progress of the uploads to the bucket.
+type ArchiveStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Url   string                 `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
+	State ArchiveState           `protobuf:"varint,2,opt,name=state,proto3,enum=weir.v1.ArchiveState" json:"state,omitempty"`
+	// Cause of the state, for people.
+	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	// Absent before the first point.
+	Newest *ArchivePoint `protobuf:"bytes,4,opt,name=newest,proto3" json:"newest,omitempty"`
+	// Absent before the first exact point.
+	NewestExact   *ArchivePoint `protobuf:"bytes,5,opt,name=newest_exact,json=newestExact,proto3" json:"newest_exact,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ArchiveStatus) Reset() {
+	*x = ArchiveStatus{}
+	mi := &file_weir_v1_weir_proto_msgTypes[93]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ArchiveStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ArchiveStatus) ProtoMessage() {}
+
+func (x *ArchiveStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[93]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ArchiveStatus.ProtoReflect.Descriptor instead.
+func (*ArchiveStatus) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{93}
+}
+
+func (x *ArchiveStatus) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *ArchiveStatus) GetState() ArchiveState {
+	if x != nil {
+		return x.State
+	}
+	return ArchiveState_ARCHIVE_STATE_UNSPECIFIED
+}
+
+func (x *ArchiveStatus) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *ArchiveStatus) GetNewest() *ArchivePoint {
+	if x != nil {
+		return x.Newest
+	}
+	return nil
+}
+
+func (x *ArchiveStatus) GetNewestExact() *ArchivePoint {
+	if x != nil {
+		return x.NewestExact
+	}
+	return nil
+}
+
+// A state of the whole cluster that the archive holds.
+type ArchivePoint struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Number uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// Time of that state, ms since the epoch.
+	TimeMs        uint64 `protobuf:"varint,2,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ArchivePoint) Reset() {
+	*x = ArchivePoint{}
+	mi := &file_weir_v1_weir_proto_msgTypes[94]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ArchivePoint) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ArchivePoint) ProtoMessage() {}
+
+func (x *ArchivePoint) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[94]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ArchivePoint.ProtoReflect.Descriptor instead.
+func (*ArchivePoint) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{94}
+}
+
+func (x *ArchivePoint) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *ArchivePoint) GetTimeMs() uint64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
 type Broker struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -7749,7 +7965,7 @@ type Broker struct {
 
 func (x *Broker) Reset() {
 	*x = Broker{}
-	mi := &file_weir_v1_weir_proto_msgTypes[93]
+	mi := &file_weir_v1_weir_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7761,7 +7977,7 @@ func (x *Broker) String() string {
 func (*Broker) ProtoMessage() {}
 
 func (x *Broker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[93]
+	mi := &file_weir_v1_weir_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7774,7 +7990,7 @@ func (x *Broker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Broker.ProtoReflect.Descriptor instead.
 func (*Broker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{93}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Broker) GetId() uint64 {
@@ -7862,7 +8078,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_weir_v1_weir_proto_msgTypes[94]
+	mi := &file_weir_v1_weir_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7874,7 +8090,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[94]
+	mi := &file_weir_v1_weir_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7887,7 +8103,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{94}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Topic) GetName() string {
@@ -7975,7 +8191,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_weir_v1_weir_proto_msgTypes[95]
+	mi := &file_weir_v1_weir_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7987,7 +8203,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[95]
+	mi := &file_weir_v1_weir_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8000,7 +8216,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{95}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Partition) GetPartition() uint32 {
@@ -8087,7 +8303,7 @@ type TopicSpec struct {
 
 func (x *TopicSpec) Reset() {
 	*x = TopicSpec{}
-	mi := &file_weir_v1_weir_proto_msgTypes[96]
+	mi := &file_weir_v1_weir_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8099,7 +8315,7 @@ func (x *TopicSpec) String() string {
 func (*TopicSpec) ProtoMessage() {}
 
 func (x *TopicSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[96]
+	mi := &file_weir_v1_weir_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8112,7 +8328,7 @@ func (x *TopicSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSpec.ProtoReflect.Descriptor instead.
 func (*TopicSpec) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{96}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *TopicSpec) GetPartitions() uint32 {
@@ -8213,7 +8429,7 @@ type Cleanup struct {
 
 func (x *Cleanup) Reset() {
 	*x = Cleanup{}
-	mi := &file_weir_v1_weir_proto_msgTypes[97]
+	mi := &file_weir_v1_weir_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8225,7 +8441,7 @@ func (x *Cleanup) String() string {
 func (*Cleanup) ProtoMessage() {}
 
 func (x *Cleanup) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[97]
+	mi := &file_weir_v1_weir_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8238,7 +8454,7 @@ func (x *Cleanup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cleanup.ProtoReflect.Descriptor instead.
 func (*Cleanup) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{97}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Cleanup) GetPolicy() CleanupPolicy {
@@ -8310,7 +8526,7 @@ type Subscription struct {
 
 func (x *Subscription) Reset() {
 	*x = Subscription{}
-	mi := &file_weir_v1_weir_proto_msgTypes[98]
+	mi := &file_weir_v1_weir_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8322,7 +8538,7 @@ func (x *Subscription) String() string {
 func (*Subscription) ProtoMessage() {}
 
 func (x *Subscription) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[98]
+	mi := &file_weir_v1_weir_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8335,7 +8551,7 @@ func (x *Subscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscription.ProtoReflect.Descriptor instead.
 func (*Subscription) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{98}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Subscription) GetName() string {
@@ -8449,7 +8665,7 @@ type PolicyEffect struct {
 
 func (x *PolicyEffect) Reset() {
 	*x = PolicyEffect{}
-	mi := &file_weir_v1_weir_proto_msgTypes[99]
+	mi := &file_weir_v1_weir_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8461,7 +8677,7 @@ func (x *PolicyEffect) String() string {
 func (*PolicyEffect) ProtoMessage() {}
 
 func (x *PolicyEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[99]
+	mi := &file_weir_v1_weir_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8474,7 +8690,7 @@ func (x *PolicyEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyEffect.ProtoReflect.Descriptor instead.
 func (*PolicyEffect) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{99}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *PolicyEffect) GetName() string {
@@ -8523,7 +8739,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_weir_v1_weir_proto_msgTypes[100]
+	mi := &file_weir_v1_weir_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8535,7 +8751,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[100]
+	mi := &file_weir_v1_weir_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8548,7 +8764,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{100}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Queue) GetArguments() map[string]string {
@@ -8620,7 +8836,7 @@ type EarlierLifetime struct {
 
 func (x *EarlierLifetime) Reset() {
 	*x = EarlierLifetime{}
-	mi := &file_weir_v1_weir_proto_msgTypes[101]
+	mi := &file_weir_v1_weir_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8632,7 +8848,7 @@ func (x *EarlierLifetime) String() string {
 func (*EarlierLifetime) ProtoMessage() {}
 
 func (x *EarlierLifetime) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[101]
+	mi := &file_weir_v1_weir_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8645,7 +8861,7 @@ func (x *EarlierLifetime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlierLifetime.ProtoReflect.Descriptor instead.
 func (*EarlierLifetime) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{101}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *EarlierLifetime) GetUntilMs() uint64 {
@@ -8675,7 +8891,7 @@ type DeadLetterExchange struct {
 
 func (x *DeadLetterExchange) Reset() {
 	*x = DeadLetterExchange{}
-	mi := &file_weir_v1_weir_proto_msgTypes[102]
+	mi := &file_weir_v1_weir_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8687,7 +8903,7 @@ func (x *DeadLetterExchange) String() string {
 func (*DeadLetterExchange) ProtoMessage() {}
 
 func (x *DeadLetterExchange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[102]
+	mi := &file_weir_v1_weir_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8700,7 +8916,7 @@ func (x *DeadLetterExchange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterExchange.ProtoReflect.Descriptor instead.
 func (*DeadLetterExchange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{102}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *DeadLetterExchange) GetExchange() string {
@@ -8798,7 +9014,7 @@ type SubscriptionSpec struct {
 
 func (x *SubscriptionSpec) Reset() {
 	*x = SubscriptionSpec{}
-	mi := &file_weir_v1_weir_proto_msgTypes[103]
+	mi := &file_weir_v1_weir_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8810,7 +9026,7 @@ func (x *SubscriptionSpec) String() string {
 func (*SubscriptionSpec) ProtoMessage() {}
 
 func (x *SubscriptionSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[103]
+	mi := &file_weir_v1_weir_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8823,7 +9039,7 @@ func (x *SubscriptionSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscriptionSpec.ProtoReflect.Descriptor instead.
 func (*SubscriptionSpec) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{103}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *SubscriptionSpec) GetTopic() string {
@@ -9027,7 +9243,7 @@ type QueueSettings struct {
 
 func (x *QueueSettings) Reset() {
 	*x = QueueSettings{}
-	mi := &file_weir_v1_weir_proto_msgTypes[104]
+	mi := &file_weir_v1_weir_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9039,7 +9255,7 @@ func (x *QueueSettings) String() string {
 func (*QueueSettings) ProtoMessage() {}
 
 func (x *QueueSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[104]
+	mi := &file_weir_v1_weir_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9052,7 +9268,7 @@ func (x *QueueSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueSettings.ProtoReflect.Descriptor instead.
 func (*QueueSettings) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{104}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *QueueSettings) GetQuorum() bool {
@@ -9106,7 +9322,7 @@ type BacklogQuota struct {
 
 func (x *BacklogQuota) Reset() {
 	*x = BacklogQuota{}
-	mi := &file_weir_v1_weir_proto_msgTypes[105]
+	mi := &file_weir_v1_weir_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9118,7 +9334,7 @@ func (x *BacklogQuota) String() string {
 func (*BacklogQuota) ProtoMessage() {}
 
 func (x *BacklogQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[105]
+	mi := &file_weir_v1_weir_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9131,7 +9347,7 @@ func (x *BacklogQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BacklogQuota.ProtoReflect.Descriptor instead.
 func (*BacklogQuota) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{105}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *BacklogQuota) GetMessages() uint64 {
@@ -9174,7 +9390,7 @@ type Push struct {
 
 func (x *Push) Reset() {
 	*x = Push{}
-	mi := &file_weir_v1_weir_proto_msgTypes[106]
+	mi := &file_weir_v1_weir_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9186,7 +9402,7 @@ func (x *Push) String() string {
 func (*Push) ProtoMessage() {}
 
 func (x *Push) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[106]
+	mi := &file_weir_v1_weir_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9199,7 +9415,7 @@ func (x *Push) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Push.ProtoReflect.Descriptor instead.
 func (*Push) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{106}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Push) GetEndpoint() string {
@@ -9242,7 +9458,7 @@ type PushHeader struct {
 
 func (x *PushHeader) Reset() {
 	*x = PushHeader{}
-	mi := &file_weir_v1_weir_proto_msgTypes[107]
+	mi := &file_weir_v1_weir_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9254,7 +9470,7 @@ func (x *PushHeader) String() string {
 func (*PushHeader) ProtoMessage() {}
 
 func (x *PushHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[107]
+	mi := &file_weir_v1_weir_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9267,7 +9483,7 @@ func (x *PushHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushHeader.ProtoReflect.Descriptor instead.
 func (*PushHeader) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{107}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *PushHeader) GetName() string {
@@ -9302,7 +9518,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_weir_v1_weir_proto_msgTypes[108]
+	mi := &file_weir_v1_weir_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9314,7 +9530,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[108]
+	mi := &file_weir_v1_weir_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9327,7 +9543,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{108}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Group) GetName() string {
@@ -9375,7 +9591,7 @@ type GroupTopic struct {
 
 func (x *GroupTopic) Reset() {
 	*x = GroupTopic{}
-	mi := &file_weir_v1_weir_proto_msgTypes[109]
+	mi := &file_weir_v1_weir_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9387,7 +9603,7 @@ func (x *GroupTopic) String() string {
 func (*GroupTopic) ProtoMessage() {}
 
 func (x *GroupTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[109]
+	mi := &file_weir_v1_weir_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9400,7 +9616,7 @@ func (x *GroupTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupTopic.ProtoReflect.Descriptor instead.
 func (*GroupTopic) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{109}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *GroupTopic) GetName() string {
@@ -9428,7 +9644,7 @@ type GroupOffset struct {
 
 func (x *GroupOffset) Reset() {
 	*x = GroupOffset{}
-	mi := &file_weir_v1_weir_proto_msgTypes[110]
+	mi := &file_weir_v1_weir_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9440,7 +9656,7 @@ func (x *GroupOffset) String() string {
 func (*GroupOffset) ProtoMessage() {}
 
 func (x *GroupOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[110]
+	mi := &file_weir_v1_weir_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9453,7 +9669,7 @@ func (x *GroupOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupOffset.ProtoReflect.Descriptor instead.
 func (*GroupOffset) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{110}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *GroupOffset) GetPartition() uint32 {
@@ -9485,7 +9701,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_weir_v1_weir_proto_msgTypes[111]
+	mi := &file_weir_v1_weir_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9497,7 +9713,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[111]
+	mi := &file_weir_v1_weir_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9510,7 +9726,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{111}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *GroupMember) GetId() string {
@@ -9559,7 +9775,7 @@ type GroupAssignment struct {
 
 func (x *GroupAssignment) Reset() {
 	*x = GroupAssignment{}
-	mi := &file_weir_v1_weir_proto_msgTypes[112]
+	mi := &file_weir_v1_weir_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9571,7 +9787,7 @@ func (x *GroupAssignment) String() string {
 func (*GroupAssignment) ProtoMessage() {}
 
 func (x *GroupAssignment) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[112]
+	mi := &file_weir_v1_weir_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9584,7 +9800,7 @@ func (x *GroupAssignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupAssignment.ProtoReflect.Descriptor instead.
 func (*GroupAssignment) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{112}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *GroupAssignment) GetTopic() string {
@@ -9613,7 +9829,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[113]
+	mi := &file_weir_v1_weir_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9625,7 +9841,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[113]
+	mi := &file_weir_v1_weir_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9638,7 +9854,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{113}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ListGroupsRequest) GetCoordinator() uint32 {
@@ -9668,7 +9884,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[114]
+	mi := &file_weir_v1_weir_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9680,7 +9896,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[114]
+	mi := &file_weir_v1_weir_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9693,7 +9909,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{114}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*Group {
@@ -9726,7 +9942,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[115]
+	mi := &file_weir_v1_weir_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9738,7 +9954,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[115]
+	mi := &file_weir_v1_weir_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9751,7 +9967,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{115}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *DescribeGroupRequest) GetName() string {
@@ -9775,7 +9991,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[116]
+	mi := &file_weir_v1_weir_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9787,7 +10003,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[116]
+	mi := &file_weir_v1_weir_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9800,7 +10016,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{116}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *DescribeGroupResponse) GetGroup() *Group {
@@ -9842,7 +10058,7 @@ type ResetGroupRequest struct {
 
 func (x *ResetGroupRequest) Reset() {
 	*x = ResetGroupRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[117]
+	mi := &file_weir_v1_weir_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9854,7 +10070,7 @@ func (x *ResetGroupRequest) String() string {
 func (*ResetGroupRequest) ProtoMessage() {}
 
 func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[117]
+	mi := &file_weir_v1_weir_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9867,7 +10083,7 @@ func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{117}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ResetGroupRequest) GetName() string {
@@ -9892,7 +10108,7 @@ type ResetGroupResponse struct {
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[118]
+	mi := &file_weir_v1_weir_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9904,7 +10120,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[118]
+	mi := &file_weir_v1_weir_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9917,7 +10133,7 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{118}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{120}
 }
 
 type DeleteGroupRequest struct {
@@ -9929,7 +10145,7 @@ type DeleteGroupRequest struct {
 
 func (x *DeleteGroupRequest) Reset() {
 	*x = DeleteGroupRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[119]
+	mi := &file_weir_v1_weir_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9941,7 +10157,7 @@ func (x *DeleteGroupRequest) String() string {
 func (*DeleteGroupRequest) ProtoMessage() {}
 
 func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[119]
+	mi := &file_weir_v1_weir_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9954,7 +10170,7 @@ func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupRequest.ProtoReflect.Descriptor instead.
 func (*DeleteGroupRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{119}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *DeleteGroupRequest) GetName() string {
@@ -9972,7 +10188,7 @@ type DeleteGroupResponse struct {
 
 func (x *DeleteGroupResponse) Reset() {
 	*x = DeleteGroupResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[120]
+	mi := &file_weir_v1_weir_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9984,7 +10200,7 @@ func (x *DeleteGroupResponse) String() string {
 func (*DeleteGroupResponse) ProtoMessage() {}
 
 func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[120]
+	mi := &file_weir_v1_weir_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9997,7 +10213,7 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{120}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{122}
 }
 
 type InboxRequest struct {
@@ -10008,7 +10224,7 @@ type InboxRequest struct {
 
 func (x *InboxRequest) Reset() {
 	*x = InboxRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[121]
+	mi := &file_weir_v1_weir_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10020,7 +10236,7 @@ func (x *InboxRequest) String() string {
 func (*InboxRequest) ProtoMessage() {}
 
 func (x *InboxRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[121]
+	mi := &file_weir_v1_weir_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10033,7 +10249,7 @@ func (x *InboxRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxRequest.ProtoReflect.Descriptor instead.
 func (*InboxRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{121}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{123}
 }
 
 type InboxMessage struct {
@@ -10047,7 +10263,7 @@ type InboxMessage struct {
 
 func (x *InboxMessage) Reset() {
 	*x = InboxMessage{}
-	mi := &file_weir_v1_weir_proto_msgTypes[122]
+	mi := &file_weir_v1_weir_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10059,7 +10275,7 @@ func (x *InboxMessage) String() string {
 func (*InboxMessage) ProtoMessage() {}
 
 func (x *InboxMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[122]
+	mi := &file_weir_v1_weir_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10072,7 +10288,7 @@ func (x *InboxMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxMessage.ProtoReflect.Descriptor instead.
 func (*InboxMessage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{122}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *InboxMessage) GetAddress() string {
@@ -10100,7 +10316,7 @@ type ReplyRequest struct {
 
 func (x *ReplyRequest) Reset() {
 	*x = ReplyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[123]
+	mi := &file_weir_v1_weir_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10112,7 +10328,7 @@ func (x *ReplyRequest) String() string {
 func (*ReplyRequest) ProtoMessage() {}
 
 func (x *ReplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[123]
+	mi := &file_weir_v1_weir_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10125,7 +10341,7 @@ func (x *ReplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplyRequest.ProtoReflect.Descriptor instead.
 func (*ReplyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{123}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ReplyRequest) GetAddress() string {
@@ -10150,7 +10366,7 @@ type ReplyResponse struct {
 
 func (x *ReplyResponse) Reset() {
 	*x = ReplyResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[124]
+	mi := &file_weir_v1_weir_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10162,7 +10378,7 @@ func (x *ReplyResponse) String() string {
 func (*ReplyResponse) ProtoMessage() {}
 
 func (x *ReplyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[124]
+	mi := &file_weir_v1_weir_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10175,7 +10391,7 @@ func (x *ReplyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplyResponse.ProtoReflect.Descriptor instead.
 func (*ReplyResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{124}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{126}
 }
 
 type ApplyTopicRequest struct {
@@ -10192,7 +10408,7 @@ type ApplyTopicRequest struct {
 
 func (x *ApplyTopicRequest) Reset() {
 	*x = ApplyTopicRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[125]
+	mi := &file_weir_v1_weir_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10204,7 +10420,7 @@ func (x *ApplyTopicRequest) String() string {
 func (*ApplyTopicRequest) ProtoMessage() {}
 
 func (x *ApplyTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[125]
+	mi := &file_weir_v1_weir_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10217,7 +10433,7 @@ func (x *ApplyTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyTopicRequest.ProtoReflect.Descriptor instead.
 func (*ApplyTopicRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{125}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *ApplyTopicRequest) GetName() string {
@@ -10262,7 +10478,7 @@ type ApplySubscriptionRequest struct {
 
 func (x *ApplySubscriptionRequest) Reset() {
 	*x = ApplySubscriptionRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[126]
+	mi := &file_weir_v1_weir_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10274,7 +10490,7 @@ func (x *ApplySubscriptionRequest) String() string {
 func (*ApplySubscriptionRequest) ProtoMessage() {}
 
 func (x *ApplySubscriptionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[126]
+	mi := &file_weir_v1_weir_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10287,7 +10503,7 @@ func (x *ApplySubscriptionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplySubscriptionRequest.ProtoReflect.Descriptor instead.
 func (*ApplySubscriptionRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{126}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *ApplySubscriptionRequest) GetName() string {
@@ -10334,7 +10550,7 @@ type ChangeTopicRequest struct {
 
 func (x *ChangeTopicRequest) Reset() {
 	*x = ChangeTopicRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[127]
+	mi := &file_weir_v1_weir_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10346,7 +10562,7 @@ func (x *ChangeTopicRequest) String() string {
 func (*ChangeTopicRequest) ProtoMessage() {}
 
 func (x *ChangeTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[127]
+	mi := &file_weir_v1_weir_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10359,7 +10575,7 @@ func (x *ChangeTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeTopicRequest.ProtoReflect.Descriptor instead.
 func (*ChangeTopicRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{127}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ChangeTopicRequest) GetName() string {
@@ -10412,7 +10628,7 @@ type ChangeSubscriptionRequest struct {
 
 func (x *ChangeSubscriptionRequest) Reset() {
 	*x = ChangeSubscriptionRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[128]
+	mi := &file_weir_v1_weir_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10424,7 +10640,7 @@ func (x *ChangeSubscriptionRequest) String() string {
 func (*ChangeSubscriptionRequest) ProtoMessage() {}
 
 func (x *ChangeSubscriptionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[128]
+	mi := &file_weir_v1_weir_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10437,7 +10653,7 @@ func (x *ChangeSubscriptionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeSubscriptionRequest.ProtoReflect.Descriptor instead.
 func (*ChangeSubscriptionRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{128}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *ChangeSubscriptionRequest) GetName() string {
@@ -10486,7 +10702,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[129]
+	mi := &file_weir_v1_weir_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10498,7 +10714,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[129]
+	mi := &file_weir_v1_weir_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10511,7 +10727,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{129}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *SnapshotRequest) GetSubscription() string {
@@ -10537,7 +10753,7 @@ type OpenRedriveRequest struct {
 
 func (x *OpenRedriveRequest) Reset() {
 	*x = OpenRedriveRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[130]
+	mi := &file_weir_v1_weir_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10549,7 +10765,7 @@ func (x *OpenRedriveRequest) String() string {
 func (*OpenRedriveRequest) ProtoMessage() {}
 
 func (x *OpenRedriveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[130]
+	mi := &file_weir_v1_weir_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10562,7 +10778,7 @@ func (x *OpenRedriveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRedriveRequest.ProtoReflect.Descriptor instead.
 func (*OpenRedriveRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{130}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *OpenRedriveRequest) GetSubscription() string {
@@ -10583,7 +10799,7 @@ type OpenRedriveResponse struct {
 
 func (x *OpenRedriveResponse) Reset() {
 	*x = OpenRedriveResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[131]
+	mi := &file_weir_v1_weir_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10595,7 +10811,7 @@ func (x *OpenRedriveResponse) String() string {
 func (*OpenRedriveResponse) ProtoMessage() {}
 
 func (x *OpenRedriveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[131]
+	mi := &file_weir_v1_weir_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10608,7 +10824,7 @@ func (x *OpenRedriveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRedriveResponse.ProtoReflect.Descriptor instead.
 func (*OpenRedriveResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{131}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *OpenRedriveResponse) GetPositions() []string {
@@ -10631,7 +10847,7 @@ type DeleteRequest struct {
 
 func (x *DeleteRequest) Reset() {
 	*x = DeleteRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[132]
+	mi := &file_weir_v1_weir_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10643,7 +10859,7 @@ func (x *DeleteRequest) String() string {
 func (*DeleteRequest) ProtoMessage() {}
 
 func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[132]
+	mi := &file_weir_v1_weir_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10656,7 +10872,7 @@ func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{132}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *DeleteRequest) GetName() string {
@@ -10689,7 +10905,7 @@ type AddBrokerRequest struct {
 
 func (x *AddBrokerRequest) Reset() {
 	*x = AddBrokerRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[133]
+	mi := &file_weir_v1_weir_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10701,7 +10917,7 @@ func (x *AddBrokerRequest) String() string {
 func (*AddBrokerRequest) ProtoMessage() {}
 
 func (x *AddBrokerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[133]
+	mi := &file_weir_v1_weir_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10714,7 +10930,7 @@ func (x *AddBrokerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddBrokerRequest.ProtoReflect.Descriptor instead.
 func (*AddBrokerRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{133}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *AddBrokerRequest) GetName() string {
@@ -10733,7 +10949,7 @@ type AddBrokerResponse struct {
 
 func (x *AddBrokerResponse) Reset() {
 	*x = AddBrokerResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[134]
+	mi := &file_weir_v1_weir_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10745,7 +10961,7 @@ func (x *AddBrokerResponse) String() string {
 func (*AddBrokerResponse) ProtoMessage() {}
 
 func (x *AddBrokerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[134]
+	mi := &file_weir_v1_weir_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10758,7 +10974,7 @@ func (x *AddBrokerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddBrokerResponse.ProtoReflect.Descriptor instead.
 func (*AddBrokerResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{134}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *AddBrokerResponse) GetId() uint64 {
@@ -10780,7 +10996,7 @@ type DrainBrokerRequest struct {
 
 func (x *DrainBrokerRequest) Reset() {
 	*x = DrainBrokerRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[135]
+	mi := &file_weir_v1_weir_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10792,7 +11008,7 @@ func (x *DrainBrokerRequest) String() string {
 func (*DrainBrokerRequest) ProtoMessage() {}
 
 func (x *DrainBrokerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[135]
+	mi := &file_weir_v1_weir_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10805,7 +11021,7 @@ func (x *DrainBrokerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainBrokerRequest.ProtoReflect.Descriptor instead.
 func (*DrainBrokerRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{135}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *DrainBrokerRequest) GetId() uint64 {
@@ -10833,7 +11049,7 @@ type SetBrokerRackRequest struct {
 
 func (x *SetBrokerRackRequest) Reset() {
 	*x = SetBrokerRackRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[136]
+	mi := &file_weir_v1_weir_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10845,7 +11061,7 @@ func (x *SetBrokerRackRequest) String() string {
 func (*SetBrokerRackRequest) ProtoMessage() {}
 
 func (x *SetBrokerRackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[136]
+	mi := &file_weir_v1_weir_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10858,7 +11074,7 @@ func (x *SetBrokerRackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBrokerRackRequest.ProtoReflect.Descriptor instead.
 func (*SetBrokerRackRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{136}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *SetBrokerRackRequest) GetId() uint64 {
@@ -10883,7 +11099,7 @@ type FinalizeUpgradeRequest struct {
 
 func (x *FinalizeUpgradeRequest) Reset() {
 	*x = FinalizeUpgradeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[137]
+	mi := &file_weir_v1_weir_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10895,7 +11111,7 @@ func (x *FinalizeUpgradeRequest) String() string {
 func (*FinalizeUpgradeRequest) ProtoMessage() {}
 
 func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[137]
+	mi := &file_weir_v1_weir_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10908,7 +11124,7 @@ func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{137}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{139}
 }
 
 type FinalizeUpgradeResponse struct {
@@ -10921,7 +11137,7 @@ type FinalizeUpgradeResponse struct {
 
 func (x *FinalizeUpgradeResponse) Reset() {
 	*x = FinalizeUpgradeResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[138]
+	mi := &file_weir_v1_weir_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10933,7 +11149,7 @@ func (x *FinalizeUpgradeResponse) String() string {
 func (*FinalizeUpgradeResponse) ProtoMessage() {}
 
 func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[138]
+	mi := &file_weir_v1_weir_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10946,7 +11162,7 @@ func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{138}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *FinalizeUpgradeResponse) GetFeatureLevel() uint32 {
@@ -10966,7 +11182,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[139]
+	mi := &file_weir_v1_weir_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10978,7 +11194,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[139]
+	mi := &file_weir_v1_weir_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10991,7 +11207,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{139}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *SetLogLevelRequest) GetFilter() string {
@@ -11011,7 +11227,7 @@ type ApplyResponse struct {
 
 func (x *ApplyResponse) Reset() {
 	*x = ApplyResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[140]
+	mi := &file_weir_v1_weir_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11023,7 +11239,7 @@ func (x *ApplyResponse) String() string {
 func (*ApplyResponse) ProtoMessage() {}
 
 func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[140]
+	mi := &file_weir_v1_weir_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11036,7 +11252,7 @@ func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyResponse.ProtoReflect.Descriptor instead.
 func (*ApplyResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{140}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *ApplyResponse) GetVersion() uint64 {
@@ -11070,7 +11286,7 @@ type ExchangeSpec struct {
 
 func (x *ExchangeSpec) Reset() {
 	*x = ExchangeSpec{}
-	mi := &file_weir_v1_weir_proto_msgTypes[141]
+	mi := &file_weir_v1_weir_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11082,7 +11298,7 @@ func (x *ExchangeSpec) String() string {
 func (*ExchangeSpec) ProtoMessage() {}
 
 func (x *ExchangeSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[141]
+	mi := &file_weir_v1_weir_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11095,7 +11311,7 @@ func (x *ExchangeSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeSpec.ProtoReflect.Descriptor instead.
 func (*ExchangeSpec) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{141}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *ExchangeSpec) GetType() ExchangeType {
@@ -11177,7 +11393,7 @@ type Exchange struct {
 
 func (x *Exchange) Reset() {
 	*x = Exchange{}
-	mi := &file_weir_v1_weir_proto_msgTypes[142]
+	mi := &file_weir_v1_weir_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11189,7 +11405,7 @@ func (x *Exchange) String() string {
 func (*Exchange) ProtoMessage() {}
 
 func (x *Exchange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[142]
+	mi := &file_weir_v1_weir_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11202,7 +11418,7 @@ func (x *Exchange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exchange.ProtoReflect.Descriptor instead.
 func (*Exchange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{142}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *Exchange) GetName() string {
@@ -11282,7 +11498,7 @@ type Binding struct {
 
 func (x *Binding) Reset() {
 	*x = Binding{}
-	mi := &file_weir_v1_weir_proto_msgTypes[143]
+	mi := &file_weir_v1_weir_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11294,7 +11510,7 @@ func (x *Binding) String() string {
 func (*Binding) ProtoMessage() {}
 
 func (x *Binding) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[143]
+	mi := &file_weir_v1_weir_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11307,7 +11523,7 @@ func (x *Binding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Binding.ProtoReflect.Descriptor instead.
 func (*Binding) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{143}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *Binding) GetSource() string {
@@ -11362,7 +11578,7 @@ type ApplyExchangeRequest struct {
 
 func (x *ApplyExchangeRequest) Reset() {
 	*x = ApplyExchangeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[144]
+	mi := &file_weir_v1_weir_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11374,7 +11590,7 @@ func (x *ApplyExchangeRequest) String() string {
 func (*ApplyExchangeRequest) ProtoMessage() {}
 
 func (x *ApplyExchangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[144]
+	mi := &file_weir_v1_weir_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11387,7 +11603,7 @@ func (x *ApplyExchangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyExchangeRequest.ProtoReflect.Descriptor instead.
 func (*ApplyExchangeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{144}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *ApplyExchangeRequest) GetName() string {
@@ -11434,7 +11650,7 @@ type GetExchangeRequest struct {
 
 func (x *GetExchangeRequest) Reset() {
 	*x = GetExchangeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[145]
+	mi := &file_weir_v1_weir_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11446,7 +11662,7 @@ func (x *GetExchangeRequest) String() string {
 func (*GetExchangeRequest) ProtoMessage() {}
 
 func (x *GetExchangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[145]
+	mi := &file_weir_v1_weir_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11459,7 +11675,7 @@ func (x *GetExchangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetExchangeRequest.ProtoReflect.Descriptor instead.
 func (*GetExchangeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{145}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *GetExchangeRequest) GetName() string {
@@ -11479,7 +11695,7 @@ type ListExchangesRequest struct {
 
 func (x *ListExchangesRequest) Reset() {
 	*x = ListExchangesRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[146]
+	mi := &file_weir_v1_weir_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11491,7 +11707,7 @@ func (x *ListExchangesRequest) String() string {
 func (*ListExchangesRequest) ProtoMessage() {}
 
 func (x *ListExchangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[146]
+	mi := &file_weir_v1_weir_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11504,7 +11720,7 @@ func (x *ListExchangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExchangesRequest.ProtoReflect.Descriptor instead.
 func (*ListExchangesRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{146}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *ListExchangesRequest) GetPageToken() string {
@@ -11525,7 +11741,7 @@ type ListExchangesResponse struct {
 
 func (x *ListExchangesResponse) Reset() {
 	*x = ListExchangesResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[147]
+	mi := &file_weir_v1_weir_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11537,7 +11753,7 @@ func (x *ListExchangesResponse) String() string {
 func (*ListExchangesResponse) ProtoMessage() {}
 
 func (x *ListExchangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[147]
+	mi := &file_weir_v1_weir_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11550,7 +11766,7 @@ func (x *ListExchangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExchangesResponse.ProtoReflect.Descriptor instead.
 func (*ListExchangesResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{147}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *ListExchangesResponse) GetExchanges() []*Exchange {
@@ -11578,7 +11794,7 @@ type ListBindingsRequest struct {
 
 func (x *ListBindingsRequest) Reset() {
 	*x = ListBindingsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[148]
+	mi := &file_weir_v1_weir_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11590,7 +11806,7 @@ func (x *ListBindingsRequest) String() string {
 func (*ListBindingsRequest) ProtoMessage() {}
 
 func (x *ListBindingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[148]
+	mi := &file_weir_v1_weir_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11603,7 +11819,7 @@ func (x *ListBindingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBindingsRequest.ProtoReflect.Descriptor instead.
 func (*ListBindingsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{148}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *ListBindingsRequest) GetExchange() string {
@@ -11631,7 +11847,7 @@ type ListBindingsResponse struct {
 
 func (x *ListBindingsResponse) Reset() {
 	*x = ListBindingsResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[149]
+	mi := &file_weir_v1_weir_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11643,7 +11859,7 @@ func (x *ListBindingsResponse) String() string {
 func (*ListBindingsResponse) ProtoMessage() {}
 
 func (x *ListBindingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[149]
+	mi := &file_weir_v1_weir_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11656,7 +11872,7 @@ func (x *ListBindingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBindingsResponse.ProtoReflect.Descriptor instead.
 func (*ListBindingsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{149}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *ListBindingsResponse) GetBindings() []*BindingStatus {
@@ -11684,7 +11900,7 @@ type BindingStatus struct {
 
 func (x *BindingStatus) Reset() {
 	*x = BindingStatus{}
-	mi := &file_weir_v1_weir_proto_msgTypes[150]
+	mi := &file_weir_v1_weir_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11696,7 +11912,7 @@ func (x *BindingStatus) String() string {
 func (*BindingStatus) ProtoMessage() {}
 
 func (x *BindingStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[150]
+	mi := &file_weir_v1_weir_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11709,7 +11925,7 @@ func (x *BindingStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindingStatus.ProtoReflect.Descriptor instead.
 func (*BindingStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{150}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *BindingStatus) GetBinding() *Binding {
@@ -11741,7 +11957,7 @@ type DeclareDefinitionsRequest struct {
 
 func (x *DeclareDefinitionsRequest) Reset() {
 	*x = DeclareDefinitionsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[151]
+	mi := &file_weir_v1_weir_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11753,7 +11969,7 @@ func (x *DeclareDefinitionsRequest) String() string {
 func (*DeclareDefinitionsRequest) ProtoMessage() {}
 
 func (x *DeclareDefinitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[151]
+	mi := &file_weir_v1_weir_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11766,7 +11982,7 @@ func (x *DeclareDefinitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclareDefinitionsRequest.ProtoReflect.Descriptor instead.
 func (*DeclareDefinitionsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{151}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *DeclareDefinitionsRequest) GetExchanges() []*ExchangeDefinition {
@@ -11807,7 +12023,7 @@ type ExchangeDefinition struct {
 
 func (x *ExchangeDefinition) Reset() {
 	*x = ExchangeDefinition{}
-	mi := &file_weir_v1_weir_proto_msgTypes[152]
+	mi := &file_weir_v1_weir_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11819,7 +12035,7 @@ func (x *ExchangeDefinition) String() string {
 func (*ExchangeDefinition) ProtoMessage() {}
 
 func (x *ExchangeDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[152]
+	mi := &file_weir_v1_weir_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11832,7 +12048,7 @@ func (x *ExchangeDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeDefinition.ProtoReflect.Descriptor instead.
 func (*ExchangeDefinition) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{152}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *ExchangeDefinition) GetName() string {
@@ -11862,7 +12078,7 @@ type QueueDefinition struct {
 
 func (x *QueueDefinition) Reset() {
 	*x = QueueDefinition{}
-	mi := &file_weir_v1_weir_proto_msgTypes[153]
+	mi := &file_weir_v1_weir_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11874,7 +12090,7 @@ func (x *QueueDefinition) String() string {
 func (*QueueDefinition) ProtoMessage() {}
 
 func (x *QueueDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[153]
+	mi := &file_weir_v1_weir_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11887,7 +12103,7 @@ func (x *QueueDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueDefinition.ProtoReflect.Descriptor instead.
 func (*QueueDefinition) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{153}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *QueueDefinition) GetName() string {
@@ -11920,7 +12136,7 @@ type QueuePolicy struct {
 
 func (x *QueuePolicy) Reset() {
 	*x = QueuePolicy{}
-	mi := &file_weir_v1_weir_proto_msgTypes[154]
+	mi := &file_weir_v1_weir_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11932,7 +12148,7 @@ func (x *QueuePolicy) String() string {
 func (*QueuePolicy) ProtoMessage() {}
 
 func (x *QueuePolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[154]
+	mi := &file_weir_v1_weir_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11945,7 +12161,7 @@ func (x *QueuePolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuePolicy.ProtoReflect.Descriptor instead.
 func (*QueuePolicy) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{154}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *QueuePolicy) GetName() string {
@@ -11994,7 +12210,7 @@ type QueuePolicySpec struct {
 
 func (x *QueuePolicySpec) Reset() {
 	*x = QueuePolicySpec{}
-	mi := &file_weir_v1_weir_proto_msgTypes[155]
+	mi := &file_weir_v1_weir_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12006,7 +12222,7 @@ func (x *QueuePolicySpec) String() string {
 func (*QueuePolicySpec) ProtoMessage() {}
 
 func (x *QueuePolicySpec) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[155]
+	mi := &file_weir_v1_weir_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12019,7 +12235,7 @@ func (x *QueuePolicySpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuePolicySpec.ProtoReflect.Descriptor instead.
 func (*QueuePolicySpec) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{155}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *QueuePolicySpec) GetPattern() string {
@@ -12063,7 +12279,7 @@ type ApplyQueuePolicyRequest struct {
 
 func (x *ApplyQueuePolicyRequest) Reset() {
 	*x = ApplyQueuePolicyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[156]
+	mi := &file_weir_v1_weir_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12075,7 +12291,7 @@ func (x *ApplyQueuePolicyRequest) String() string {
 func (*ApplyQueuePolicyRequest) ProtoMessage() {}
 
 func (x *ApplyQueuePolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[156]
+	mi := &file_weir_v1_weir_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12088,7 +12304,7 @@ func (x *ApplyQueuePolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyQueuePolicyRequest.ProtoReflect.Descriptor instead.
 func (*ApplyQueuePolicyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{156}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *ApplyQueuePolicyRequest) GetPolicy() *QueuePolicy {
@@ -12121,7 +12337,7 @@ type GetQueuePolicyRequest struct {
 
 func (x *GetQueuePolicyRequest) Reset() {
 	*x = GetQueuePolicyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[157]
+	mi := &file_weir_v1_weir_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12133,7 +12349,7 @@ func (x *GetQueuePolicyRequest) String() string {
 func (*GetQueuePolicyRequest) ProtoMessage() {}
 
 func (x *GetQueuePolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[157]
+	mi := &file_weir_v1_weir_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12146,7 +12362,7 @@ func (x *GetQueuePolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetQueuePolicyRequest.ProtoReflect.Descriptor instead.
 func (*GetQueuePolicyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{157}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *GetQueuePolicyRequest) GetName() string {
@@ -12166,7 +12382,7 @@ type ListQueuePoliciesRequest struct {
 
 func (x *ListQueuePoliciesRequest) Reset() {
 	*x = ListQueuePoliciesRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[158]
+	mi := &file_weir_v1_weir_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12178,7 +12394,7 @@ func (x *ListQueuePoliciesRequest) String() string {
 func (*ListQueuePoliciesRequest) ProtoMessage() {}
 
 func (x *ListQueuePoliciesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[158]
+	mi := &file_weir_v1_weir_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12191,7 +12407,7 @@ func (x *ListQueuePoliciesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuePoliciesRequest.ProtoReflect.Descriptor instead.
 func (*ListQueuePoliciesRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{158}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *ListQueuePoliciesRequest) GetPageToken() string {
@@ -12212,7 +12428,7 @@ type ListQueuePoliciesResponse struct {
 
 func (x *ListQueuePoliciesResponse) Reset() {
 	*x = ListQueuePoliciesResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[159]
+	mi := &file_weir_v1_weir_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12224,7 +12440,7 @@ func (x *ListQueuePoliciesResponse) String() string {
 func (*ListQueuePoliciesResponse) ProtoMessage() {}
 
 func (x *ListQueuePoliciesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[159]
+	mi := &file_weir_v1_weir_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12237,7 +12453,7 @@ func (x *ListQueuePoliciesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuePoliciesResponse.ProtoReflect.Descriptor instead.
 func (*ListQueuePoliciesResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{159}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *ListQueuePoliciesResponse) GetPolicies() []*QueuePolicy {
@@ -12265,7 +12481,7 @@ type SurveyRequest struct {
 
 func (x *SurveyRequest) Reset() {
 	*x = SurveyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[160]
+	mi := &file_weir_v1_weir_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12277,7 +12493,7 @@ func (x *SurveyRequest) String() string {
 func (*SurveyRequest) ProtoMessage() {}
 
 func (x *SurveyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[160]
+	mi := &file_weir_v1_weir_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12290,7 +12506,7 @@ func (x *SurveyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SurveyRequest.ProtoReflect.Descriptor instead.
 func (*SurveyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{160}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *SurveyRequest) GetHello() *PeerHello {
@@ -12316,7 +12532,7 @@ type SurveyResponse struct {
 
 func (x *SurveyResponse) Reset() {
 	*x = SurveyResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[161]
+	mi := &file_weir_v1_weir_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12328,7 +12544,7 @@ func (x *SurveyResponse) String() string {
 func (*SurveyResponse) ProtoMessage() {}
 
 func (x *SurveyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[161]
+	mi := &file_weir_v1_weir_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12341,7 +12557,7 @@ func (x *SurveyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SurveyResponse.ProtoReflect.Descriptor instead.
 func (*SurveyResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{161}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *SurveyResponse) GetAnswer() []byte {
@@ -12380,7 +12596,7 @@ type ForwardedSession struct {
 
 func (x *ForwardedSession) Reset() {
 	*x = ForwardedSession{}
-	mi := &file_weir_v1_weir_proto_msgTypes[162]
+	mi := &file_weir_v1_weir_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12392,7 +12608,7 @@ func (x *ForwardedSession) String() string {
 func (*ForwardedSession) ProtoMessage() {}
 
 func (x *ForwardedSession) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[162]
+	mi := &file_weir_v1_weir_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12405,7 +12621,7 @@ func (x *ForwardedSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardedSession.ProtoReflect.Descriptor instead.
 func (*ForwardedSession) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{162}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *ForwardedSession) GetHello() *PeerHello {
@@ -12503,7 +12719,7 @@ type PassReplyRequest struct {
 
 func (x *PassReplyRequest) Reset() {
 	*x = PassReplyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[163]
+	mi := &file_weir_v1_weir_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12515,7 +12731,7 @@ func (x *PassReplyRequest) String() string {
 func (*PassReplyRequest) ProtoMessage() {}
 
 func (x *PassReplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[163]
+	mi := &file_weir_v1_weir_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12528,7 +12744,7 @@ func (x *PassReplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PassReplyRequest.ProtoReflect.Descriptor instead.
 func (*PassReplyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{163}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *PassReplyRequest) GetHello() *PeerHello {
@@ -12561,7 +12777,7 @@ type CommittedRequest struct {
 
 func (x *CommittedRequest) Reset() {
 	*x = CommittedRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[164]
+	mi := &file_weir_v1_weir_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12573,7 +12789,7 @@ func (x *CommittedRequest) String() string {
 func (*CommittedRequest) ProtoMessage() {}
 
 func (x *CommittedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[164]
+	mi := &file_weir_v1_weir_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12586,7 +12802,7 @@ func (x *CommittedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedRequest.ProtoReflect.Descriptor instead.
 func (*CommittedRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{164}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *CommittedRequest) GetHello() *PeerHello {
@@ -12605,7 +12821,7 @@ type CommittedResponse struct {
 
 func (x *CommittedResponse) Reset() {
 	*x = CommittedResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[165]
+	mi := &file_weir_v1_weir_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12617,7 +12833,7 @@ func (x *CommittedResponse) String() string {
 func (*CommittedResponse) ProtoMessage() {}
 
 func (x *CommittedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[165]
+	mi := &file_weir_v1_weir_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12630,7 +12846,7 @@ func (x *CommittedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedResponse.ProtoReflect.Descriptor instead.
 func (*CommittedResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{165}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *CommittedResponse) GetGroups() []*CommittedGroup {
@@ -12652,7 +12868,7 @@ type CommittedGroup struct {
 
 func (x *CommittedGroup) Reset() {
 	*x = CommittedGroup{}
-	mi := &file_weir_v1_weir_proto_msgTypes[166]
+	mi := &file_weir_v1_weir_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12664,7 +12880,7 @@ func (x *CommittedGroup) String() string {
 func (*CommittedGroup) ProtoMessage() {}
 
 func (x *CommittedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[166]
+	mi := &file_weir_v1_weir_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12677,7 +12893,7 @@ func (x *CommittedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedGroup.ProtoReflect.Descriptor instead.
 func (*CommittedGroup) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{166}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *CommittedGroup) GetGroup() uint64 {
@@ -12704,7 +12920,7 @@ type ReportDemandRequest struct {
 
 func (x *ReportDemandRequest) Reset() {
 	*x = ReportDemandRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[167]
+	mi := &file_weir_v1_weir_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12716,7 +12932,7 @@ func (x *ReportDemandRequest) String() string {
 func (*ReportDemandRequest) ProtoMessage() {}
 
 func (x *ReportDemandRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[167]
+	mi := &file_weir_v1_weir_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12729,7 +12945,7 @@ func (x *ReportDemandRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDemandRequest.ProtoReflect.Descriptor instead.
 func (*ReportDemandRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{167}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *ReportDemandRequest) GetHello() *PeerHello {
@@ -12759,7 +12975,7 @@ type QuotaDemand struct {
 
 func (x *QuotaDemand) Reset() {
 	*x = QuotaDemand{}
-	mi := &file_weir_v1_weir_proto_msgTypes[168]
+	mi := &file_weir_v1_weir_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12771,7 +12987,7 @@ func (x *QuotaDemand) String() string {
 func (*QuotaDemand) ProtoMessage() {}
 
 func (x *QuotaDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[168]
+	mi := &file_weir_v1_weir_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12784,7 +13000,7 @@ func (x *QuotaDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaDemand.ProtoReflect.Descriptor instead.
 func (*QuotaDemand) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{168}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *QuotaDemand) GetQuota() uint64 {
@@ -12809,7 +13025,7 @@ type ReportDemandResponse struct {
 
 func (x *ReportDemandResponse) Reset() {
 	*x = ReportDemandResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[169]
+	mi := &file_weir_v1_weir_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12821,7 +13037,7 @@ func (x *ReportDemandResponse) String() string {
 func (*ReportDemandResponse) ProtoMessage() {}
 
 func (x *ReportDemandResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[169]
+	mi := &file_weir_v1_weir_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12834,7 +13050,7 @@ func (x *ReportDemandResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDemandResponse.ProtoReflect.Descriptor instead.
 func (*ReportDemandResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{169}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{171}
 }
 
 type PositionedRequest struct {
@@ -12848,7 +13064,7 @@ type PositionedRequest struct {
 
 func (x *PositionedRequest) Reset() {
 	*x = PositionedRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[170]
+	mi := &file_weir_v1_weir_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12860,7 +13076,7 @@ func (x *PositionedRequest) String() string {
 func (*PositionedRequest) ProtoMessage() {}
 
 func (x *PositionedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[170]
+	mi := &file_weir_v1_weir_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12873,7 +13089,7 @@ func (x *PositionedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PositionedRequest.ProtoReflect.Descriptor instead.
 func (*PositionedRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{170}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *PositionedRequest) GetHello() *PeerHello {
@@ -12900,7 +13116,7 @@ type PositionedResponse struct {
 
 func (x *PositionedResponse) Reset() {
 	*x = PositionedResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[171]
+	mi := &file_weir_v1_weir_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12912,7 +13128,7 @@ func (x *PositionedResponse) String() string {
 func (*PositionedResponse) ProtoMessage() {}
 
 func (x *PositionedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[171]
+	mi := &file_weir_v1_weir_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12925,7 +13141,7 @@ func (x *PositionedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PositionedResponse.ProtoReflect.Descriptor instead.
 func (*PositionedResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{171}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *PositionedResponse) GetGroups() []uint64 {
@@ -12946,7 +13162,7 @@ type AwaitVersionRequest struct {
 
 func (x *AwaitVersionRequest) Reset() {
 	*x = AwaitVersionRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[172]
+	mi := &file_weir_v1_weir_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12958,7 +13174,7 @@ func (x *AwaitVersionRequest) String() string {
 func (*AwaitVersionRequest) ProtoMessage() {}
 
 func (x *AwaitVersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[172]
+	mi := &file_weir_v1_weir_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12971,7 +13187,7 @@ func (x *AwaitVersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitVersionRequest.ProtoReflect.Descriptor instead.
 func (*AwaitVersionRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{172}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *AwaitVersionRequest) GetHello() *PeerHello {
@@ -12999,7 +13215,7 @@ type AwaitVersionResponse struct {
 
 func (x *AwaitVersionResponse) Reset() {
 	*x = AwaitVersionResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[173]
+	mi := &file_weir_v1_weir_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13011,7 +13227,7 @@ func (x *AwaitVersionResponse) String() string {
 func (*AwaitVersionResponse) ProtoMessage() {}
 
 func (x *AwaitVersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[173]
+	mi := &file_weir_v1_weir_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13024,7 +13240,7 @@ func (x *AwaitVersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitVersionResponse.ProtoReflect.Descriptor instead.
 func (*AwaitVersionResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{173}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *AwaitVersionResponse) GetVersion() uint64 {
@@ -13045,7 +13261,7 @@ type GroupPositionsRequest struct {
 
 func (x *GroupPositionsRequest) Reset() {
 	*x = GroupPositionsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[174]
+	mi := &file_weir_v1_weir_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13057,7 +13273,7 @@ func (x *GroupPositionsRequest) String() string {
 func (*GroupPositionsRequest) ProtoMessage() {}
 
 func (x *GroupPositionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[174]
+	mi := &file_weir_v1_weir_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13070,7 +13286,7 @@ func (x *GroupPositionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPositionsRequest.ProtoReflect.Descriptor instead.
 func (*GroupPositionsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{174}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *GroupPositionsRequest) GetHello() *PeerHello {
@@ -13096,7 +13312,7 @@ type GroupPositionsResponse struct {
 
 func (x *GroupPositionsResponse) Reset() {
 	*x = GroupPositionsResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[175]
+	mi := &file_weir_v1_weir_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13108,7 +13324,7 @@ func (x *GroupPositionsResponse) String() string {
 func (*GroupPositionsResponse) ProtoMessage() {}
 
 func (x *GroupPositionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[175]
+	mi := &file_weir_v1_weir_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13121,7 +13337,7 @@ func (x *GroupPositionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPositionsResponse.ProtoReflect.Descriptor instead.
 func (*GroupPositionsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{175}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *GroupPositionsResponse) GetGroups() []*GroupPositions {
@@ -13145,7 +13361,7 @@ type GroupPositions struct {
 
 func (x *GroupPositions) Reset() {
 	*x = GroupPositions{}
-	mi := &file_weir_v1_weir_proto_msgTypes[176]
+	mi := &file_weir_v1_weir_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13157,7 +13373,7 @@ func (x *GroupPositions) String() string {
 func (*GroupPositions) ProtoMessage() {}
 
 func (x *GroupPositions) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[176]
+	mi := &file_weir_v1_weir_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13170,7 +13386,7 @@ func (x *GroupPositions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPositions.ProtoReflect.Descriptor instead.
 func (*GroupPositions) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{176}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *GroupPositions) GetName() string {
@@ -13205,7 +13421,7 @@ type TransactRequest struct {
 
 func (x *TransactRequest) Reset() {
 	*x = TransactRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[177]
+	mi := &file_weir_v1_weir_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13217,7 +13433,7 @@ func (x *TransactRequest) String() string {
 func (*TransactRequest) ProtoMessage() {}
 
 func (x *TransactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[177]
+	mi := &file_weir_v1_weir_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13230,7 +13446,7 @@ func (x *TransactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactRequest.ProtoReflect.Descriptor instead.
 func (*TransactRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{177}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *TransactRequest) GetHello() *PeerHello {
@@ -13257,7 +13473,7 @@ type TransactResponse struct {
 
 func (x *TransactResponse) Reset() {
 	*x = TransactResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[178]
+	mi := &file_weir_v1_weir_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13269,7 +13485,7 @@ func (x *TransactResponse) String() string {
 func (*TransactResponse) ProtoMessage() {}
 
 func (x *TransactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[178]
+	mi := &file_weir_v1_weir_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13282,7 +13498,7 @@ func (x *TransactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactResponse.ProtoReflect.Descriptor instead.
 func (*TransactResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{178}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *TransactResponse) GetAnswer() []byte {
@@ -13307,7 +13523,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[179]
+	mi := &file_weir_v1_weir_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13319,7 +13535,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[179]
+	mi := &file_weir_v1_weir_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13332,7 +13548,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{179}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *ForwardRequest) GetHello() *PeerHello {
@@ -13379,7 +13595,7 @@ type ForwardResponse struct {
 
 func (x *ForwardResponse) Reset() {
 	*x = ForwardResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[180]
+	mi := &file_weir_v1_weir_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13391,7 +13607,7 @@ func (x *ForwardResponse) String() string {
 func (*ForwardResponse) ProtoMessage() {}
 
 func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[180]
+	mi := &file_weir_v1_weir_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13404,7 +13620,7 @@ func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardResponse.ProtoReflect.Descriptor instead.
 func (*ForwardResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{180}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *ForwardResponse) GetBaseOffset() uint64 {
@@ -13424,7 +13640,7 @@ type HelloRequest struct {
 
 func (x *HelloRequest) Reset() {
 	*x = HelloRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[181]
+	mi := &file_weir_v1_weir_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13436,7 +13652,7 @@ func (x *HelloRequest) String() string {
 func (*HelloRequest) ProtoMessage() {}
 
 func (x *HelloRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[181]
+	mi := &file_weir_v1_weir_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13449,7 +13665,7 @@ func (x *HelloRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloRequest.ProtoReflect.Descriptor instead.
 func (*HelloRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{181}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *HelloRequest) GetName() string {
@@ -13489,7 +13705,7 @@ type HelloResponse struct {
 
 func (x *HelloResponse) Reset() {
 	*x = HelloResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[182]
+	mi := &file_weir_v1_weir_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13501,7 +13717,7 @@ func (x *HelloResponse) String() string {
 func (*HelloResponse) ProtoMessage() {}
 
 func (x *HelloResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[182]
+	mi := &file_weir_v1_weir_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13514,7 +13730,7 @@ func (x *HelloResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloResponse.ProtoReflect.Descriptor instead.
 func (*HelloResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{182}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *HelloResponse) GetName() string {
@@ -13583,7 +13799,7 @@ type PeerMember struct {
 
 func (x *PeerMember) Reset() {
 	*x = PeerMember{}
-	mi := &file_weir_v1_weir_proto_msgTypes[183]
+	mi := &file_weir_v1_weir_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13595,7 +13811,7 @@ func (x *PeerMember) String() string {
 func (*PeerMember) ProtoMessage() {}
 
 func (x *PeerMember) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[183]
+	mi := &file_weir_v1_weir_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13608,7 +13824,7 @@ func (x *PeerMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerMember.ProtoReflect.Descriptor instead.
 func (*PeerMember) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{183}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *PeerMember) GetBrokerId() uint64 {
@@ -13636,7 +13852,7 @@ type FormRequest struct {
 
 func (x *FormRequest) Reset() {
 	*x = FormRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[184]
+	mi := &file_weir_v1_weir_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13648,7 +13864,7 @@ func (x *FormRequest) String() string {
 func (*FormRequest) ProtoMessage() {}
 
 func (x *FormRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[184]
+	mi := &file_weir_v1_weir_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13661,7 +13877,7 @@ func (x *FormRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormRequest.ProtoReflect.Descriptor instead.
 func (*FormRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{184}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *FormRequest) GetClusterId() string {
@@ -13686,7 +13902,7 @@ type FormResponse struct {
 
 func (x *FormResponse) Reset() {
 	*x = FormResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[185]
+	mi := &file_weir_v1_weir_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13698,7 +13914,7 @@ func (x *FormResponse) String() string {
 func (*FormResponse) ProtoMessage() {}
 
 func (x *FormResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[185]
+	mi := &file_weir_v1_weir_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13711,7 +13927,7 @@ func (x *FormResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormResponse.ProtoReflect.Descriptor instead.
 func (*FormResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{185}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{187}
 }
 
 type JoinRequest struct {
@@ -13738,7 +13954,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[186]
+	mi := &file_weir_v1_weir_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13750,7 +13966,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[186]
+	mi := &file_weir_v1_weir_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13763,7 +13979,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{186}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *JoinRequest) GetName() string {
@@ -13846,7 +14062,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[187]
+	mi := &file_weir_v1_weir_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13858,7 +14074,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[187]
+	mi := &file_weir_v1_weir_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13871,7 +14087,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{187}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{189}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -13899,7 +14115,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[188]
+	mi := &file_weir_v1_weir_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13911,7 +14127,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[188]
+	mi := &file_weir_v1_weir_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13924,7 +14140,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{188}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{190}
 }
 
 func (x *ProposeRequest) GetCommand() []byte {
@@ -13953,7 +14169,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[189]
+	mi := &file_weir_v1_weir_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13965,7 +14181,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[189]
+	mi := &file_weir_v1_weir_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13978,7 +14194,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{189}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{191}
 }
 
 func (x *ProposeResponse) GetNumber() uint64 {
@@ -14044,7 +14260,7 @@ type PeerFrame struct {
 
 func (x *PeerFrame) Reset() {
 	*x = PeerFrame{}
-	mi := &file_weir_v1_weir_proto_msgTypes[190]
+	mi := &file_weir_v1_weir_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14056,7 +14272,7 @@ func (x *PeerFrame) String() string {
 func (*PeerFrame) ProtoMessage() {}
 
 func (x *PeerFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[190]
+	mi := &file_weir_v1_weir_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14069,7 +14285,7 @@ func (x *PeerFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerFrame.ProtoReflect.Descriptor instead.
 func (*PeerFrame) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{190}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *PeerFrame) GetHello() *PeerHello {
@@ -14230,7 +14446,7 @@ type PacedPulse struct {
 
 func (x *PacedPulse) Reset() {
 	*x = PacedPulse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[191]
+	mi := &file_weir_v1_weir_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14242,7 +14458,7 @@ func (x *PacedPulse) String() string {
 func (*PacedPulse) ProtoMessage() {}
 
 func (x *PacedPulse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[191]
+	mi := &file_weir_v1_weir_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14255,7 +14471,7 @@ func (x *PacedPulse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PacedPulse.ProtoReflect.Descriptor instead.
 func (*PacedPulse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{191}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *PacedPulse) GetPulse() *BrokerPulse {
@@ -14305,7 +14521,7 @@ type CleanedReplica struct {
 
 func (x *CleanedReplica) Reset() {
 	*x = CleanedReplica{}
-	mi := &file_weir_v1_weir_proto_msgTypes[192]
+	mi := &file_weir_v1_weir_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14317,7 +14533,7 @@ func (x *CleanedReplica) String() string {
 func (*CleanedReplica) ProtoMessage() {}
 
 func (x *CleanedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[192]
+	mi := &file_weir_v1_weir_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14330,7 +14546,7 @@ func (x *CleanedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanedReplica.ProtoReflect.Descriptor instead.
 func (*CleanedReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{192}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *CleanedReplica) GetGroup() uint64 {
@@ -14373,7 +14589,7 @@ type BrokerPulse struct {
 
 func (x *BrokerPulse) Reset() {
 	*x = BrokerPulse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[193]
+	mi := &file_weir_v1_weir_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14385,7 +14601,7 @@ func (x *BrokerPulse) String() string {
 func (*BrokerPulse) ProtoMessage() {}
 
 func (x *BrokerPulse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[193]
+	mi := &file_weir_v1_weir_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14398,7 +14614,7 @@ func (x *BrokerPulse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerPulse.ProtoReflect.Descriptor instead.
 func (*BrokerPulse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{193}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *BrokerPulse) GetIncarnation() uint64 {
@@ -14450,7 +14666,7 @@ type IncarnationQuery struct {
 
 func (x *IncarnationQuery) Reset() {
 	*x = IncarnationQuery{}
-	mi := &file_weir_v1_weir_proto_msgTypes[194]
+	mi := &file_weir_v1_weir_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14462,7 +14678,7 @@ func (x *IncarnationQuery) String() string {
 func (*IncarnationQuery) ProtoMessage() {}
 
 func (x *IncarnationQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[194]
+	mi := &file_weir_v1_weir_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14475,7 +14691,7 @@ func (x *IncarnationQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncarnationQuery.ProtoReflect.Descriptor instead.
 func (*IncarnationQuery) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{194}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *IncarnationQuery) GetIncarnation() uint64 {
@@ -14518,7 +14734,7 @@ type IncarnationAnswer struct {
 
 func (x *IncarnationAnswer) Reset() {
 	*x = IncarnationAnswer{}
-	mi := &file_weir_v1_weir_proto_msgTypes[195]
+	mi := &file_weir_v1_weir_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14530,7 +14746,7 @@ func (x *IncarnationAnswer) String() string {
 func (*IncarnationAnswer) ProtoMessage() {}
 
 func (x *IncarnationAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[195]
+	mi := &file_weir_v1_weir_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14543,7 +14759,7 @@ func (x *IncarnationAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncarnationAnswer.ProtoReflect.Descriptor instead.
 func (*IncarnationAnswer) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{195}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{197}
 }
 
 func (x *IncarnationAnswer) GetNonce() uint64 {
@@ -14624,7 +14840,7 @@ type Asleep struct {
 
 func (x *Asleep) Reset() {
 	*x = Asleep{}
-	mi := &file_weir_v1_weir_proto_msgTypes[196]
+	mi := &file_weir_v1_weir_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14636,7 +14852,7 @@ func (x *Asleep) String() string {
 func (*Asleep) ProtoMessage() {}
 
 func (x *Asleep) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[196]
+	mi := &file_weir_v1_weir_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14649,7 +14865,7 @@ func (x *Asleep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Asleep.ProtoReflect.Descriptor instead.
 func (*Asleep) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{196}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *Asleep) GetGroup() uint64 {
@@ -14689,7 +14905,7 @@ type PeerHello struct {
 
 func (x *PeerHello) Reset() {
 	*x = PeerHello{}
-	mi := &file_weir_v1_weir_proto_msgTypes[197]
+	mi := &file_weir_v1_weir_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14701,7 +14917,7 @@ func (x *PeerHello) String() string {
 func (*PeerHello) ProtoMessage() {}
 
 func (x *PeerHello) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[197]
+	mi := &file_weir_v1_weir_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14714,7 +14930,7 @@ func (x *PeerHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerHello.ProtoReflect.Descriptor instead.
 func (*PeerHello) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{197}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *PeerHello) GetClusterId() string {
@@ -14762,7 +14978,7 @@ type LeaderAnnouncement struct {
 
 func (x *LeaderAnnouncement) Reset() {
 	*x = LeaderAnnouncement{}
-	mi := &file_weir_v1_weir_proto_msgTypes[198]
+	mi := &file_weir_v1_weir_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14774,7 +14990,7 @@ func (x *LeaderAnnouncement) String() string {
 func (*LeaderAnnouncement) ProtoMessage() {}
 
 func (x *LeaderAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[198]
+	mi := &file_weir_v1_weir_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14787,7 +15003,7 @@ func (x *LeaderAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderAnnouncement.ProtoReflect.Descriptor instead.
 func (*LeaderAnnouncement) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{198}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *LeaderAnnouncement) GetGroup() uint64 {
@@ -14835,7 +15051,7 @@ type LeaderList struct {
 
 func (x *LeaderList) Reset() {
 	*x = LeaderList{}
-	mi := &file_weir_v1_weir_proto_msgTypes[199]
+	mi := &file_weir_v1_weir_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14847,7 +15063,7 @@ func (x *LeaderList) String() string {
 func (*LeaderList) ProtoMessage() {}
 
 func (x *LeaderList) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[199]
+	mi := &file_weir_v1_weir_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14860,7 +15076,7 @@ func (x *LeaderList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderList.ProtoReflect.Descriptor instead.
 func (*LeaderList) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{199}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *LeaderList) GetLeaders() []*LeaderAnnouncement {
@@ -14883,7 +15099,7 @@ type DamagedReplica struct {
 
 func (x *DamagedReplica) Reset() {
 	*x = DamagedReplica{}
-	mi := &file_weir_v1_weir_proto_msgTypes[200]
+	mi := &file_weir_v1_weir_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14895,7 +15111,7 @@ func (x *DamagedReplica) String() string {
 func (*DamagedReplica) ProtoMessage() {}
 
 func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[200]
+	mi := &file_weir_v1_weir_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14908,7 +15124,7 @@ func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedReplica.ProtoReflect.Descriptor instead.
 func (*DamagedReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{200}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{202}
 }
 
 func (x *DamagedReplica) GetGroup() uint64 {
@@ -14951,7 +15167,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_weir_v1_weir_proto_msgTypes[201]
+	mi := &file_weir_v1_weir_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14963,7 +15179,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[201]
+	mi := &file_weir_v1_weir_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14976,7 +15192,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{201}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{203}
 }
 
 func (x *RaftMessage) GetGroup() uint64 {
@@ -15104,7 +15320,7 @@ type RaftEntry struct {
 
 func (x *RaftEntry) Reset() {
 	*x = RaftEntry{}
-	mi := &file_weir_v1_weir_proto_msgTypes[202]
+	mi := &file_weir_v1_weir_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15116,7 +15332,7 @@ func (x *RaftEntry) String() string {
 func (*RaftEntry) ProtoMessage() {}
 
 func (x *RaftEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[202]
+	mi := &file_weir_v1_weir_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15129,7 +15345,7 @@ func (x *RaftEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftEntry.ProtoReflect.Descriptor instead.
 func (*RaftEntry) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{202}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{204}
 }
 
 func (x *RaftEntry) GetKind() uint32 {
@@ -15175,7 +15391,7 @@ type PeerDone struct {
 
 func (x *PeerDone) Reset() {
 	*x = PeerDone{}
-	mi := &file_weir_v1_weir_proto_msgTypes[203]
+	mi := &file_weir_v1_weir_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15187,7 +15403,7 @@ func (x *PeerDone) String() string {
 func (*PeerDone) ProtoMessage() {}
 
 func (x *PeerDone) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[203]
+	mi := &file_weir_v1_weir_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15200,7 +15416,7 @@ func (x *PeerDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerDone.ProtoReflect.Descriptor instead.
 func (*PeerDone) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{203}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{205}
 }
 
 var File_weir_v1_weir_proto protoreflect.FileDescriptor
@@ -15827,7 +16043,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\fknown_digest\x18\x04 \x01(\x06R\vknownDigest\x12\x1f\n" +
 	"\vonly_routes\x18\x05 \x01(\bR\n" +
 	"onlyRoutesB\x10\n" +
-	"\x0e_known_version\"\xdf\x04\n" +
+	"\x0e_known_version\"\x91\x05\n" +
 	"\x13GetMetadataResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x18\n" +
@@ -15848,7 +16064,17 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\tnamespace\x18\f \x01(\tR\tnamespace\x12!\n" +
 	"\ffull_brokers\x18\r \x03(\x04R\vfullBrokers\x12'\n" +
 	"\x0fdamaged_brokers\x18\x0e \x03(\x04R\x0edamagedBrokers\x12\x1c\n" +
-	"\tunchanged\x18\x0f \x01(\bR\tunchanged\"\x91\x02\n" +
+	"\tunchanged\x18\x0f \x01(\bR\tunchanged\x120\n" +
+	"\aarchive\x18\x10 \x01(\v2\x16.weir.v1.ArchiveStatusR\aarchive\"\xd1\x01\n" +
+	"\rArchiveStatus\x12\x10\n" +
+	"\x03url\x18\x01 \x01(\tR\x03url\x12+\n" +
+	"\x05state\x18\x02 \x01(\x0e2\x15.weir.v1.ArchiveStateR\x05state\x12\x18\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\x12-\n" +
+	"\x06newest\x18\x04 \x01(\v2\x15.weir.v1.ArchivePointR\x06newest\x128\n" +
+	"\fnewest_exact\x18\x05 \x01(\v2\x15.weir.v1.ArchivePointR\vnewestExact\"?\n" +
+	"\fArchivePoint\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x17\n" +
+	"\atime_ms\x18\x02 \x01(\x04R\x06timeMs\"\x91\x02\n" +
 	"\x06Broker\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12%\n" +
@@ -16489,7 +16715,16 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x15MESSAGE_STATE_BACKOFF\x10\x02\x12\x1a\n" +
 	"\x16MESSAGE_STATE_RESERVED\x10\x03\x12\x16\n" +
 	"\x12MESSAGE_STATE_DEAD\x10\x04\x12\x1e\n" +
-	"\x1aMESSAGE_STATE_ACKNOWLEDGED\x10\x05*m\n" +
+	"\x1aMESSAGE_STATE_ACKNOWLEDGED\x10\x05*\x84\x02\n" +
+	"\fArchiveState\x12\x1d\n" +
+	"\x19ARCHIVE_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15ARCHIVE_STATE_CURRENT\x10\x01\x12\x18\n" +
+	"\x14ARCHIVE_STATE_BEHIND\x10\x02\x12\x19\n" +
+	"\x15ARCHIVE_STATE_INEXACT\x10\x03\x12$\n" +
+	" ARCHIVE_STATE_BUCKET_UNREACHABLE\x10\x04\x12#\n" +
+	"\x1fARCHIVE_STATE_BUCKET_UNSUITABLE\x10\x05\x12 \n" +
+	"\x1cARCHIVE_STATE_ARCHIVE_IN_USE\x10\x06\x12\x18\n" +
+	"\x14ARCHIVE_STATE_FENCED\x10\a*m\n" +
 	"\rCleanupPolicy\x12\x19\n" +
 	"\x15CLEANUP_POLICY_DELETE\x10\x00\x12\x1a\n" +
 	"\x16CLEANUP_POLICY_COMPACT\x10\x01\x12%\n" +
@@ -16621,537 +16856,544 @@ func file_weir_v1_weir_proto_rawDescGZIP() []byte {
 	return file_weir_v1_weir_proto_rawDescData
 }
 
-var file_weir_v1_weir_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_weir_v1_weir_proto_msgTypes = make([]protoimpl.MessageInfo, 208)
+var file_weir_v1_weir_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
+var file_weir_v1_weir_proto_msgTypes = make([]protoimpl.MessageInfo, 210)
 var file_weir_v1_weir_proto_goTypes = []any{
 	(MessageState)(0),                      // 0: weir.v1.MessageState
-	(CleanupPolicy)(0),                     // 1: weir.v1.CleanupPolicy
-	(SubscriptionMode)(0),                  // 2: weir.v1.SubscriptionMode
-	(ExchangeType)(0),                      // 3: weir.v1.ExchangeType
-	(DiskState)(0),                         // 4: weir.v1.DiskState
-	(*Message)(nil),                        // 5: weir.v1.Message
-	(*Header)(nil),                         // 6: weir.v1.Header
-	(*PublishRequest)(nil),                 // 7: weir.v1.PublishRequest
-	(*MessageNumber)(nil),                  // 8: weir.v1.MessageNumber
-	(*PublishMessagesRequest)(nil),         // 9: weir.v1.PublishMessagesRequest
-	(*PublishOpen)(nil),                    // 10: weir.v1.PublishOpen
-	(*PublishRoute)(nil),                   // 11: weir.v1.PublishRoute
-	(*PublishMessagesResponse)(nil),        // 12: weir.v1.PublishMessagesResponse
-	(*FailedMessages)(nil),                 // 13: weir.v1.FailedMessages
-	(*ProducerStamp)(nil),                  // 14: weir.v1.ProducerStamp
-	(*PublishResponse)(nil),                // 15: weir.v1.PublishResponse
-	(*MessagePosition)(nil),                // 16: weir.v1.MessagePosition
-	(*PublishToExchangeRequest)(nil),       // 17: weir.v1.PublishToExchangeRequest
-	(*PublishToExchangeResponse)(nil),      // 18: weir.v1.PublishToExchangeResponse
-	(*CancelScheduledRequest)(nil),         // 19: weir.v1.CancelScheduledRequest
-	(*CancelScheduledResponse)(nil),        // 20: weir.v1.CancelScheduledResponse
-	(*PublishBatch)(nil),                   // 21: weir.v1.PublishBatch
-	(*PublishAck)(nil),                     // 22: weir.v1.PublishAck
-	(*Error)(nil),                          // 23: weir.v1.Error
-	(*AllocateProducerIdsRequest)(nil),     // 24: weir.v1.AllocateProducerIdsRequest
-	(*AllocateProducerIdsResponse)(nil),    // 25: weir.v1.AllocateProducerIdsResponse
-	(*ReadRequest)(nil),                    // 26: weir.v1.ReadRequest
-	(*ReadResponse)(nil),                   // 27: weir.v1.ReadResponse
-	(*ListPendingRequest)(nil),             // 28: weir.v1.ListPendingRequest
-	(*ListPendingResponse)(nil),            // 29: weir.v1.ListPendingResponse
-	(*DeleteRecordsRequest)(nil),           // 30: weir.v1.DeleteRecordsRequest
-	(*DeleteRecordsResponse)(nil),          // 31: weir.v1.DeleteRecordsResponse
-	(*FetchRequest)(nil),                   // 32: weir.v1.FetchRequest
-	(*FetchResponse)(nil),                  // 33: weir.v1.FetchResponse
-	(*Batch)(nil),                          // 34: weir.v1.Batch
-	(*ListOffsetsRequest)(nil),             // 35: weir.v1.ListOffsetsRequest
-	(*ListOffsetsResponse)(nil),            // 36: weir.v1.ListOffsetsResponse
-	(*GetLatestRequest)(nil),               // 37: weir.v1.GetLatestRequest
-	(*GetLatestResponse)(nil),              // 38: weir.v1.GetLatestResponse
-	(*ListConsumersRequest)(nil),           // 39: weir.v1.ListConsumersRequest
-	(*ListConsumersResponse)(nil),          // 40: weir.v1.ListConsumersResponse
-	(*ConsumerStatus)(nil),                 // 41: weir.v1.ConsumerStatus
-	(*MessageRequest)(nil),                 // 42: weir.v1.MessageRequest
-	(*DescribeMessageResponse)(nil),        // 43: weir.v1.DescribeMessageResponse
-	(*SkipRequest)(nil),                    // 44: weir.v1.SkipRequest
-	(*SkipResponse)(nil),                   // 45: weir.v1.SkipResponse
-	(*ListConnectionsRequest)(nil),         // 46: weir.v1.ListConnectionsRequest
-	(*ListConnectionsResponse)(nil),        // 47: weir.v1.ListConnectionsResponse
-	(*ClientConnection)(nil),               // 48: weir.v1.ClientConnection
-	(*PullMessagesRequest)(nil),            // 49: weir.v1.PullMessagesRequest
-	(*PullMessagesResponse)(nil),           // 50: weir.v1.PullMessagesResponse
-	(*ReceivedMessage)(nil),                // 51: weir.v1.ReceivedMessage
-	(*ReceiveRequest)(nil),                 // 52: weir.v1.ReceiveRequest
-	(*ReceiveResponse)(nil),                // 53: weir.v1.ReceiveResponse
-	(*DeliveryTerms)(nil),                  // 54: weir.v1.DeliveryTerms
-	(*AcknowledgeIdsRequest)(nil),          // 55: weir.v1.AcknowledgeIdsRequest
-	(*NackIdsRequest)(nil),                 // 56: weir.v1.NackIdsRequest
-	(*ExtendIdsRequest)(nil),               // 57: weir.v1.ExtendIdsRequest
-	(*SettleIdsResponse)(nil),              // 58: weir.v1.SettleIdsResponse
-	(*FailedAckId)(nil),                    // 59: weir.v1.FailedAckId
-	(*AcknowledgeRequest)(nil),             // 60: weir.v1.AcknowledgeRequest
-	(*AcknowledgeWithPublishRequest)(nil),  // 61: weir.v1.AcknowledgeWithPublishRequest
-	(*AcknowledgeWithPublishResponse)(nil), // 62: weir.v1.AcknowledgeWithPublishResponse
-	(*AcknowledgeResponse)(nil),            // 63: weir.v1.AcknowledgeResponse
-	(*NackRequest)(nil),                    // 64: weir.v1.NackRequest
-	(*NackResponse)(nil),                   // 65: weir.v1.NackResponse
-	(*ExtendDeadlineRequest)(nil),          // 66: weir.v1.ExtendDeadlineRequest
-	(*ExtendDeadlineResponse)(nil),         // 67: weir.v1.ExtendDeadlineResponse
-	(*SettleRequest)(nil),                  // 68: weir.v1.SettleRequest
-	(*SettledLease)(nil),                   // 69: weir.v1.SettledLease
-	(*Redelivery)(nil),                     // 70: weir.v1.Redelivery
-	(*SettleResponse)(nil),                 // 71: weir.v1.SettleResponse
-	(*RefusedLease)(nil),                   // 72: weir.v1.RefusedLease
-	(*Nacked)(nil),                         // 73: weir.v1.Nacked
-	(*Extension)(nil),                      // 74: weir.v1.Extension
-	(*PullRequest)(nil),                    // 75: weir.v1.PullRequest
-	(*Outstanding)(nil),                    // 76: weir.v1.Outstanding
-	(*LeaseDuration)(nil),                  // 77: weir.v1.LeaseDuration
-	(*WhileAttached)(nil),                  // 78: weir.v1.WhileAttached
-	(*PullOpen)(nil),                       // 79: weir.v1.PullOpen
-	(*OffsetRange)(nil),                    // 80: weir.v1.OffsetRange
-	(*PullResponse)(nil),                   // 81: weir.v1.PullResponse
-	(*PullQuestion)(nil),                   // 82: weir.v1.PullQuestion
-	(*PullAnswer)(nil),                     // 83: weir.v1.PullAnswer
-	(*LeaseReport)(nil),                    // 84: weir.v1.LeaseReport
-	(*PassedOver)(nil),                     // 85: weir.v1.PassedOver
-	(*Redelivered)(nil),                    // 86: weir.v1.Redelivered
-	(*GetPositionRequest)(nil),             // 87: weir.v1.GetPositionRequest
-	(*GetPositionResponse)(nil),            // 88: weir.v1.GetPositionResponse
-	(*SeekRequest)(nil),                    // 89: weir.v1.SeekRequest
-	(*SeekResponse)(nil),                   // 90: weir.v1.SeekResponse
-	(*DescribeRequest)(nil),                // 91: weir.v1.DescribeRequest
-	(*DescribeResponse)(nil),               // 92: weir.v1.DescribeResponse
-	(*PartitionStatus)(nil),                // 93: weir.v1.PartitionStatus
-	(*ReplicaStatus)(nil),                  // 94: weir.v1.ReplicaStatus
-	(*SubscriptionStatus)(nil),             // 95: weir.v1.SubscriptionStatus
-	(*GetMetadataRequest)(nil),             // 96: weir.v1.GetMetadataRequest
-	(*GetMetadataResponse)(nil),            // 97: weir.v1.GetMetadataResponse
-	(*Broker)(nil),                         // 98: weir.v1.Broker
-	(*Topic)(nil),                          // 99: weir.v1.Topic
-	(*Partition)(nil),                      // 100: weir.v1.Partition
-	(*TopicSpec)(nil),                      // 101: weir.v1.TopicSpec
-	(*Cleanup)(nil),                        // 102: weir.v1.Cleanup
-	(*Subscription)(nil),                   // 103: weir.v1.Subscription
-	(*PolicyEffect)(nil),                   // 104: weir.v1.PolicyEffect
-	(*Queue)(nil),                          // 105: weir.v1.Queue
-	(*EarlierLifetime)(nil),                // 106: weir.v1.EarlierLifetime
-	(*DeadLetterExchange)(nil),             // 107: weir.v1.DeadLetterExchange
-	(*SubscriptionSpec)(nil),               // 108: weir.v1.SubscriptionSpec
-	(*QueueSettings)(nil),                  // 109: weir.v1.QueueSettings
-	(*BacklogQuota)(nil),                   // 110: weir.v1.BacklogQuota
-	(*Push)(nil),                           // 111: weir.v1.Push
-	(*PushHeader)(nil),                     // 112: weir.v1.PushHeader
-	(*Group)(nil),                          // 113: weir.v1.Group
-	(*GroupTopic)(nil),                     // 114: weir.v1.GroupTopic
-	(*GroupOffset)(nil),                    // 115: weir.v1.GroupOffset
-	(*GroupMember)(nil),                    // 116: weir.v1.GroupMember
-	(*GroupAssignment)(nil),                // 117: weir.v1.GroupAssignment
-	(*ListGroupsRequest)(nil),              // 118: weir.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),             // 119: weir.v1.ListGroupsResponse
-	(*DescribeGroupRequest)(nil),           // 120: weir.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),          // 121: weir.v1.DescribeGroupResponse
-	(*ResetGroupRequest)(nil),              // 122: weir.v1.ResetGroupRequest
-	(*ResetGroupResponse)(nil),             // 123: weir.v1.ResetGroupResponse
-	(*DeleteGroupRequest)(nil),             // 124: weir.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),            // 125: weir.v1.DeleteGroupResponse
-	(*InboxRequest)(nil),                   // 126: weir.v1.InboxRequest
-	(*InboxMessage)(nil),                   // 127: weir.v1.InboxMessage
-	(*ReplyRequest)(nil),                   // 128: weir.v1.ReplyRequest
-	(*ReplyResponse)(nil),                  // 129: weir.v1.ReplyResponse
-	(*ApplyTopicRequest)(nil),              // 130: weir.v1.ApplyTopicRequest
-	(*ApplySubscriptionRequest)(nil),       // 131: weir.v1.ApplySubscriptionRequest
-	(*ChangeTopicRequest)(nil),             // 132: weir.v1.ChangeTopicRequest
-	(*ChangeSubscriptionRequest)(nil),      // 133: weir.v1.ChangeSubscriptionRequest
-	(*SnapshotRequest)(nil),                // 134: weir.v1.SnapshotRequest
-	(*OpenRedriveRequest)(nil),             // 135: weir.v1.OpenRedriveRequest
-	(*OpenRedriveResponse)(nil),            // 136: weir.v1.OpenRedriveResponse
-	(*DeleteRequest)(nil),                  // 137: weir.v1.DeleteRequest
-	(*AddBrokerRequest)(nil),               // 138: weir.v1.AddBrokerRequest
-	(*AddBrokerResponse)(nil),              // 139: weir.v1.AddBrokerResponse
-	(*DrainBrokerRequest)(nil),             // 140: weir.v1.DrainBrokerRequest
-	(*SetBrokerRackRequest)(nil),           // 141: weir.v1.SetBrokerRackRequest
-	(*FinalizeUpgradeRequest)(nil),         // 142: weir.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),        // 143: weir.v1.FinalizeUpgradeResponse
-	(*SetLogLevelRequest)(nil),             // 144: weir.v1.SetLogLevelRequest
-	(*ApplyResponse)(nil),                  // 145: weir.v1.ApplyResponse
-	(*ExchangeSpec)(nil),                   // 146: weir.v1.ExchangeSpec
-	(*Exchange)(nil),                       // 147: weir.v1.Exchange
-	(*Binding)(nil),                        // 148: weir.v1.Binding
-	(*ApplyExchangeRequest)(nil),           // 149: weir.v1.ApplyExchangeRequest
-	(*GetExchangeRequest)(nil),             // 150: weir.v1.GetExchangeRequest
-	(*ListExchangesRequest)(nil),           // 151: weir.v1.ListExchangesRequest
-	(*ListExchangesResponse)(nil),          // 152: weir.v1.ListExchangesResponse
-	(*ListBindingsRequest)(nil),            // 153: weir.v1.ListBindingsRequest
-	(*ListBindingsResponse)(nil),           // 154: weir.v1.ListBindingsResponse
-	(*BindingStatus)(nil),                  // 155: weir.v1.BindingStatus
-	(*DeclareDefinitionsRequest)(nil),      // 156: weir.v1.DeclareDefinitionsRequest
-	(*ExchangeDefinition)(nil),             // 157: weir.v1.ExchangeDefinition
-	(*QueueDefinition)(nil),                // 158: weir.v1.QueueDefinition
-	(*QueuePolicy)(nil),                    // 159: weir.v1.QueuePolicy
-	(*QueuePolicySpec)(nil),                // 160: weir.v1.QueuePolicySpec
-	(*ApplyQueuePolicyRequest)(nil),        // 161: weir.v1.ApplyQueuePolicyRequest
-	(*GetQueuePolicyRequest)(nil),          // 162: weir.v1.GetQueuePolicyRequest
-	(*ListQueuePoliciesRequest)(nil),       // 163: weir.v1.ListQueuePoliciesRequest
-	(*ListQueuePoliciesResponse)(nil),      // 164: weir.v1.ListQueuePoliciesResponse
-	(*SurveyRequest)(nil),                  // 165: weir.v1.SurveyRequest
-	(*SurveyResponse)(nil),                 // 166: weir.v1.SurveyResponse
-	(*ForwardedSession)(nil),               // 167: weir.v1.ForwardedSession
-	(*PassReplyRequest)(nil),               // 168: weir.v1.PassReplyRequest
-	(*CommittedRequest)(nil),               // 169: weir.v1.CommittedRequest
-	(*CommittedResponse)(nil),              // 170: weir.v1.CommittedResponse
-	(*CommittedGroup)(nil),                 // 171: weir.v1.CommittedGroup
-	(*ReportDemandRequest)(nil),            // 172: weir.v1.ReportDemandRequest
-	(*QuotaDemand)(nil),                    // 173: weir.v1.QuotaDemand
-	(*ReportDemandResponse)(nil),           // 174: weir.v1.ReportDemandResponse
-	(*PositionedRequest)(nil),              // 175: weir.v1.PositionedRequest
-	(*PositionedResponse)(nil),             // 176: weir.v1.PositionedResponse
-	(*AwaitVersionRequest)(nil),            // 177: weir.v1.AwaitVersionRequest
-	(*AwaitVersionResponse)(nil),           // 178: weir.v1.AwaitVersionResponse
-	(*GroupPositionsRequest)(nil),          // 179: weir.v1.GroupPositionsRequest
-	(*GroupPositionsResponse)(nil),         // 180: weir.v1.GroupPositionsResponse
-	(*GroupPositions)(nil),                 // 181: weir.v1.GroupPositions
-	(*TransactRequest)(nil),                // 182: weir.v1.TransactRequest
-	(*TransactResponse)(nil),               // 183: weir.v1.TransactResponse
-	(*ForwardRequest)(nil),                 // 184: weir.v1.ForwardRequest
-	(*ForwardResponse)(nil),                // 185: weir.v1.ForwardResponse
-	(*HelloRequest)(nil),                   // 186: weir.v1.HelloRequest
-	(*HelloResponse)(nil),                  // 187: weir.v1.HelloResponse
-	(*PeerMember)(nil),                     // 188: weir.v1.PeerMember
-	(*FormRequest)(nil),                    // 189: weir.v1.FormRequest
-	(*FormResponse)(nil),                   // 190: weir.v1.FormResponse
-	(*JoinRequest)(nil),                    // 191: weir.v1.JoinRequest
-	(*JoinResponse)(nil),                   // 192: weir.v1.JoinResponse
-	(*ProposeRequest)(nil),                 // 193: weir.v1.ProposeRequest
-	(*ProposeResponse)(nil),                // 194: weir.v1.ProposeResponse
-	(*PeerFrame)(nil),                      // 195: weir.v1.PeerFrame
-	(*PacedPulse)(nil),                     // 196: weir.v1.PacedPulse
-	(*CleanedReplica)(nil),                 // 197: weir.v1.CleanedReplica
-	(*BrokerPulse)(nil),                    // 198: weir.v1.BrokerPulse
-	(*IncarnationQuery)(nil),               // 199: weir.v1.IncarnationQuery
-	(*IncarnationAnswer)(nil),              // 200: weir.v1.IncarnationAnswer
-	(*Asleep)(nil),                         // 201: weir.v1.Asleep
-	(*PeerHello)(nil),                      // 202: weir.v1.PeerHello
-	(*LeaderAnnouncement)(nil),             // 203: weir.v1.LeaderAnnouncement
-	(*LeaderList)(nil),                     // 204: weir.v1.LeaderList
-	(*DamagedReplica)(nil),                 // 205: weir.v1.DamagedReplica
-	(*RaftMessage)(nil),                    // 206: weir.v1.RaftMessage
-	(*RaftEntry)(nil),                      // 207: weir.v1.RaftEntry
-	(*PeerDone)(nil),                       // 208: weir.v1.PeerDone
-	nil,                                    // 209: weir.v1.Queue.ArgumentsEntry
-	nil,                                    // 210: weir.v1.QueueDefinition.ArgumentsEntry
-	nil,                                    // 211: weir.v1.QueuePolicySpec.DefinitionEntry
-	nil,                                    // 212: weir.v1.GroupPositions.OffsetsEntry
+	(ArchiveState)(0),                      // 1: weir.v1.ArchiveState
+	(CleanupPolicy)(0),                     // 2: weir.v1.CleanupPolicy
+	(SubscriptionMode)(0),                  // 3: weir.v1.SubscriptionMode
+	(ExchangeType)(0),                      // 4: weir.v1.ExchangeType
+	(DiskState)(0),                         // 5: weir.v1.DiskState
+	(*Message)(nil),                        // 6: weir.v1.Message
+	(*Header)(nil),                         // 7: weir.v1.Header
+	(*PublishRequest)(nil),                 // 8: weir.v1.PublishRequest
+	(*MessageNumber)(nil),                  // 9: weir.v1.MessageNumber
+	(*PublishMessagesRequest)(nil),         // 10: weir.v1.PublishMessagesRequest
+	(*PublishOpen)(nil),                    // 11: weir.v1.PublishOpen
+	(*PublishRoute)(nil),                   // 12: weir.v1.PublishRoute
+	(*PublishMessagesResponse)(nil),        // 13: weir.v1.PublishMessagesResponse
+	(*FailedMessages)(nil),                 // 14: weir.v1.FailedMessages
+	(*ProducerStamp)(nil),                  // 15: weir.v1.ProducerStamp
+	(*PublishResponse)(nil),                // 16: weir.v1.PublishResponse
+	(*MessagePosition)(nil),                // 17: weir.v1.MessagePosition
+	(*PublishToExchangeRequest)(nil),       // 18: weir.v1.PublishToExchangeRequest
+	(*PublishToExchangeResponse)(nil),      // 19: weir.v1.PublishToExchangeResponse
+	(*CancelScheduledRequest)(nil),         // 20: weir.v1.CancelScheduledRequest
+	(*CancelScheduledResponse)(nil),        // 21: weir.v1.CancelScheduledResponse
+	(*PublishBatch)(nil),                   // 22: weir.v1.PublishBatch
+	(*PublishAck)(nil),                     // 23: weir.v1.PublishAck
+	(*Error)(nil),                          // 24: weir.v1.Error
+	(*AllocateProducerIdsRequest)(nil),     // 25: weir.v1.AllocateProducerIdsRequest
+	(*AllocateProducerIdsResponse)(nil),    // 26: weir.v1.AllocateProducerIdsResponse
+	(*ReadRequest)(nil),                    // 27: weir.v1.ReadRequest
+	(*ReadResponse)(nil),                   // 28: weir.v1.ReadResponse
+	(*ListPendingRequest)(nil),             // 29: weir.v1.ListPendingRequest
+	(*ListPendingResponse)(nil),            // 30: weir.v1.ListPendingResponse
+	(*DeleteRecordsRequest)(nil),           // 31: weir.v1.DeleteRecordsRequest
+	(*DeleteRecordsResponse)(nil),          // 32: weir.v1.DeleteRecordsResponse
+	(*FetchRequest)(nil),                   // 33: weir.v1.FetchRequest
+	(*FetchResponse)(nil),                  // 34: weir.v1.FetchResponse
+	(*Batch)(nil),                          // 35: weir.v1.Batch
+	(*ListOffsetsRequest)(nil),             // 36: weir.v1.ListOffsetsRequest
+	(*ListOffsetsResponse)(nil),            // 37: weir.v1.ListOffsetsResponse
+	(*GetLatestRequest)(nil),               // 38: weir.v1.GetLatestRequest
+	(*GetLatestResponse)(nil),              // 39: weir.v1.GetLatestResponse
+	(*ListConsumersRequest)(nil),           // 40: weir.v1.ListConsumersRequest
+	(*ListConsumersResponse)(nil),          // 41: weir.v1.ListConsumersResponse
+	(*ConsumerStatus)(nil),                 // 42: weir.v1.ConsumerStatus
+	(*MessageRequest)(nil),                 // 43: weir.v1.MessageRequest
+	(*DescribeMessageResponse)(nil),        // 44: weir.v1.DescribeMessageResponse
+	(*SkipRequest)(nil),                    // 45: weir.v1.SkipRequest
+	(*SkipResponse)(nil),                   // 46: weir.v1.SkipResponse
+	(*ListConnectionsRequest)(nil),         // 47: weir.v1.ListConnectionsRequest
+	(*ListConnectionsResponse)(nil),        // 48: weir.v1.ListConnectionsResponse
+	(*ClientConnection)(nil),               // 49: weir.v1.ClientConnection
+	(*PullMessagesRequest)(nil),            // 50: weir.v1.PullMessagesRequest
+	(*PullMessagesResponse)(nil),           // 51: weir.v1.PullMessagesResponse
+	(*ReceivedMessage)(nil),                // 52: weir.v1.ReceivedMessage
+	(*ReceiveRequest)(nil),                 // 53: weir.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),                // 54: weir.v1.ReceiveResponse
+	(*DeliveryTerms)(nil),                  // 55: weir.v1.DeliveryTerms
+	(*AcknowledgeIdsRequest)(nil),          // 56: weir.v1.AcknowledgeIdsRequest
+	(*NackIdsRequest)(nil),                 // 57: weir.v1.NackIdsRequest
+	(*ExtendIdsRequest)(nil),               // 58: weir.v1.ExtendIdsRequest
+	(*SettleIdsResponse)(nil),              // 59: weir.v1.SettleIdsResponse
+	(*FailedAckId)(nil),                    // 60: weir.v1.FailedAckId
+	(*AcknowledgeRequest)(nil),             // 61: weir.v1.AcknowledgeRequest
+	(*AcknowledgeWithPublishRequest)(nil),  // 62: weir.v1.AcknowledgeWithPublishRequest
+	(*AcknowledgeWithPublishResponse)(nil), // 63: weir.v1.AcknowledgeWithPublishResponse
+	(*AcknowledgeResponse)(nil),            // 64: weir.v1.AcknowledgeResponse
+	(*NackRequest)(nil),                    // 65: weir.v1.NackRequest
+	(*NackResponse)(nil),                   // 66: weir.v1.NackResponse
+	(*ExtendDeadlineRequest)(nil),          // 67: weir.v1.ExtendDeadlineRequest
+	(*ExtendDeadlineResponse)(nil),         // 68: weir.v1.ExtendDeadlineResponse
+	(*SettleRequest)(nil),                  // 69: weir.v1.SettleRequest
+	(*SettledLease)(nil),                   // 70: weir.v1.SettledLease
+	(*Redelivery)(nil),                     // 71: weir.v1.Redelivery
+	(*SettleResponse)(nil),                 // 72: weir.v1.SettleResponse
+	(*RefusedLease)(nil),                   // 73: weir.v1.RefusedLease
+	(*Nacked)(nil),                         // 74: weir.v1.Nacked
+	(*Extension)(nil),                      // 75: weir.v1.Extension
+	(*PullRequest)(nil),                    // 76: weir.v1.PullRequest
+	(*Outstanding)(nil),                    // 77: weir.v1.Outstanding
+	(*LeaseDuration)(nil),                  // 78: weir.v1.LeaseDuration
+	(*WhileAttached)(nil),                  // 79: weir.v1.WhileAttached
+	(*PullOpen)(nil),                       // 80: weir.v1.PullOpen
+	(*OffsetRange)(nil),                    // 81: weir.v1.OffsetRange
+	(*PullResponse)(nil),                   // 82: weir.v1.PullResponse
+	(*PullQuestion)(nil),                   // 83: weir.v1.PullQuestion
+	(*PullAnswer)(nil),                     // 84: weir.v1.PullAnswer
+	(*LeaseReport)(nil),                    // 85: weir.v1.LeaseReport
+	(*PassedOver)(nil),                     // 86: weir.v1.PassedOver
+	(*Redelivered)(nil),                    // 87: weir.v1.Redelivered
+	(*GetPositionRequest)(nil),             // 88: weir.v1.GetPositionRequest
+	(*GetPositionResponse)(nil),            // 89: weir.v1.GetPositionResponse
+	(*SeekRequest)(nil),                    // 90: weir.v1.SeekRequest
+	(*SeekResponse)(nil),                   // 91: weir.v1.SeekResponse
+	(*DescribeRequest)(nil),                // 92: weir.v1.DescribeRequest
+	(*DescribeResponse)(nil),               // 93: weir.v1.DescribeResponse
+	(*PartitionStatus)(nil),                // 94: weir.v1.PartitionStatus
+	(*ReplicaStatus)(nil),                  // 95: weir.v1.ReplicaStatus
+	(*SubscriptionStatus)(nil),             // 96: weir.v1.SubscriptionStatus
+	(*GetMetadataRequest)(nil),             // 97: weir.v1.GetMetadataRequest
+	(*GetMetadataResponse)(nil),            // 98: weir.v1.GetMetadataResponse
+	(*ArchiveStatus)(nil),                  // 99: weir.v1.ArchiveStatus
+	(*ArchivePoint)(nil),                   // 100: weir.v1.ArchivePoint
+	(*Broker)(nil),                         // 101: weir.v1.Broker
+	(*Topic)(nil),                          // 102: weir.v1.Topic
+	(*Partition)(nil),                      // 103: weir.v1.Partition
+	(*TopicSpec)(nil),                      // 104: weir.v1.TopicSpec
+	(*Cleanup)(nil),                        // 105: weir.v1.Cleanup
+	(*Subscription)(nil),                   // 106: weir.v1.Subscription
+	(*PolicyEffect)(nil),                   // 107: weir.v1.PolicyEffect
+	(*Queue)(nil),                          // 108: weir.v1.Queue
+	(*EarlierLifetime)(nil),                // 109: weir.v1.EarlierLifetime
+	(*DeadLetterExchange)(nil),             // 110: weir.v1.DeadLetterExchange
+	(*SubscriptionSpec)(nil),               // 111: weir.v1.SubscriptionSpec
+	(*QueueSettings)(nil),                  // 112: weir.v1.QueueSettings
+	(*BacklogQuota)(nil),                   // 113: weir.v1.BacklogQuota
+	(*Push)(nil),                           // 114: weir.v1.Push
+	(*PushHeader)(nil),                     // 115: weir.v1.PushHeader
+	(*Group)(nil),                          // 116: weir.v1.Group
+	(*GroupTopic)(nil),                     // 117: weir.v1.GroupTopic
+	(*GroupOffset)(nil),                    // 118: weir.v1.GroupOffset
+	(*GroupMember)(nil),                    // 119: weir.v1.GroupMember
+	(*GroupAssignment)(nil),                // 120: weir.v1.GroupAssignment
+	(*ListGroupsRequest)(nil),              // 121: weir.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),             // 122: weir.v1.ListGroupsResponse
+	(*DescribeGroupRequest)(nil),           // 123: weir.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),          // 124: weir.v1.DescribeGroupResponse
+	(*ResetGroupRequest)(nil),              // 125: weir.v1.ResetGroupRequest
+	(*ResetGroupResponse)(nil),             // 126: weir.v1.ResetGroupResponse
+	(*DeleteGroupRequest)(nil),             // 127: weir.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),            // 128: weir.v1.DeleteGroupResponse
+	(*InboxRequest)(nil),                   // 129: weir.v1.InboxRequest
+	(*InboxMessage)(nil),                   // 130: weir.v1.InboxMessage
+	(*ReplyRequest)(nil),                   // 131: weir.v1.ReplyRequest
+	(*ReplyResponse)(nil),                  // 132: weir.v1.ReplyResponse
+	(*ApplyTopicRequest)(nil),              // 133: weir.v1.ApplyTopicRequest
+	(*ApplySubscriptionRequest)(nil),       // 134: weir.v1.ApplySubscriptionRequest
+	(*ChangeTopicRequest)(nil),             // 135: weir.v1.ChangeTopicRequest
+	(*ChangeSubscriptionRequest)(nil),      // 136: weir.v1.ChangeSubscriptionRequest
+	(*SnapshotRequest)(nil),                // 137: weir.v1.SnapshotRequest
+	(*OpenRedriveRequest)(nil),             // 138: weir.v1.OpenRedriveRequest
+	(*OpenRedriveResponse)(nil),            // 139: weir.v1.OpenRedriveResponse
+	(*DeleteRequest)(nil),                  // 140: weir.v1.DeleteRequest
+	(*AddBrokerRequest)(nil),               // 141: weir.v1.AddBrokerRequest
+	(*AddBrokerResponse)(nil),              // 142: weir.v1.AddBrokerResponse
+	(*DrainBrokerRequest)(nil),             // 143: weir.v1.DrainBrokerRequest
+	(*SetBrokerRackRequest)(nil),           // 144: weir.v1.SetBrokerRackRequest
+	(*FinalizeUpgradeRequest)(nil),         // 145: weir.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),        // 146: weir.v1.FinalizeUpgradeResponse
+	(*SetLogLevelRequest)(nil),             // 147: weir.v1.SetLogLevelRequest
+	(*ApplyResponse)(nil),                  // 148: weir.v1.ApplyResponse
+	(*ExchangeSpec)(nil),                   // 149: weir.v1.ExchangeSpec
+	(*Exchange)(nil),                       // 150: weir.v1.Exchange
+	(*Binding)(nil),                        // 151: weir.v1.Binding
+	(*ApplyExchangeRequest)(nil),           // 152: weir.v1.ApplyExchangeRequest
+	(*GetExchangeRequest)(nil),             // 153: weir.v1.GetExchangeRequest
+	(*ListExchangesRequest)(nil),           // 154: weir.v1.ListExchangesRequest
+	(*ListExchangesResponse)(nil),          // 155: weir.v1.ListExchangesResponse
+	(*ListBindingsRequest)(nil),            // 156: weir.v1.ListBindingsRequest
+	(*ListBindingsResponse)(nil),           // 157: weir.v1.ListBindingsResponse
+	(*BindingStatus)(nil),                  // 158: weir.v1.BindingStatus
+	(*DeclareDefinitionsRequest)(nil),      // 159: weir.v1.DeclareDefinitionsRequest
+	(*ExchangeDefinition)(nil),             // 160: weir.v1.ExchangeDefinition
+	(*QueueDefinition)(nil),                // 161: weir.v1.QueueDefinition
+	(*QueuePolicy)(nil),                    // 162: weir.v1.QueuePolicy
+	(*QueuePolicySpec)(nil),                // 163: weir.v1.QueuePolicySpec
+	(*ApplyQueuePolicyRequest)(nil),        // 164: weir.v1.ApplyQueuePolicyRequest
+	(*GetQueuePolicyRequest)(nil),          // 165: weir.v1.GetQueuePolicyRequest
+	(*ListQueuePoliciesRequest)(nil),       // 166: weir.v1.ListQueuePoliciesRequest
+	(*ListQueuePoliciesResponse)(nil),      // 167: weir.v1.ListQueuePoliciesResponse
+	(*SurveyRequest)(nil),                  // 168: weir.v1.SurveyRequest
+	(*SurveyResponse)(nil),                 // 169: weir.v1.SurveyResponse
+	(*ForwardedSession)(nil),               // 170: weir.v1.ForwardedSession
+	(*PassReplyRequest)(nil),               // 171: weir.v1.PassReplyRequest
+	(*CommittedRequest)(nil),               // 172: weir.v1.CommittedRequest
+	(*CommittedResponse)(nil),              // 173: weir.v1.CommittedResponse
+	(*CommittedGroup)(nil),                 // 174: weir.v1.CommittedGroup
+	(*ReportDemandRequest)(nil),            // 175: weir.v1.ReportDemandRequest
+	(*QuotaDemand)(nil),                    // 176: weir.v1.QuotaDemand
+	(*ReportDemandResponse)(nil),           // 177: weir.v1.ReportDemandResponse
+	(*PositionedRequest)(nil),              // 178: weir.v1.PositionedRequest
+	(*PositionedResponse)(nil),             // 179: weir.v1.PositionedResponse
+	(*AwaitVersionRequest)(nil),            // 180: weir.v1.AwaitVersionRequest
+	(*AwaitVersionResponse)(nil),           // 181: weir.v1.AwaitVersionResponse
+	(*GroupPositionsRequest)(nil),          // 182: weir.v1.GroupPositionsRequest
+	(*GroupPositionsResponse)(nil),         // 183: weir.v1.GroupPositionsResponse
+	(*GroupPositions)(nil),                 // 184: weir.v1.GroupPositions
+	(*TransactRequest)(nil),                // 185: weir.v1.TransactRequest
+	(*TransactResponse)(nil),               // 186: weir.v1.TransactResponse
+	(*ForwardRequest)(nil),                 // 187: weir.v1.ForwardRequest
+	(*ForwardResponse)(nil),                // 188: weir.v1.ForwardResponse
+	(*HelloRequest)(nil),                   // 189: weir.v1.HelloRequest
+	(*HelloResponse)(nil),                  // 190: weir.v1.HelloResponse
+	(*PeerMember)(nil),                     // 191: weir.v1.PeerMember
+	(*FormRequest)(nil),                    // 192: weir.v1.FormRequest
+	(*FormResponse)(nil),                   // 193: weir.v1.FormResponse
+	(*JoinRequest)(nil),                    // 194: weir.v1.JoinRequest
+	(*JoinResponse)(nil),                   // 195: weir.v1.JoinResponse
+	(*ProposeRequest)(nil),                 // 196: weir.v1.ProposeRequest
+	(*ProposeResponse)(nil),                // 197: weir.v1.ProposeResponse
+	(*PeerFrame)(nil),                      // 198: weir.v1.PeerFrame
+	(*PacedPulse)(nil),                     // 199: weir.v1.PacedPulse
+	(*CleanedReplica)(nil),                 // 200: weir.v1.CleanedReplica
+	(*BrokerPulse)(nil),                    // 201: weir.v1.BrokerPulse
+	(*IncarnationQuery)(nil),               // 202: weir.v1.IncarnationQuery
+	(*IncarnationAnswer)(nil),              // 203: weir.v1.IncarnationAnswer
+	(*Asleep)(nil),                         // 204: weir.v1.Asleep
+	(*PeerHello)(nil),                      // 205: weir.v1.PeerHello
+	(*LeaderAnnouncement)(nil),             // 206: weir.v1.LeaderAnnouncement
+	(*LeaderList)(nil),                     // 207: weir.v1.LeaderList
+	(*DamagedReplica)(nil),                 // 208: weir.v1.DamagedReplica
+	(*RaftMessage)(nil),                    // 209: weir.v1.RaftMessage
+	(*RaftEntry)(nil),                      // 210: weir.v1.RaftEntry
+	(*PeerDone)(nil),                       // 211: weir.v1.PeerDone
+	nil,                                    // 212: weir.v1.Queue.ArgumentsEntry
+	nil,                                    // 213: weir.v1.QueueDefinition.ArgumentsEntry
+	nil,                                    // 214: weir.v1.QueuePolicySpec.DefinitionEntry
+	nil,                                    // 215: weir.v1.GroupPositions.OffsetsEntry
 }
 var file_weir_v1_weir_proto_depIdxs = []int32{
-	6,   // 0: weir.v1.Message.headers:type_name -> weir.v1.Header
-	5,   // 1: weir.v1.PublishRequest.messages:type_name -> weir.v1.Message
-	14,  // 2: weir.v1.PublishRequest.producer:type_name -> weir.v1.ProducerStamp
-	8,   // 3: weir.v1.PublishRequest.number:type_name -> weir.v1.MessageNumber
-	10,  // 4: weir.v1.PublishMessagesRequest.open:type_name -> weir.v1.PublishOpen
-	11,  // 5: weir.v1.PublishMessagesRequest.route:type_name -> weir.v1.PublishRoute
-	5,   // 6: weir.v1.PublishMessagesRequest.messages:type_name -> weir.v1.Message
-	11,  // 7: weir.v1.PublishMessagesResponse.route:type_name -> weir.v1.PublishRoute
-	13,  // 8: weir.v1.PublishMessagesResponse.failures:type_name -> weir.v1.FailedMessages
-	23,  // 9: weir.v1.FailedMessages.error:type_name -> weir.v1.Error
-	16,  // 10: weir.v1.PublishResponse.positions:type_name -> weir.v1.MessagePosition
-	5,   // 11: weir.v1.PublishToExchangeRequest.message:type_name -> weir.v1.Message
-	23,  // 12: weir.v1.PublishAck.error:type_name -> weir.v1.Error
-	51,  // 13: weir.v1.ReadResponse.messages:type_name -> weir.v1.ReceivedMessage
-	80,  // 14: weir.v1.ListPendingResponse.ranges:type_name -> weir.v1.OffsetRange
-	34,  // 15: weir.v1.FetchResponse.batches:type_name -> weir.v1.Batch
-	5,   // 16: weir.v1.GetLatestResponse.message:type_name -> weir.v1.Message
-	41,  // 17: weir.v1.ListConsumersResponse.consumers:type_name -> weir.v1.ConsumerStatus
-	48,  // 18: weir.v1.ConsumerStatus.connection:type_name -> weir.v1.ClientConnection
+	7,   // 0: weir.v1.Message.headers:type_name -> weir.v1.Header
+	6,   // 1: weir.v1.PublishRequest.messages:type_name -> weir.v1.Message
+	15,  // 2: weir.v1.PublishRequest.producer:type_name -> weir.v1.ProducerStamp
+	9,   // 3: weir.v1.PublishRequest.number:type_name -> weir.v1.MessageNumber
+	11,  // 4: weir.v1.PublishMessagesRequest.open:type_name -> weir.v1.PublishOpen
+	12,  // 5: weir.v1.PublishMessagesRequest.route:type_name -> weir.v1.PublishRoute
+	6,   // 6: weir.v1.PublishMessagesRequest.messages:type_name -> weir.v1.Message
+	12,  // 7: weir.v1.PublishMessagesResponse.route:type_name -> weir.v1.PublishRoute
+	14,  // 8: weir.v1.PublishMessagesResponse.failures:type_name -> weir.v1.FailedMessages
+	24,  // 9: weir.v1.FailedMessages.error:type_name -> weir.v1.Error
+	17,  // 10: weir.v1.PublishResponse.positions:type_name -> weir.v1.MessagePosition
+	6,   // 11: weir.v1.PublishToExchangeRequest.message:type_name -> weir.v1.Message
+	24,  // 12: weir.v1.PublishAck.error:type_name -> weir.v1.Error
+	52,  // 13: weir.v1.ReadResponse.messages:type_name -> weir.v1.ReceivedMessage
+	81,  // 14: weir.v1.ListPendingResponse.ranges:type_name -> weir.v1.OffsetRange
+	35,  // 15: weir.v1.FetchResponse.batches:type_name -> weir.v1.Batch
+	6,   // 16: weir.v1.GetLatestResponse.message:type_name -> weir.v1.Message
+	42,  // 17: weir.v1.ListConsumersResponse.consumers:type_name -> weir.v1.ConsumerStatus
+	49,  // 18: weir.v1.ConsumerStatus.connection:type_name -> weir.v1.ClientConnection
 	0,   // 19: weir.v1.DescribeMessageResponse.state:type_name -> weir.v1.MessageState
-	41,  // 20: weir.v1.DescribeMessageResponse.holder:type_name -> weir.v1.ConsumerStatus
-	48,  // 21: weir.v1.ListConnectionsResponse.connections:type_name -> weir.v1.ClientConnection
-	51,  // 22: weir.v1.PullMessagesResponse.messages:type_name -> weir.v1.ReceivedMessage
-	5,   // 23: weir.v1.ReceivedMessage.message:type_name -> weir.v1.Message
-	51,  // 24: weir.v1.ReceiveResponse.messages:type_name -> weir.v1.ReceivedMessage
-	54,  // 25: weir.v1.ReceiveResponse.terms:type_name -> weir.v1.DeliveryTerms
-	2,   // 26: weir.v1.DeliveryTerms.mode:type_name -> weir.v1.SubscriptionMode
-	59,  // 27: weir.v1.SettleIdsResponse.failures:type_name -> weir.v1.FailedAckId
-	23,  // 28: weir.v1.FailedAckId.error:type_name -> weir.v1.Error
-	80,  // 29: weir.v1.AcknowledgeRequest.offsets:type_name -> weir.v1.OffsetRange
-	5,   // 30: weir.v1.AcknowledgeWithPublishRequest.messages:type_name -> weir.v1.Message
-	73,  // 31: weir.v1.NackRequest.offsets:type_name -> weir.v1.Nacked
-	74,  // 32: weir.v1.ExtendDeadlineRequest.offsets:type_name -> weir.v1.Extension
-	69,  // 33: weir.v1.SettleRequest.leases:type_name -> weir.v1.SettledLease
-	70,  // 34: weir.v1.SettledLease.nack:type_name -> weir.v1.Redelivery
-	72,  // 35: weir.v1.SettleResponse.refused:type_name -> weir.v1.RefusedLease
-	23,  // 36: weir.v1.RefusedLease.error:type_name -> weir.v1.Error
-	79,  // 37: weir.v1.PullRequest.open:type_name -> weir.v1.PullOpen
-	80,  // 38: weir.v1.PullRequest.acks:type_name -> weir.v1.OffsetRange
-	73,  // 39: weir.v1.PullRequest.nacks:type_name -> weir.v1.Nacked
-	74,  // 40: weir.v1.PullRequest.extensions:type_name -> weir.v1.Extension
-	80,  // 41: weir.v1.PullRequest.unreadable:type_name -> weir.v1.OffsetRange
-	76,  // 42: weir.v1.PullRequest.outstanding:type_name -> weir.v1.Outstanding
-	77,  // 43: weir.v1.PullRequest.lease:type_name -> weir.v1.LeaseDuration
-	80,  // 44: weir.v1.PullRequest.started:type_name -> weir.v1.OffsetRange
-	80,  // 45: weir.v1.PullRequest.reclaims:type_name -> weir.v1.OffsetRange
-	82,  // 46: weir.v1.PullRequest.question:type_name -> weir.v1.PullQuestion
-	78,  // 47: weir.v1.LeaseDuration.while_attached:type_name -> weir.v1.WhileAttached
-	34,  // 48: weir.v1.PullResponse.batches:type_name -> weir.v1.Batch
-	51,  // 49: weir.v1.PullResponse.messages:type_name -> weir.v1.ReceivedMessage
-	86,  // 50: weir.v1.PullResponse.redelivered:type_name -> weir.v1.Redelivered
-	85,  // 51: weir.v1.PullResponse.passed_over:type_name -> weir.v1.PassedOver
-	84,  // 52: weir.v1.PullResponse.report:type_name -> weir.v1.LeaseReport
-	83,  // 53: weir.v1.PullResponse.answer:type_name -> weir.v1.PullAnswer
-	80,  // 54: weir.v1.PullAnswer.pending:type_name -> weir.v1.OffsetRange
-	80,  // 55: weir.v1.PassedOver.offsets:type_name -> weir.v1.OffsetRange
-	93,  // 56: weir.v1.DescribeResponse.partitions:type_name -> weir.v1.PartitionStatus
-	94,  // 57: weir.v1.PartitionStatus.replicas:type_name -> weir.v1.ReplicaStatus
-	95,  // 58: weir.v1.PartitionStatus.subscriptions:type_name -> weir.v1.SubscriptionStatus
-	98,  // 59: weir.v1.GetMetadataResponse.brokers:type_name -> weir.v1.Broker
-	99,  // 60: weir.v1.GetMetadataResponse.topics:type_name -> weir.v1.Topic
-	103, // 61: weir.v1.GetMetadataResponse.subscriptions:type_name -> weir.v1.Subscription
-	100, // 62: weir.v1.GetMetadataResponse.metadata_group:type_name -> weir.v1.Partition
-	101, // 63: weir.v1.Topic.spec:type_name -> weir.v1.TopicSpec
-	100, // 64: weir.v1.Topic.partitions:type_name -> weir.v1.Partition
-	102, // 65: weir.v1.TopicSpec.cleanup:type_name -> weir.v1.Cleanup
-	1,   // 66: weir.v1.Cleanup.policy:type_name -> weir.v1.CleanupPolicy
-	108, // 67: weir.v1.Subscription.spec:type_name -> weir.v1.SubscriptionSpec
-	105, // 68: weir.v1.Subscription.queue:type_name -> weir.v1.Queue
-	104, // 69: weir.v1.Subscription.policy:type_name -> weir.v1.PolicyEffect
-	108, // 70: weir.v1.PolicyEffect.spec:type_name -> weir.v1.SubscriptionSpec
-	105, // 71: weir.v1.PolicyEffect.queue:type_name -> weir.v1.Queue
-	209, // 72: weir.v1.Queue.arguments:type_name -> weir.v1.Queue.ArgumentsEntry
-	107, // 73: weir.v1.Queue.dead_letters:type_name -> weir.v1.DeadLetterExchange
-	106, // 74: weir.v1.Queue.earlier_lifetimes:type_name -> weir.v1.EarlierLifetime
-	2,   // 75: weir.v1.SubscriptionSpec.mode:type_name -> weir.v1.SubscriptionMode
-	111, // 76: weir.v1.SubscriptionSpec.push:type_name -> weir.v1.Push
-	110, // 77: weir.v1.SubscriptionSpec.backlog_quota:type_name -> weir.v1.BacklogQuota
-	109, // 78: weir.v1.SubscriptionSpec.queue:type_name -> weir.v1.QueueSettings
-	107, // 79: weir.v1.QueueSettings.dead_letters:type_name -> weir.v1.DeadLetterExchange
-	112, // 80: weir.v1.Push.headers:type_name -> weir.v1.PushHeader
-	114, // 81: weir.v1.Group.topics:type_name -> weir.v1.GroupTopic
-	115, // 82: weir.v1.GroupTopic.offsets:type_name -> weir.v1.GroupOffset
-	117, // 83: weir.v1.GroupMember.assignment:type_name -> weir.v1.GroupAssignment
-	113, // 84: weir.v1.ListGroupsResponse.groups:type_name -> weir.v1.Group
-	113, // 85: weir.v1.DescribeGroupResponse.group:type_name -> weir.v1.Group
-	116, // 86: weir.v1.DescribeGroupResponse.members:type_name -> weir.v1.GroupMember
-	114, // 87: weir.v1.ResetGroupRequest.topics:type_name -> weir.v1.GroupTopic
-	5,   // 88: weir.v1.InboxMessage.message:type_name -> weir.v1.Message
-	5,   // 89: weir.v1.ReplyRequest.message:type_name -> weir.v1.Message
-	101, // 90: weir.v1.ApplyTopicRequest.spec:type_name -> weir.v1.TopicSpec
-	108, // 91: weir.v1.ApplySubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
-	101, // 92: weir.v1.ChangeTopicRequest.spec:type_name -> weir.v1.TopicSpec
-	101, // 93: weir.v1.ChangeTopicRequest.expected_spec:type_name -> weir.v1.TopicSpec
-	108, // 94: weir.v1.ChangeSubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
-	108, // 95: weir.v1.ChangeSubscriptionRequest.expected_spec:type_name -> weir.v1.SubscriptionSpec
-	3,   // 96: weir.v1.ExchangeSpec.type:type_name -> weir.v1.ExchangeType
-	146, // 97: weir.v1.Exchange.spec:type_name -> weir.v1.ExchangeSpec
-	6,   // 98: weir.v1.Binding.arguments:type_name -> weir.v1.Header
-	146, // 99: weir.v1.ApplyExchangeRequest.spec:type_name -> weir.v1.ExchangeSpec
-	148, // 100: weir.v1.ApplyExchangeRequest.bindings:type_name -> weir.v1.Binding
-	147, // 101: weir.v1.ListExchangesResponse.exchanges:type_name -> weir.v1.Exchange
-	148, // 102: weir.v1.ListBindingsRequest.after:type_name -> weir.v1.Binding
-	155, // 103: weir.v1.ListBindingsResponse.bindings:type_name -> weir.v1.BindingStatus
-	148, // 104: weir.v1.BindingStatus.binding:type_name -> weir.v1.Binding
-	157, // 105: weir.v1.DeclareDefinitionsRequest.exchanges:type_name -> weir.v1.ExchangeDefinition
-	158, // 106: weir.v1.DeclareDefinitionsRequest.queues:type_name -> weir.v1.QueueDefinition
-	148, // 107: weir.v1.DeclareDefinitionsRequest.bindings:type_name -> weir.v1.Binding
-	146, // 108: weir.v1.ExchangeDefinition.spec:type_name -> weir.v1.ExchangeSpec
-	210, // 109: weir.v1.QueueDefinition.arguments:type_name -> weir.v1.QueueDefinition.ArgumentsEntry
-	160, // 110: weir.v1.QueuePolicy.spec:type_name -> weir.v1.QueuePolicySpec
-	211, // 111: weir.v1.QueuePolicySpec.definition:type_name -> weir.v1.QueuePolicySpec.DefinitionEntry
-	159, // 112: weir.v1.ApplyQueuePolicyRequest.policy:type_name -> weir.v1.QueuePolicy
-	159, // 113: weir.v1.ApplyQueuePolicyRequest.preceding:type_name -> weir.v1.QueuePolicy
-	159, // 114: weir.v1.ListQueuePoliciesResponse.policies:type_name -> weir.v1.QueuePolicy
-	202, // 115: weir.v1.SurveyRequest.hello:type_name -> weir.v1.PeerHello
-	202, // 116: weir.v1.ForwardedSession.hello:type_name -> weir.v1.PeerHello
-	202, // 117: weir.v1.PassReplyRequest.hello:type_name -> weir.v1.PeerHello
-	5,   // 118: weir.v1.PassReplyRequest.message:type_name -> weir.v1.Message
-	202, // 119: weir.v1.CommittedRequest.hello:type_name -> weir.v1.PeerHello
-	171, // 120: weir.v1.CommittedResponse.groups:type_name -> weir.v1.CommittedGroup
-	202, // 121: weir.v1.ReportDemandRequest.hello:type_name -> weir.v1.PeerHello
-	173, // 122: weir.v1.ReportDemandRequest.demands:type_name -> weir.v1.QuotaDemand
-	202, // 123: weir.v1.PositionedRequest.hello:type_name -> weir.v1.PeerHello
-	202, // 124: weir.v1.AwaitVersionRequest.hello:type_name -> weir.v1.PeerHello
-	202, // 125: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
-	181, // 126: weir.v1.GroupPositionsResponse.groups:type_name -> weir.v1.GroupPositions
-	212, // 127: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
-	202, // 128: weir.v1.TransactRequest.hello:type_name -> weir.v1.PeerHello
-	202, // 129: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
-	188, // 130: weir.v1.HelloResponse.members:type_name -> weir.v1.PeerMember
-	202, // 131: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
-	202, // 132: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
-	202, // 133: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
-	206, // 134: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
-	203, // 135: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
-	4,   // 136: weir.v1.PeerFrame.disk:type_name -> weir.v1.DiskState
-	201, // 137: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
-	198, // 138: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
-	199, // 139: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
-	200, // 140: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
-	205, // 141: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
-	197, // 142: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
-	204, // 143: weir.v1.PeerFrame.leader_list:type_name -> weir.v1.LeaderList
-	196, // 144: weir.v1.PeerFrame.paced_pulse:type_name -> weir.v1.PacedPulse
-	198, // 145: weir.v1.PacedPulse.pulse:type_name -> weir.v1.BrokerPulse
-	203, // 146: weir.v1.LeaderList.leaders:type_name -> weir.v1.LeaderAnnouncement
-	207, // 147: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
-	7,   // 148: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
-	21,  // 149: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
-	9,   // 150: weir.v1.Publisher.PublishMessages:input_type -> weir.v1.PublishMessagesRequest
-	17,  // 151: weir.v1.Publisher.PublishToExchange:input_type -> weir.v1.PublishToExchangeRequest
-	19,  // 152: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
-	24,  // 153: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
-	32,  // 154: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
-	32,  // 155: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
-	26,  // 156: weir.v1.Log.Read:input_type -> weir.v1.ReadRequest
-	35,  // 157: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
-	37,  // 158: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
-	28,  // 159: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
-	30,  // 160: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
-	75,  // 161: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
-	49,  // 162: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
-	52,  // 163: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
-	55,  // 164: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
-	56,  // 165: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
-	57,  // 166: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
-	60,  // 167: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
-	64,  // 168: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
-	61,  // 169: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
-	66,  // 170: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
-	68,  // 171: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
-	89,  // 172: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
-	87,  // 173: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
-	39,  // 174: weir.v1.Subscriber.ListConsumers:input_type -> weir.v1.ListConsumersRequest
-	42,  // 175: weir.v1.Subscriber.DescribeMessage:input_type -> weir.v1.MessageRequest
-	44,  // 176: weir.v1.Subscriber.Skip:input_type -> weir.v1.SkipRequest
-	42,  // 177: weir.v1.Subscriber.Redrive:input_type -> weir.v1.MessageRequest
-	46,  // 178: weir.v1.Connections.ListConnections:input_type -> weir.v1.ListConnectionsRequest
-	96,  // 179: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
-	91,  // 180: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
-	118, // 181: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
-	120, // 182: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
-	122, // 183: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
-	124, // 184: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
-	126, // 185: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
-	128, // 186: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
-	130, // 187: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
-	132, // 188: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
-	137, // 189: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
-	131, // 190: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
-	133, // 191: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
-	137, // 192: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
-	134, // 193: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
-	134, // 194: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
-	135, // 195: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
-	138, // 196: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
-	140, // 197: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
-	141, // 198: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
-	142, // 199: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
-	144, // 200: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
-	149, // 201: weir.v1.Exchanges.ApplyExchange:input_type -> weir.v1.ApplyExchangeRequest
-	137, // 202: weir.v1.Exchanges.DeleteExchange:input_type -> weir.v1.DeleteRequest
-	148, // 203: weir.v1.Exchanges.Bind:input_type -> weir.v1.Binding
-	148, // 204: weir.v1.Exchanges.Unbind:input_type -> weir.v1.Binding
-	150, // 205: weir.v1.Exchanges.GetExchange:input_type -> weir.v1.GetExchangeRequest
-	151, // 206: weir.v1.Exchanges.ListExchanges:input_type -> weir.v1.ListExchangesRequest
-	153, // 207: weir.v1.Exchanges.ListBindings:input_type -> weir.v1.ListBindingsRequest
-	156, // 208: weir.v1.Queues.DeclareDefinitions:input_type -> weir.v1.DeclareDefinitionsRequest
-	161, // 209: weir.v1.Queues.ApplyQueuePolicy:input_type -> weir.v1.ApplyQueuePolicyRequest
-	137, // 210: weir.v1.Queues.DeleteQueuePolicy:input_type -> weir.v1.DeleteRequest
-	162, // 211: weir.v1.Queues.GetQueuePolicy:input_type -> weir.v1.GetQueuePolicyRequest
-	163, // 212: weir.v1.Queues.ListQueuePolicies:input_type -> weir.v1.ListQueuePoliciesRequest
-	186, // 213: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
-	189, // 214: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
-	189, // 215: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
-	191, // 216: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
-	193, // 217: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
-	195, // 218: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
-	184, // 219: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
-	168, // 220: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
-	169, // 221: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
-	175, // 222: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
-	179, // 223: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
-	172, // 224: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
-	182, // 225: weir.v1.Peer.Transact:input_type -> weir.v1.TransactRequest
-	177, // 226: weir.v1.Peer.AwaitVersion:input_type -> weir.v1.AwaitVersionRequest
-	165, // 227: weir.v1.Peer.Survey:input_type -> weir.v1.SurveyRequest
-	15,  // 228: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
-	22,  // 229: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
-	12,  // 230: weir.v1.Publisher.PublishMessages:output_type -> weir.v1.PublishMessagesResponse
-	18,  // 231: weir.v1.Publisher.PublishToExchange:output_type -> weir.v1.PublishToExchangeResponse
-	20,  // 232: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
-	25,  // 233: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
-	33,  // 234: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
-	33,  // 235: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
-	27,  // 236: weir.v1.Log.Read:output_type -> weir.v1.ReadResponse
-	36,  // 237: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
-	38,  // 238: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
-	29,  // 239: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
-	31,  // 240: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
-	81,  // 241: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
-	50,  // 242: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
-	53,  // 243: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
-	58,  // 244: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
-	58,  // 245: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
-	58,  // 246: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
-	63,  // 247: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
-	65,  // 248: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
-	62,  // 249: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
-	67,  // 250: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
-	71,  // 251: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
-	90,  // 252: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
-	88,  // 253: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
-	40,  // 254: weir.v1.Subscriber.ListConsumers:output_type -> weir.v1.ListConsumersResponse
-	43,  // 255: weir.v1.Subscriber.DescribeMessage:output_type -> weir.v1.DescribeMessageResponse
-	45,  // 256: weir.v1.Subscriber.Skip:output_type -> weir.v1.SkipResponse
-	62,  // 257: weir.v1.Subscriber.Redrive:output_type -> weir.v1.AcknowledgeWithPublishResponse
-	47,  // 258: weir.v1.Connections.ListConnections:output_type -> weir.v1.ListConnectionsResponse
-	97,  // 259: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
-	92,  // 260: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
-	119, // 261: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
-	121, // 262: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
-	123, // 263: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
-	125, // 264: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
-	127, // 265: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
-	129, // 266: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
-	145, // 267: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
-	145, // 268: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
-	145, // 269: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
-	145, // 270: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
-	145, // 271: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
-	145, // 272: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
-	145, // 273: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
-	145, // 274: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
-	136, // 275: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
-	139, // 276: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
-	145, // 277: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
-	145, // 278: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
-	143, // 279: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
-	145, // 280: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
-	145, // 281: weir.v1.Exchanges.ApplyExchange:output_type -> weir.v1.ApplyResponse
-	145, // 282: weir.v1.Exchanges.DeleteExchange:output_type -> weir.v1.ApplyResponse
-	145, // 283: weir.v1.Exchanges.Bind:output_type -> weir.v1.ApplyResponse
-	145, // 284: weir.v1.Exchanges.Unbind:output_type -> weir.v1.ApplyResponse
-	147, // 285: weir.v1.Exchanges.GetExchange:output_type -> weir.v1.Exchange
-	152, // 286: weir.v1.Exchanges.ListExchanges:output_type -> weir.v1.ListExchangesResponse
-	154, // 287: weir.v1.Exchanges.ListBindings:output_type -> weir.v1.ListBindingsResponse
-	145, // 288: weir.v1.Queues.DeclareDefinitions:output_type -> weir.v1.ApplyResponse
-	145, // 289: weir.v1.Queues.ApplyQueuePolicy:output_type -> weir.v1.ApplyResponse
-	145, // 290: weir.v1.Queues.DeleteQueuePolicy:output_type -> weir.v1.ApplyResponse
-	159, // 291: weir.v1.Queues.GetQueuePolicy:output_type -> weir.v1.QueuePolicy
-	164, // 292: weir.v1.Queues.ListQueuePolicies:output_type -> weir.v1.ListQueuePoliciesResponse
-	187, // 293: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
-	190, // 294: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
-	190, // 295: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
-	192, // 296: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
-	194, // 297: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
-	208, // 298: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
-	185, // 299: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
-	129, // 300: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
-	170, // 301: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
-	176, // 302: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
-	180, // 303: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
-	174, // 304: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
-	183, // 305: weir.v1.Peer.Transact:output_type -> weir.v1.TransactResponse
-	178, // 306: weir.v1.Peer.AwaitVersion:output_type -> weir.v1.AwaitVersionResponse
-	166, // 307: weir.v1.Peer.Survey:output_type -> weir.v1.SurveyResponse
-	228, // [228:308] is the sub-list for method output_type
-	148, // [148:228] is the sub-list for method input_type
-	148, // [148:148] is the sub-list for extension type_name
-	148, // [148:148] is the sub-list for extension extendee
-	0,   // [0:148] is the sub-list for field type_name
+	42,  // 20: weir.v1.DescribeMessageResponse.holder:type_name -> weir.v1.ConsumerStatus
+	49,  // 21: weir.v1.ListConnectionsResponse.connections:type_name -> weir.v1.ClientConnection
+	52,  // 22: weir.v1.PullMessagesResponse.messages:type_name -> weir.v1.ReceivedMessage
+	6,   // 23: weir.v1.ReceivedMessage.message:type_name -> weir.v1.Message
+	52,  // 24: weir.v1.ReceiveResponse.messages:type_name -> weir.v1.ReceivedMessage
+	55,  // 25: weir.v1.ReceiveResponse.terms:type_name -> weir.v1.DeliveryTerms
+	3,   // 26: weir.v1.DeliveryTerms.mode:type_name -> weir.v1.SubscriptionMode
+	60,  // 27: weir.v1.SettleIdsResponse.failures:type_name -> weir.v1.FailedAckId
+	24,  // 28: weir.v1.FailedAckId.error:type_name -> weir.v1.Error
+	81,  // 29: weir.v1.AcknowledgeRequest.offsets:type_name -> weir.v1.OffsetRange
+	6,   // 30: weir.v1.AcknowledgeWithPublishRequest.messages:type_name -> weir.v1.Message
+	74,  // 31: weir.v1.NackRequest.offsets:type_name -> weir.v1.Nacked
+	75,  // 32: weir.v1.ExtendDeadlineRequest.offsets:type_name -> weir.v1.Extension
+	70,  // 33: weir.v1.SettleRequest.leases:type_name -> weir.v1.SettledLease
+	71,  // 34: weir.v1.SettledLease.nack:type_name -> weir.v1.Redelivery
+	73,  // 35: weir.v1.SettleResponse.refused:type_name -> weir.v1.RefusedLease
+	24,  // 36: weir.v1.RefusedLease.error:type_name -> weir.v1.Error
+	80,  // 37: weir.v1.PullRequest.open:type_name -> weir.v1.PullOpen
+	81,  // 38: weir.v1.PullRequest.acks:type_name -> weir.v1.OffsetRange
+	74,  // 39: weir.v1.PullRequest.nacks:type_name -> weir.v1.Nacked
+	75,  // 40: weir.v1.PullRequest.extensions:type_name -> weir.v1.Extension
+	81,  // 41: weir.v1.PullRequest.unreadable:type_name -> weir.v1.OffsetRange
+	77,  // 42: weir.v1.PullRequest.outstanding:type_name -> weir.v1.Outstanding
+	78,  // 43: weir.v1.PullRequest.lease:type_name -> weir.v1.LeaseDuration
+	81,  // 44: weir.v1.PullRequest.started:type_name -> weir.v1.OffsetRange
+	81,  // 45: weir.v1.PullRequest.reclaims:type_name -> weir.v1.OffsetRange
+	83,  // 46: weir.v1.PullRequest.question:type_name -> weir.v1.PullQuestion
+	79,  // 47: weir.v1.LeaseDuration.while_attached:type_name -> weir.v1.WhileAttached
+	35,  // 48: weir.v1.PullResponse.batches:type_name -> weir.v1.Batch
+	52,  // 49: weir.v1.PullResponse.messages:type_name -> weir.v1.ReceivedMessage
+	87,  // 50: weir.v1.PullResponse.redelivered:type_name -> weir.v1.Redelivered
+	86,  // 51: weir.v1.PullResponse.passed_over:type_name -> weir.v1.PassedOver
+	85,  // 52: weir.v1.PullResponse.report:type_name -> weir.v1.LeaseReport
+	84,  // 53: weir.v1.PullResponse.answer:type_name -> weir.v1.PullAnswer
+	81,  // 54: weir.v1.PullAnswer.pending:type_name -> weir.v1.OffsetRange
+	81,  // 55: weir.v1.PassedOver.offsets:type_name -> weir.v1.OffsetRange
+	94,  // 56: weir.v1.DescribeResponse.partitions:type_name -> weir.v1.PartitionStatus
+	95,  // 57: weir.v1.PartitionStatus.replicas:type_name -> weir.v1.ReplicaStatus
+	96,  // 58: weir.v1.PartitionStatus.subscriptions:type_name -> weir.v1.SubscriptionStatus
+	101, // 59: weir.v1.GetMetadataResponse.brokers:type_name -> weir.v1.Broker
+	102, // 60: weir.v1.GetMetadataResponse.topics:type_name -> weir.v1.Topic
+	106, // 61: weir.v1.GetMetadataResponse.subscriptions:type_name -> weir.v1.Subscription
+	103, // 62: weir.v1.GetMetadataResponse.metadata_group:type_name -> weir.v1.Partition
+	99,  // 63: weir.v1.GetMetadataResponse.archive:type_name -> weir.v1.ArchiveStatus
+	1,   // 64: weir.v1.ArchiveStatus.state:type_name -> weir.v1.ArchiveState
+	100, // 65: weir.v1.ArchiveStatus.newest:type_name -> weir.v1.ArchivePoint
+	100, // 66: weir.v1.ArchiveStatus.newest_exact:type_name -> weir.v1.ArchivePoint
+	104, // 67: weir.v1.Topic.spec:type_name -> weir.v1.TopicSpec
+	103, // 68: weir.v1.Topic.partitions:type_name -> weir.v1.Partition
+	105, // 69: weir.v1.TopicSpec.cleanup:type_name -> weir.v1.Cleanup
+	2,   // 70: weir.v1.Cleanup.policy:type_name -> weir.v1.CleanupPolicy
+	111, // 71: weir.v1.Subscription.spec:type_name -> weir.v1.SubscriptionSpec
+	108, // 72: weir.v1.Subscription.queue:type_name -> weir.v1.Queue
+	107, // 73: weir.v1.Subscription.policy:type_name -> weir.v1.PolicyEffect
+	111, // 74: weir.v1.PolicyEffect.spec:type_name -> weir.v1.SubscriptionSpec
+	108, // 75: weir.v1.PolicyEffect.queue:type_name -> weir.v1.Queue
+	212, // 76: weir.v1.Queue.arguments:type_name -> weir.v1.Queue.ArgumentsEntry
+	110, // 77: weir.v1.Queue.dead_letters:type_name -> weir.v1.DeadLetterExchange
+	109, // 78: weir.v1.Queue.earlier_lifetimes:type_name -> weir.v1.EarlierLifetime
+	3,   // 79: weir.v1.SubscriptionSpec.mode:type_name -> weir.v1.SubscriptionMode
+	114, // 80: weir.v1.SubscriptionSpec.push:type_name -> weir.v1.Push
+	113, // 81: weir.v1.SubscriptionSpec.backlog_quota:type_name -> weir.v1.BacklogQuota
+	112, // 82: weir.v1.SubscriptionSpec.queue:type_name -> weir.v1.QueueSettings
+	110, // 83: weir.v1.QueueSettings.dead_letters:type_name -> weir.v1.DeadLetterExchange
+	115, // 84: weir.v1.Push.headers:type_name -> weir.v1.PushHeader
+	117, // 85: weir.v1.Group.topics:type_name -> weir.v1.GroupTopic
+	118, // 86: weir.v1.GroupTopic.offsets:type_name -> weir.v1.GroupOffset
+	120, // 87: weir.v1.GroupMember.assignment:type_name -> weir.v1.GroupAssignment
+	116, // 88: weir.v1.ListGroupsResponse.groups:type_name -> weir.v1.Group
+	116, // 89: weir.v1.DescribeGroupResponse.group:type_name -> weir.v1.Group
+	119, // 90: weir.v1.DescribeGroupResponse.members:type_name -> weir.v1.GroupMember
+	117, // 91: weir.v1.ResetGroupRequest.topics:type_name -> weir.v1.GroupTopic
+	6,   // 92: weir.v1.InboxMessage.message:type_name -> weir.v1.Message
+	6,   // 93: weir.v1.ReplyRequest.message:type_name -> weir.v1.Message
+	104, // 94: weir.v1.ApplyTopicRequest.spec:type_name -> weir.v1.TopicSpec
+	111, // 95: weir.v1.ApplySubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
+	104, // 96: weir.v1.ChangeTopicRequest.spec:type_name -> weir.v1.TopicSpec
+	104, // 97: weir.v1.ChangeTopicRequest.expected_spec:type_name -> weir.v1.TopicSpec
+	111, // 98: weir.v1.ChangeSubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
+	111, // 99: weir.v1.ChangeSubscriptionRequest.expected_spec:type_name -> weir.v1.SubscriptionSpec
+	4,   // 100: weir.v1.ExchangeSpec.type:type_name -> weir.v1.ExchangeType
+	149, // 101: weir.v1.Exchange.spec:type_name -> weir.v1.ExchangeSpec
+	7,   // 102: weir.v1.Binding.arguments:type_name -> weir.v1.Header
+	149, // 103: weir.v1.ApplyExchangeRequest.spec:type_name -> weir.v1.ExchangeSpec
+	151, // 104: weir.v1.ApplyExchangeRequest.bindings:type_name -> weir.v1.Binding
+	150, // 105: weir.v1.ListExchangesResponse.exchanges:type_name -> weir.v1.Exchange
+	151, // 106: weir.v1.ListBindingsRequest.after:type_name -> weir.v1.Binding
+	158, // 107: weir.v1.ListBindingsResponse.bindings:type_name -> weir.v1.BindingStatus
+	151, // 108: weir.v1.BindingStatus.binding:type_name -> weir.v1.Binding
+	160, // 109: weir.v1.DeclareDefinitionsRequest.exchanges:type_name -> weir.v1.ExchangeDefinition
+	161, // 110: weir.v1.DeclareDefinitionsRequest.queues:type_name -> weir.v1.QueueDefinition
+	151, // 111: weir.v1.DeclareDefinitionsRequest.bindings:type_name -> weir.v1.Binding
+	149, // 112: weir.v1.ExchangeDefinition.spec:type_name -> weir.v1.ExchangeSpec
+	213, // 113: weir.v1.QueueDefinition.arguments:type_name -> weir.v1.QueueDefinition.ArgumentsEntry
+	163, // 114: weir.v1.QueuePolicy.spec:type_name -> weir.v1.QueuePolicySpec
+	214, // 115: weir.v1.QueuePolicySpec.definition:type_name -> weir.v1.QueuePolicySpec.DefinitionEntry
+	162, // 116: weir.v1.ApplyQueuePolicyRequest.policy:type_name -> weir.v1.QueuePolicy
+	162, // 117: weir.v1.ApplyQueuePolicyRequest.preceding:type_name -> weir.v1.QueuePolicy
+	162, // 118: weir.v1.ListQueuePoliciesResponse.policies:type_name -> weir.v1.QueuePolicy
+	205, // 119: weir.v1.SurveyRequest.hello:type_name -> weir.v1.PeerHello
+	205, // 120: weir.v1.ForwardedSession.hello:type_name -> weir.v1.PeerHello
+	205, // 121: weir.v1.PassReplyRequest.hello:type_name -> weir.v1.PeerHello
+	6,   // 122: weir.v1.PassReplyRequest.message:type_name -> weir.v1.Message
+	205, // 123: weir.v1.CommittedRequest.hello:type_name -> weir.v1.PeerHello
+	174, // 124: weir.v1.CommittedResponse.groups:type_name -> weir.v1.CommittedGroup
+	205, // 125: weir.v1.ReportDemandRequest.hello:type_name -> weir.v1.PeerHello
+	176, // 126: weir.v1.ReportDemandRequest.demands:type_name -> weir.v1.QuotaDemand
+	205, // 127: weir.v1.PositionedRequest.hello:type_name -> weir.v1.PeerHello
+	205, // 128: weir.v1.AwaitVersionRequest.hello:type_name -> weir.v1.PeerHello
+	205, // 129: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
+	184, // 130: weir.v1.GroupPositionsResponse.groups:type_name -> weir.v1.GroupPositions
+	215, // 131: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
+	205, // 132: weir.v1.TransactRequest.hello:type_name -> weir.v1.PeerHello
+	205, // 133: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
+	191, // 134: weir.v1.HelloResponse.members:type_name -> weir.v1.PeerMember
+	205, // 135: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
+	205, // 136: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
+	205, // 137: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
+	209, // 138: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
+	206, // 139: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
+	5,   // 140: weir.v1.PeerFrame.disk:type_name -> weir.v1.DiskState
+	204, // 141: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
+	201, // 142: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
+	202, // 143: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
+	203, // 144: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
+	208, // 145: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
+	200, // 146: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
+	207, // 147: weir.v1.PeerFrame.leader_list:type_name -> weir.v1.LeaderList
+	199, // 148: weir.v1.PeerFrame.paced_pulse:type_name -> weir.v1.PacedPulse
+	201, // 149: weir.v1.PacedPulse.pulse:type_name -> weir.v1.BrokerPulse
+	206, // 150: weir.v1.LeaderList.leaders:type_name -> weir.v1.LeaderAnnouncement
+	210, // 151: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
+	8,   // 152: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
+	22,  // 153: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
+	10,  // 154: weir.v1.Publisher.PublishMessages:input_type -> weir.v1.PublishMessagesRequest
+	18,  // 155: weir.v1.Publisher.PublishToExchange:input_type -> weir.v1.PublishToExchangeRequest
+	20,  // 156: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
+	25,  // 157: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
+	33,  // 158: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
+	33,  // 159: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
+	27,  // 160: weir.v1.Log.Read:input_type -> weir.v1.ReadRequest
+	36,  // 161: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
+	38,  // 162: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
+	29,  // 163: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
+	31,  // 164: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
+	76,  // 165: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
+	50,  // 166: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
+	53,  // 167: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
+	56,  // 168: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
+	57,  // 169: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
+	58,  // 170: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
+	61,  // 171: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
+	65,  // 172: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
+	62,  // 173: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
+	67,  // 174: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
+	69,  // 175: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
+	90,  // 176: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
+	88,  // 177: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
+	40,  // 178: weir.v1.Subscriber.ListConsumers:input_type -> weir.v1.ListConsumersRequest
+	43,  // 179: weir.v1.Subscriber.DescribeMessage:input_type -> weir.v1.MessageRequest
+	45,  // 180: weir.v1.Subscriber.Skip:input_type -> weir.v1.SkipRequest
+	43,  // 181: weir.v1.Subscriber.Redrive:input_type -> weir.v1.MessageRequest
+	47,  // 182: weir.v1.Connections.ListConnections:input_type -> weir.v1.ListConnectionsRequest
+	97,  // 183: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
+	92,  // 184: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
+	121, // 185: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
+	123, // 186: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
+	125, // 187: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
+	127, // 188: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
+	129, // 189: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
+	131, // 190: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
+	133, // 191: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
+	135, // 192: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
+	140, // 193: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
+	134, // 194: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
+	136, // 195: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
+	140, // 196: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
+	137, // 197: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
+	137, // 198: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
+	138, // 199: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
+	141, // 200: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
+	143, // 201: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
+	144, // 202: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
+	145, // 203: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
+	147, // 204: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
+	152, // 205: weir.v1.Exchanges.ApplyExchange:input_type -> weir.v1.ApplyExchangeRequest
+	140, // 206: weir.v1.Exchanges.DeleteExchange:input_type -> weir.v1.DeleteRequest
+	151, // 207: weir.v1.Exchanges.Bind:input_type -> weir.v1.Binding
+	151, // 208: weir.v1.Exchanges.Unbind:input_type -> weir.v1.Binding
+	153, // 209: weir.v1.Exchanges.GetExchange:input_type -> weir.v1.GetExchangeRequest
+	154, // 210: weir.v1.Exchanges.ListExchanges:input_type -> weir.v1.ListExchangesRequest
+	156, // 211: weir.v1.Exchanges.ListBindings:input_type -> weir.v1.ListBindingsRequest
+	159, // 212: weir.v1.Queues.DeclareDefinitions:input_type -> weir.v1.DeclareDefinitionsRequest
+	164, // 213: weir.v1.Queues.ApplyQueuePolicy:input_type -> weir.v1.ApplyQueuePolicyRequest
+	140, // 214: weir.v1.Queues.DeleteQueuePolicy:input_type -> weir.v1.DeleteRequest
+	165, // 215: weir.v1.Queues.GetQueuePolicy:input_type -> weir.v1.GetQueuePolicyRequest
+	166, // 216: weir.v1.Queues.ListQueuePolicies:input_type -> weir.v1.ListQueuePoliciesRequest
+	189, // 217: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
+	192, // 218: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
+	192, // 219: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
+	194, // 220: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
+	196, // 221: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
+	198, // 222: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
+	187, // 223: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
+	171, // 224: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
+	172, // 225: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
+	178, // 226: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
+	182, // 227: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
+	175, // 228: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
+	185, // 229: weir.v1.Peer.Transact:input_type -> weir.v1.TransactRequest
+	180, // 230: weir.v1.Peer.AwaitVersion:input_type -> weir.v1.AwaitVersionRequest
+	168, // 231: weir.v1.Peer.Survey:input_type -> weir.v1.SurveyRequest
+	16,  // 232: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
+	23,  // 233: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
+	13,  // 234: weir.v1.Publisher.PublishMessages:output_type -> weir.v1.PublishMessagesResponse
+	19,  // 235: weir.v1.Publisher.PublishToExchange:output_type -> weir.v1.PublishToExchangeResponse
+	21,  // 236: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
+	26,  // 237: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
+	34,  // 238: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
+	34,  // 239: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
+	28,  // 240: weir.v1.Log.Read:output_type -> weir.v1.ReadResponse
+	37,  // 241: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
+	39,  // 242: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
+	30,  // 243: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
+	32,  // 244: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
+	82,  // 245: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
+	51,  // 246: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
+	54,  // 247: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
+	59,  // 248: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
+	59,  // 249: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
+	59,  // 250: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
+	64,  // 251: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
+	66,  // 252: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
+	63,  // 253: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
+	68,  // 254: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
+	72,  // 255: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
+	91,  // 256: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
+	89,  // 257: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
+	41,  // 258: weir.v1.Subscriber.ListConsumers:output_type -> weir.v1.ListConsumersResponse
+	44,  // 259: weir.v1.Subscriber.DescribeMessage:output_type -> weir.v1.DescribeMessageResponse
+	46,  // 260: weir.v1.Subscriber.Skip:output_type -> weir.v1.SkipResponse
+	63,  // 261: weir.v1.Subscriber.Redrive:output_type -> weir.v1.AcknowledgeWithPublishResponse
+	48,  // 262: weir.v1.Connections.ListConnections:output_type -> weir.v1.ListConnectionsResponse
+	98,  // 263: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
+	93,  // 264: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
+	122, // 265: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
+	124, // 266: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
+	126, // 267: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
+	128, // 268: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
+	130, // 269: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
+	132, // 270: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
+	148, // 271: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
+	148, // 272: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
+	148, // 273: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
+	148, // 274: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
+	148, // 275: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
+	148, // 276: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
+	148, // 277: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
+	148, // 278: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
+	139, // 279: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
+	142, // 280: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
+	148, // 281: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
+	148, // 282: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
+	146, // 283: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
+	148, // 284: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
+	148, // 285: weir.v1.Exchanges.ApplyExchange:output_type -> weir.v1.ApplyResponse
+	148, // 286: weir.v1.Exchanges.DeleteExchange:output_type -> weir.v1.ApplyResponse
+	148, // 287: weir.v1.Exchanges.Bind:output_type -> weir.v1.ApplyResponse
+	148, // 288: weir.v1.Exchanges.Unbind:output_type -> weir.v1.ApplyResponse
+	150, // 289: weir.v1.Exchanges.GetExchange:output_type -> weir.v1.Exchange
+	155, // 290: weir.v1.Exchanges.ListExchanges:output_type -> weir.v1.ListExchangesResponse
+	157, // 291: weir.v1.Exchanges.ListBindings:output_type -> weir.v1.ListBindingsResponse
+	148, // 292: weir.v1.Queues.DeclareDefinitions:output_type -> weir.v1.ApplyResponse
+	148, // 293: weir.v1.Queues.ApplyQueuePolicy:output_type -> weir.v1.ApplyResponse
+	148, // 294: weir.v1.Queues.DeleteQueuePolicy:output_type -> weir.v1.ApplyResponse
+	162, // 295: weir.v1.Queues.GetQueuePolicy:output_type -> weir.v1.QueuePolicy
+	167, // 296: weir.v1.Queues.ListQueuePolicies:output_type -> weir.v1.ListQueuePoliciesResponse
+	190, // 297: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
+	193, // 298: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
+	193, // 299: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
+	195, // 300: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
+	197, // 301: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
+	211, // 302: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
+	188, // 303: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
+	132, // 304: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
+	173, // 305: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
+	179, // 306: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
+	183, // 307: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
+	177, // 308: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
+	186, // 309: weir.v1.Peer.Transact:output_type -> weir.v1.TransactResponse
+	181, // 310: weir.v1.Peer.AwaitVersion:output_type -> weir.v1.AwaitVersionResponse
+	169, // 311: weir.v1.Peer.Survey:output_type -> weir.v1.SurveyResponse
+	232, // [232:312] is the sub-list for method output_type
+	152, // [152:232] is the sub-list for method input_type
+	152, // [152:152] is the sub-list for extension type_name
+	152, // [152:152] is the sub-list for extension extendee
+	0,   // [0:152] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_weir_proto_init() }
@@ -17224,27 +17466,27 @@ func file_weir_v1_weir_proto_init() {
 	file_weir_v1_weir_proto_msgTypes[87].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[90].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[91].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[96].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[97].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[98].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[102].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[103].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[99].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[100].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[104].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[105].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[106].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[111].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[127].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[128].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[190].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[191].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[198].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[107].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[108].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[113].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[129].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[130].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[192].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[193].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[200].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_weir_proto_rawDesc), len(file_weir_v1_weir_proto_rawDesc)),
-			NumEnums:      5,
-			NumMessages:   208,
+			NumEnums:      6,
+			NumMessages:   210,
 			NumExtensions: 0,
 			NumServices:   11,
 		},

@@ -2,6 +2,7 @@
 //! `weir serve` write it. Omitted fields have secure values; a broker without the file has
 //! [`Settings::open`].
 
+mod archive;
 mod balancing;
 mod check;
 mod declare;
@@ -10,6 +11,7 @@ mod kafka;
 mod protocols;
 mod unused;
 
+pub use archive::Archive;
 pub use balancing::Balancing;
 pub use declare::{Declare, DeclaredLimits, TopicDefaults};
 pub use kafka::Kafka;
@@ -69,6 +71,9 @@ pub struct Settings {
     /// Moves of replicas between brokers. Give all brokers the same values.
     #[serde(skip_serializing_if = "is_default")]
     pub balancing: Balancing,
+    /// The bucket to which the cluster is uploaded. Give all brokers the same values.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub archive: Option<Archive>,
 }
 
 /// Returns true if a field can be omitted. Older brokers refuse fields that they do not know.

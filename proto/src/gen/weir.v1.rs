@@ -1607,6 +1607,35 @@ pub struct GetMetadataResponse {
     /// True if topics and subscriptions are left out, because those of `known_version` are current.
     #[prost(bool, tag = "15")]
     pub unchanged: bool,
+    /// Absent without an archive. Only administrators see it.
+    #[prost(message, optional, tag = "16")]
+    pub archive: ::core::option::Option<ArchiveStatus>,
+}
+/// Progress of the uploads to the bucket.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ArchiveStatus {
+    #[prost(string, tag = "1")]
+    pub url: ::prost::alloc::string::String,
+    #[prost(enumeration = "ArchiveState", tag = "2")]
+    pub state: i32,
+    /// Cause of the state, for people.
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    /// Absent before the first point.
+    #[prost(message, optional, tag = "4")]
+    pub newest: ::core::option::Option<ArchivePoint>,
+    /// Absent before the first exact point.
+    #[prost(message, optional, tag = "5")]
+    pub newest_exact: ::core::option::Option<ArchivePoint>,
+}
+/// A state of the whole cluster that the archive holds.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ArchivePoint {
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// Time of that state, ms since the epoch.
+    #[prost(uint64, tag = "2")]
+    pub time_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Broker {
@@ -3108,6 +3137,59 @@ impl MessageState {
             "MESSAGE_STATE_RESERVED" => Some(Self::Reserved),
             "MESSAGE_STATE_DEAD" => Some(Self::Dead),
             "MESSAGE_STATE_ACKNOWLEDGED" => Some(Self::Acknowledged),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ArchiveState {
+    /// The controller did not answer, or has just begun.
+    Unspecified = 0,
+    /// The newest point is recent and exact.
+    Current = 1,
+    /// There is no point yet, the newest is older than three intervals, or old records are still being
+    /// uploaded.
+    Behind = 2,
+    /// The newest point is recent, but does not show all partitions at the same instant.
+    Inexact = 3,
+    /// The address is wrong, rights are missing, or the bucket is away.
+    BucketUnreachable = 4,
+    /// The store overwrites objects that must be created only once, or the brokers do not share it.
+    BucketUnsuitable = 5,
+    /// The URL holds the archive of another cluster. Nothing is written.
+    ArchiveInUse = 6,
+    /// Another cluster has taken over this cluster's archive. Nothing is written.
+    Fenced = 7,
+}
+impl ArchiveState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ARCHIVE_STATE_UNSPECIFIED",
+            Self::Current => "ARCHIVE_STATE_CURRENT",
+            Self::Behind => "ARCHIVE_STATE_BEHIND",
+            Self::Inexact => "ARCHIVE_STATE_INEXACT",
+            Self::BucketUnreachable => "ARCHIVE_STATE_BUCKET_UNREACHABLE",
+            Self::BucketUnsuitable => "ARCHIVE_STATE_BUCKET_UNSUITABLE",
+            Self::ArchiveInUse => "ARCHIVE_STATE_ARCHIVE_IN_USE",
+            Self::Fenced => "ARCHIVE_STATE_FENCED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ARCHIVE_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "ARCHIVE_STATE_CURRENT" => Some(Self::Current),
+            "ARCHIVE_STATE_BEHIND" => Some(Self::Behind),
+            "ARCHIVE_STATE_INEXACT" => Some(Self::Inexact),
+            "ARCHIVE_STATE_BUCKET_UNREACHABLE" => Some(Self::BucketUnreachable),
+            "ARCHIVE_STATE_BUCKET_UNSUITABLE" => Some(Self::BucketUnsuitable),
+            "ARCHIVE_STATE_ARCHIVE_IN_USE" => Some(Self::ArchiveInUse),
+            "ARCHIVE_STATE_FENCED" => Some(Self::Fenced),
             _ => None,
         }
     }

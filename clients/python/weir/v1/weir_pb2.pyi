@@ -18,6 +18,17 @@ class MessageState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     MESSAGE_STATE_DEAD: _ClassVar[MessageState]
     MESSAGE_STATE_ACKNOWLEDGED: _ClassVar[MessageState]
 
+class ArchiveState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    ARCHIVE_STATE_UNSPECIFIED: _ClassVar[ArchiveState]
+    ARCHIVE_STATE_CURRENT: _ClassVar[ArchiveState]
+    ARCHIVE_STATE_BEHIND: _ClassVar[ArchiveState]
+    ARCHIVE_STATE_INEXACT: _ClassVar[ArchiveState]
+    ARCHIVE_STATE_BUCKET_UNREACHABLE: _ClassVar[ArchiveState]
+    ARCHIVE_STATE_BUCKET_UNSUITABLE: _ClassVar[ArchiveState]
+    ARCHIVE_STATE_ARCHIVE_IN_USE: _ClassVar[ArchiveState]
+    ARCHIVE_STATE_FENCED: _ClassVar[ArchiveState]
+
 class CleanupPolicy(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
     CLEANUP_POLICY_DELETE: _ClassVar[CleanupPolicy]
@@ -51,6 +62,14 @@ MESSAGE_STATE_BACKOFF: MessageState
 MESSAGE_STATE_RESERVED: MessageState
 MESSAGE_STATE_DEAD: MessageState
 MESSAGE_STATE_ACKNOWLEDGED: MessageState
+ARCHIVE_STATE_UNSPECIFIED: ArchiveState
+ARCHIVE_STATE_CURRENT: ArchiveState
+ARCHIVE_STATE_BEHIND: ArchiveState
+ARCHIVE_STATE_INEXACT: ArchiveState
+ARCHIVE_STATE_BUCKET_UNREACHABLE: ArchiveState
+ARCHIVE_STATE_BUCKET_UNSUITABLE: ArchiveState
+ARCHIVE_STATE_ARCHIVE_IN_USE: ArchiveState
+ARCHIVE_STATE_FENCED: ArchiveState
 CLEANUP_POLICY_DELETE: CleanupPolicy
 CLEANUP_POLICY_COMPACT: CleanupPolicy
 CLEANUP_POLICY_COMPACT_AND_DELETE: CleanupPolicy
@@ -1239,7 +1258,7 @@ class GetMetadataRequest(_message.Message):
     def __init__(self, topics: _Optional[_Iterable[str]] = ..., page_token: _Optional[str] = ..., known_version: _Optional[int] = ..., known_digest: _Optional[int] = ..., only_routes: bool = ...) -> None: ...
 
 class GetMetadataResponse(_message.Message):
-    __slots__ = ("cluster_id", "version", "brokers", "topics", "subscriptions", "answered_by", "controller", "metadata_group", "rolled_back_brokers", "next_page_token", "feature_level", "namespace", "full_brokers", "damaged_brokers", "unchanged")
+    __slots__ = ("cluster_id", "version", "brokers", "topics", "subscriptions", "answered_by", "controller", "metadata_group", "rolled_back_brokers", "next_page_token", "feature_level", "namespace", "full_brokers", "damaged_brokers", "unchanged", "archive")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     BROKERS_FIELD_NUMBER: _ClassVar[int]
@@ -1255,6 +1274,7 @@ class GetMetadataResponse(_message.Message):
     FULL_BROKERS_FIELD_NUMBER: _ClassVar[int]
     DAMAGED_BROKERS_FIELD_NUMBER: _ClassVar[int]
     UNCHANGED_FIELD_NUMBER: _ClassVar[int]
+    ARCHIVE_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     version: int
     brokers: _containers.RepeatedCompositeFieldContainer[Broker]
@@ -1270,7 +1290,30 @@ class GetMetadataResponse(_message.Message):
     full_brokers: _containers.RepeatedScalarFieldContainer[int]
     damaged_brokers: _containers.RepeatedScalarFieldContainer[int]
     unchanged: bool
-    def __init__(self, cluster_id: _Optional[str] = ..., version: _Optional[int] = ..., brokers: _Optional[_Iterable[_Union[Broker, _Mapping]]] = ..., topics: _Optional[_Iterable[_Union[Topic, _Mapping]]] = ..., subscriptions: _Optional[_Iterable[_Union[Subscription, _Mapping]]] = ..., answered_by: _Optional[int] = ..., controller: _Optional[int] = ..., metadata_group: _Optional[_Union[Partition, _Mapping]] = ..., rolled_back_brokers: _Optional[_Iterable[int]] = ..., next_page_token: _Optional[str] = ..., feature_level: _Optional[int] = ..., namespace: _Optional[str] = ..., full_brokers: _Optional[_Iterable[int]] = ..., damaged_brokers: _Optional[_Iterable[int]] = ..., unchanged: bool = ...) -> None: ...
+    archive: ArchiveStatus
+    def __init__(self, cluster_id: _Optional[str] = ..., version: _Optional[int] = ..., brokers: _Optional[_Iterable[_Union[Broker, _Mapping]]] = ..., topics: _Optional[_Iterable[_Union[Topic, _Mapping]]] = ..., subscriptions: _Optional[_Iterable[_Union[Subscription, _Mapping]]] = ..., answered_by: _Optional[int] = ..., controller: _Optional[int] = ..., metadata_group: _Optional[_Union[Partition, _Mapping]] = ..., rolled_back_brokers: _Optional[_Iterable[int]] = ..., next_page_token: _Optional[str] = ..., feature_level: _Optional[int] = ..., namespace: _Optional[str] = ..., full_brokers: _Optional[_Iterable[int]] = ..., damaged_brokers: _Optional[_Iterable[int]] = ..., unchanged: bool = ..., archive: _Optional[_Union[ArchiveStatus, _Mapping]] = ...) -> None: ...
+
+class ArchiveStatus(_message.Message):
+    __slots__ = ("url", "state", "message", "newest", "newest_exact")
+    URL_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    NEWEST_FIELD_NUMBER: _ClassVar[int]
+    NEWEST_EXACT_FIELD_NUMBER: _ClassVar[int]
+    url: str
+    state: ArchiveState
+    message: str
+    newest: ArchivePoint
+    newest_exact: ArchivePoint
+    def __init__(self, url: _Optional[str] = ..., state: _Optional[_Union[ArchiveState, str]] = ..., message: _Optional[str] = ..., newest: _Optional[_Union[ArchivePoint, _Mapping]] = ..., newest_exact: _Optional[_Union[ArchivePoint, _Mapping]] = ...) -> None: ...
+
+class ArchivePoint(_message.Message):
+    __slots__ = ("number", "time_ms")
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    number: int
+    time_ms: int
+    def __init__(self, number: _Optional[int] = ..., time_ms: _Optional[int] = ...) -> None: ...
 
 class Broker(_message.Message):
     __slots__ = ("id", "name", "client_address", "admin_address", "rack", "phase", "rebuilt_because", "version", "feature_level_max")

@@ -52,6 +52,9 @@ impl Settings {
         check_quotas(&self.quotas)?;
         self.kafka.check()?;
         self.balancing.check().map_err(|why| format!("balancing.{why}"))?;
+        if let Some(archive) = &self.archive {
+            archive.check().map_err(|why| format!("archive.{why}"))?;
+        }
         require(
             self.topic_defaults.partitions != Some(0),
             "topicDefaults.partitions: use at least 1",

@@ -2,6 +2,7 @@
 //! requests and time; outputs are [`effects::Effects`]. The broker runs it on a thread, the
 //! simulation runs many of them in one.
 
+pub mod archive;
 pub mod balance;
 pub mod batch;
 pub mod compaction;

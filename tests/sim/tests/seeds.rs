@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{RefUnwindSafe, catch_unwind};
 use std::sync::Mutex;
+use weir_core::archive::points::PointLimits;
 use weir_core::balance::status::{BalanceSettings, MoveReason};
 use weir_core::features::{LEVEL_BASE, LEVEL_MAX};
 use weir_core::limits::BalanceLimits;
-use weir_sim::points::rules::PointLimits;
 use weir_sim::{Faults, ShardCount, World};
 
 fn run(seed: u64) -> World {

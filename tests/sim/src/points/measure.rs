@@ -5,11 +5,11 @@
 //! second run without points stands for the rest of each interval.
 
 use super::delays::{Conditions, stalled_until};
-use super::rules::PointLimits;
 use super::state::Stopwatch;
 use crate::queues::declaration;
 use crate::state::Asked;
 use crate::{ShardCount, World};
+use weir_core::archive::points::PointLimits;
 use weir_core::effects::Reply;
 use weir_core::hash::mix;
 use weir_core::ids::{BrokerId, RaftGroupId};

@@ -3,7 +3,6 @@
 //!
 //! | file | owns |
 //! |---|---|
-//! | `rules/` | the decisions |
 //! | `oracle.rs` | what must be true of a point |
 //! | `load.rs` | publishes and changes in all partitions |
 //! | `measure.rs`, `delays.rs` | the share of exact points and their price, under modelled delays |
@@ -13,18 +12,17 @@ pub mod delays;
 mod load;
 pub mod measure;
 mod oracle;
-pub mod rules;
 pub(crate) mod state;
 
 use crate::state::Stream;
 use crate::{Faults, START_MS, World};
 use oracle::Oracle;
-use rules::gate::Gate;
-use rules::taker::Taker;
-use rules::verdict::{Point, ShardNote};
-use rules::{Answer, PointLimits};
 use state::{Content, Message, Points, Process};
 use std::collections::BTreeMap;
+use weir_core::archive::points::gate::Gate;
+use weir_core::archive::points::taker::Taker;
+use weir_core::archive::points::verdict::{Point, ShardNote};
+use weir_core::archive::points::{Answer, PointLimits};
 use weir_core::ids::{BrokerId, METADATA_GROUP};
 use weir_core::replica::Replica;
 

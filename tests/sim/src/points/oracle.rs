@@ -4,9 +4,9 @@
 //! Any entry that was visible before another one was proposed counts as its cause. That covers all
 //! that clients could tell each other.
 
-use super::rules::verdict::Point;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use weir_core::archive::points::verdict::Point;
 use weir_core::effects::Round;
 use weir_core::entry::EntryContext;
 use weir_core::eraftpb::{Entry, EntryType};

@@ -1,11 +1,11 @@
 //! What a cluster that takes points remembers.
 
 use super::oracle::Oracle;
-use super::rules::gate::Gate;
-use super::rules::taker::Taker;
-use super::rules::verdict::Point;
-use super::rules::{Answer, CallId, PointLimits, Request};
 use std::collections::BTreeMap;
+use weir_core::archive::points::gate::Gate;
+use weir_core::archive::points::taker::Taker;
+use weir_core::archive::points::verdict::Point;
+use weir_core::archive::points::{Answer, CallId, PointLimits, Request};
 use weir_core::ids::{BrokerId, RaftGroupId};
 
 #[derive(Clone)]

@@ -1,10 +1,10 @@
 //! Points under single faults, and their price. All times are simulated.
 
 use super::*;
+use weir_core::archive::points::PointLimits;
+use weir_core::archive::points::verdict::{Point, ShardNote};
 use weir_sim::points::delays::Conditions;
 use weir_sim::points::measure::{Figures, measure};
-use weir_sim::points::rules::PointLimits;
-use weir_sim::points::rules::verdict::Point;
 
 /// Each pause gives a point, and few pauses expire.
 fn limits() -> PointLimits {
@@ -189,4 +189,16 @@ fn thirty_brokers_meet_the_goals_under_each_condition() {
         runs.map(|run| run.join().unwrap())
     });
     assert!(!results.contains(&false), "{results:?}");
+}
+
+#[test]
+fn a_broker_whose_volume_is_not_confirmed_vouches_for_no_term() {
+    let mut world = World::new(1, 3, 3);
+    let note = |world: &World| ShardNote::of(world.core(BrokerId(1), METADATA_GROUP).unwrap());
+    world.settle();
+    assert!(note(&world).vouches());
+
+    world.crash(BrokerId(1));
+    world.start(BrokerId(1));
+    assert!(!note(&world).vouches());
 }

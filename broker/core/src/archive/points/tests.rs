@@ -3,10 +3,9 @@
 use super::gate::Gate;
 use super::verdict::{LeaderNote, Report, ShardNote, TermNote, judge};
 use super::{Answer, CallId, ClosingId, PointLimits, Request};
-use crate::World;
+use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
+use crate::machine::metadata::state::{Assignment, MetadataState};
 use std::sync::Arc;
-use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
-use weir_core::machine::metadata::state::{Assignment, MetadataState};
 
 const CONTROLLER: BrokerId = BrokerId(1);
 const CALL: CallId = CallId(1);
@@ -103,16 +102,4 @@ fn one_unconfirmed_group_among_a_hundred_thousand_is_named() {
     let mut large = report(100_000, &[1, 2]);
     large.shards[0].terms.pop();
     assert_eq!(judge(&[large]).unproven, [RaftGroupId(99_999)]);
-}
-
-#[test]
-fn a_broker_whose_volume_is_not_confirmed_vouches_for_no_term() {
-    let mut world = World::new(1, 3, 3);
-    let note = |world: &World| ShardNote::of(world.core(CONTROLLER, METADATA_GROUP).unwrap());
-    world.settle();
-    assert!(!note(&world).terms.is_empty());
-
-    world.crash(CONTROLLER);
-    world.start(CONTROLLER);
-    assert!(note(&world).terms.is_empty());
 }

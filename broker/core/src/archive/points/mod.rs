@@ -1,4 +1,4 @@
-//! The decisions that make a point. They use only the core's types, and neither clocks nor I/O.
+//! The decisions that make a point; see `docs/internals/points.md`.
 //!
 //! | file | decides |
 //! |---|---|

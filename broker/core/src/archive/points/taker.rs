@@ -2,8 +2,8 @@
 
 use super::verdict::{Point, Report, judge};
 use super::{Answer, CallId, ClosingId, PointLimits, Request};
+use crate::ids::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
-use weir_core::ids::BrokerId;
 
 enum Phase {
     Resting,

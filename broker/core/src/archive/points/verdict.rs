@@ -1,12 +1,12 @@
 //! What shards note during a pause, and what the notes prove.
 
+use crate::effects::Startup;
+use crate::ids::{METADATA_GROUP, RaftGroupId};
+use crate::machine::metadata::state::MetadataState;
+use crate::node::Node;
+use crate::replica::Replica;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use weir_core::effects::Startup;
-use weir_core::ids::{METADATA_GROUP, RaftGroupId};
-use weir_core::machine::metadata::state::MetadataState;
-use weir_core::node::Node;
-use weir_core::replica::Replica;
 
 /// A replica is in a term, so it has voted in no later one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,6 +62,11 @@ pub struct ShardNote {
 }
 
 impl ShardNote {
+    /// Returns true if it confirms the term of any replica.
+    pub fn vouches(&self) -> bool {
+        !self.terms.is_empty()
+    }
+
     /// Notes all replicas, and wakes none. A group that is unchanged here may have changed under
     /// another leader.
     pub fn of(node: &Node) -> Self {

@@ -5,7 +5,7 @@
 
 use super::verdict::{Report, ShardNote};
 use super::{Answer, CallId, ClosingId, PointLimits, Request};
-use weir_core::ids::BrokerId;
+use crate::ids::BrokerId;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Position {

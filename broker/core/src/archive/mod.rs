@@ -1,0 +1,3 @@
+//! What the core decides about the archive.
+
+pub mod points;

@@ -10,9 +10,10 @@
 //! | 9..13 | record count |
 //! | 13..21 | append time, ms since the epoch by the leader's clock |
 
+use crate::archive::segments::Archived;
 use crate::features::{
-    FeatureLevel, LEVEL_ADMINISTRATION, LEVEL_BASE, LEVEL_KAFKA, LEVEL_REACH, LEVEL_RESTORE,
-    LEVEL_SAFEGUARDS, LEVEL_TRANSACTIONS, UnknownRecord,
+    FeatureLevel, LEVEL_ADMINISTRATION, LEVEL_ARCHIVE, LEVEL_BASE, LEVEL_KAFKA, LEVEL_REACH,
+    LEVEL_RESTORE, LEVEL_SAFEGUARDS, LEVEL_TRANSACTIONS, UnknownRecord,
 };
 use crate::machine::channel::{ReusedStamps, Settled, TakenStep};
 use bytes::Bytes;
@@ -386,6 +387,9 @@ pub struct Control {
     /// Forgets stamps after an accepted loss of data; feature level 11.
     #[prost(message, optional, boxed, tag = "74")]
     pub forget_stamps: Option<Box<ReusedStamps>>,
+    /// Lists a segment of the archive; feature level 11.
+    #[prost(message, optional, boxed, tag = "90")]
+    pub archived: Option<Box<Archived>>,
     /// Feature level of the record; omitted for the first one.
     #[prost(uint32, tag = "15")]
     pub level: u32,
@@ -408,6 +412,7 @@ impl Control {
             settled,
             dates_visibility,
             forget_stamps,
+            archived,
             level,
         } = self;
         let compaction =
@@ -418,6 +423,7 @@ impl Control {
         let levels = levels.chain((*forget_aborted_before > 0).then_some(LEVEL_SAFEGUARDS));
         let levels = levels.chain(dates_visibility.then_some(LEVEL_SAFEGUARDS));
         let levels = levels.chain(forget_stamps.as_ref().map(|_| LEVEL_SAFEGUARDS));
+        let levels = levels.chain(archived.as_ref().map(|_| LEVEL_ARCHIVE));
         let restore = (*skip > 0 || seal.is_some()).then_some(LEVEL_RESTORE);
         let transactions = (reserve.is_some() || step.is_some() || settled.is_some())
             .then_some(LEVEL_TRANSACTIONS);

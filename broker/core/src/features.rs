@@ -82,6 +82,9 @@ pub const LEVEL_NEIGHBOURS: FeatureLevel = FeatureLevel(11);
 /// All followers of a failed leader stand in an order that favours no broker.
 pub const LEVEL_EVEN_FAILOVER: FeatureLevel = FeatureLevel(11);
 
+/// The metadata has claims to archives, and partitions list their segments.
+pub const LEVEL_ARCHIVE: FeatureLevel = FeatureLevel(11);
+
 /// The highest level that this program supports.
 pub const LEVEL_MAX: FeatureLevel = FeatureLevel(11);
 

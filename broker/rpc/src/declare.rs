@@ -369,6 +369,7 @@ pub async fn check_forwarded(command: &Command, filters: &Filters) -> Result<(),
             | CommandKind::Settled(_)
             | CommandKind::ExpireSubscription(_)
             | CommandKind::LoseMemory(_)
+            | CommandKind::ClaimArchive(_)
             | CommandKind::SetIncarnation(_),
         ) => Err(Error::new(
             ErrorKind::CommandNotForwarded,

@@ -28,7 +28,7 @@ pub(crate) struct Situation {
     pub(crate) dirty_bytes: u64,
     /// Lowest offset that a member of the group has cleaned, including learners.
     pub(crate) cleaned_offset: u64,
-    /// Lowest position of a subscription. It may still need the tombstones from there on.
+    /// Lowest position of a subscription, or of the archive. It may still need the tombstones from there on.
     pub(crate) position: Option<u64>,
 }
 

@@ -165,6 +165,7 @@ impl Node {
         let compacted = self.cleaner.groups.get(&id)?;
         let state = group.machine().partition()?;
         let limits = group.compaction_limits();
+        let needed = needed_from(&self.meta, TopicId(topic.id), state);
         let situation = Situation {
             limits,
             now_ms: self.clocks.confirmed_ms(self.now.log_ms)?,
@@ -172,7 +173,7 @@ impl Node {
             kept_bytes: group.kept_bytes(),
             dirty_bytes: group.bytes_from(limits.records.offset),
             cleaned_offset: compacted.reached_by_all(group, group.cleaned_offset(), &self.meta)?,
-            position: needed_from(&self.meta, TopicId(topic.id), state),
+            position: needed.into_iter().chain(self.tombstones_needed_from(group)).min(),
         };
         let compaction = Some(decide(&topic.spec.compaction()?, &situation)?);
         self.control(Ticket::NO_REPLY, id, &Control { compaction, ..Default::default() });

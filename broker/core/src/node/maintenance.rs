@@ -74,6 +74,7 @@ impl Node {
         }
         if is_due(PACE_TICKS, tick) {
             self.adjust_paces();
+            self.expire_hold();
             self.truncate_logs_without_readers();
             self.doubt_reservations();
             self.free_acknowledged();
@@ -536,7 +537,7 @@ impl Node {
         logs.into_iter().for_each(|id| self.remove_cut(id));
     }
 
-    fn remove_cut(&mut self, id: RaftGroupId) {
+    pub(super) fn remove_cut(&mut self, id: RaftGroupId) {
         let Some(group) = self.groups.get_mut(&id) else { return };
         if let Err(error) = group.remove_cut(&mut self.ops) {
             self.found_damage(id, error);

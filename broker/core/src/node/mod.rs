@@ -14,6 +14,7 @@
 //! | `catch_up.rs`, `pace.rs` | followers that are behind |
 //! | `cleaner.rs`, `compaction.rs` | compaction of topics |
 //! | `aborted.rs` | aborted batches that neither retention nor compaction removes |
+//! | `archive.rs` | segments that are due, and the logs that a point holds |
 //! | `repair_state.rs`, `repair.rs` | damaged entries, and the search for their copies |
 //! | `controller.rs` | what the metadata leader proposes on its own |
 //! | `balancing.rs` | reports of bytes and load, and the controller's planner |
@@ -29,6 +30,7 @@
 
 mod aborted;
 mod announcements;
+pub mod archive;
 mod balancing;
 mod catch_up;
 mod cleaner;
@@ -72,6 +74,7 @@ use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
 use crate::limits::Limits;
 use crate::machine::metadata::index::Metadata;
 use crate::machine::metadata::outages::Outages;
+use crate::node::archive::Archiving;
 use crate::node::balancing::Balancing;
 use crate::node::catch_up::CatchUp;
 use crate::node::cleaner::Cleaner;
@@ -152,6 +155,7 @@ pub struct Node {
     /// Whether a planned stop has begun.
     resigning: bool,
 
+    archiving: Archiving,
     balancing: Balancing,
     catch_up: CatchUp,
     cleaner: Cleaner,
@@ -298,6 +302,7 @@ impl Node {
             rechecks: BTreeSet::new(),
             retention_next: None,
             resigning: false,
+            archiving: Archiving::default(),
             balancing: Balancing::new(seed),
             catch_up: CatchUp::new(&limits, now.mono_ms),
             cleaner: Cleaner::default(),

@@ -89,6 +89,10 @@ impl Replica {
     /// the store. Those that it may rewrite are no longer in memory, and a restart does not apply
     /// them again.
     fn plan_until(&mut self, end: u64, ops: &mut Vec<WriteOp>) -> Option<PassPlan> {
+        if self.archive.is_held {
+            return None;
+        }
+
         if self.log().checkpoints().back()?.next_offset < end {
             self.checkpoint(ops);
         }

@@ -13,6 +13,7 @@
 //! | `applied.rs`, `checkpoint.rs` | the applied state and its checkpoints |
 //! | `log.rs`, `tail.rs` | the log, and its recent entries in memory |
 //! | `retention.rs`, `compaction.rs` | removal of old entries, and of superseded records |
+//! | `archive.rs` | the segments that are due, and the pieces of journals |
 //! | `membership.rs`, `conf_change.rs` | steps to a new membership, and how each is applied |
 //! | `succession.rs` | when a replica may be deleted for a new one on its broker |
 //! | `follower_reads.rs`, `read_gate.rs` | when a follower may be read |
@@ -20,6 +21,7 @@
 //! | `timers.rs` | what elections, quiescence, checkpoints and producers count |
 
 mod applied;
+mod archive;
 mod backlog;
 mod backoff;
 mod checkpoint;
@@ -55,9 +57,10 @@ use crate::limits::Limits;
 use crate::machine::channel::ChannelMessage;
 use crate::machine::coordinator::eviction::Eviction;
 use crate::machine::coordinator::transactions::requests::TransactionEvent;
-use crate::machine::partition::transactions::is_of_transaction;
+use crate::machine::partition::transactions::needs_sync;
 use crate::machine::{Machine, MachineProfile};
 use crate::replica::applied::AppliedState;
+use crate::replica::archive::ArchiveProgress;
 use crate::replica::follower_reads::FollowerReads;
 use crate::replica::hand_back::HandBacks;
 use crate::replica::leader_state::{LeaderState, Waiters};
@@ -151,6 +154,7 @@ pub struct Replica {
     /// Whether the timestamps of the topic's records are their append times.
     pub(crate) sets_append_time: bool,
     age_marks: AgeMarks,
+    pub(crate) archive: ArchiveProgress,
     pub(crate) sleep: Sleep,
 }
 
@@ -231,6 +235,7 @@ impl Replica {
             retention_bytes: 0,
             sets_append_time: false,
             age_marks: Default::default(),
+            archive: ArchiveProgress::default(),
             sleep: Sleep::default(),
         };
         replica.publish_transactions();
@@ -504,7 +509,7 @@ impl Replica {
                 ops.push(WriteOp::SetHardState { group: self.id, hard });
                 let vote = (hard.term, hard.vote);
                 sync |= !self.ack_on_write || vote != self.vote_written;
-                sync = sync || entries.iter().any(is_of_transaction);
+                sync = sync || entries.iter().any(needs_sync);
                 self.vote_written = vote;
                 self.commit_written = hard.commit;
             }

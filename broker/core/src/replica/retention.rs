@@ -52,7 +52,7 @@ impl Replica {
 
     /// Removes the entries that are no longer needed, as far as a checkpoint replaces them.
     pub(crate) fn remove_cut(&mut self, ops: &mut Vec<WriteOp>) -> Result<(), StoreError> {
-        let Some(index) = self.cut_point() else { return Ok(()) };
+        let Some(index) = self.cut_point().filter(|_| !self.archive.is_held) else { return Ok(()) };
         let kept = self.kept_bytes();
         let state_bytes_max = if self.profile().has_readers {
             u64::MAX

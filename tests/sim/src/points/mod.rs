@@ -21,7 +21,7 @@ use state::{Content, Message, Points, Process};
 use std::collections::BTreeMap;
 use weir_core::archive::points::gate::Gate;
 use weir_core::archive::points::taker::Taker;
-use weir_core::archive::points::verdict::{Point, ShardNote};
+use weir_core::archive::points::verdict::Point;
 use weir_core::archive::points::{Answer, PointLimits};
 use weir_core::ids::{BrokerId, METADATA_GROUP};
 use weir_core::replica::Replica;
@@ -109,7 +109,7 @@ impl World {
         let mut has_resumed = false;
         for (index, shard) in host.shards.iter_mut().enumerate() {
             if gate.awaits_note(index) && shard.stalled_until.max(notes_due[index]) <= self.now {
-                gate.add_note(index, ShardNote::of(&shard.node));
+                gate.add_note(index, shard.node.note_for_point());
             }
             has_resumed |= shard.is_gated && gate.admits(index);
             shard.is_gated = !gate.admits(index);

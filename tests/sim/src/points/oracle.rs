@@ -125,7 +125,8 @@ impl Oracle {
     pub(super) fn check(&self, point: &Point, begun: u64) {
         let newest = self.logs[&METADATA_GROUP].machine.metadata().expect("it is the metadata");
         for (group, end) in point.ends.iter().filter(|(group, _)| !newest.is_deleted(**group)) {
-            assert!(*end < self.logs[group].next_index(), "{end} of {group} was never committed");
+            let end = end.index;
+            assert!(end < self.logs[group].next_index(), "{end} of {group} was never committed");
         }
         if !point.is_exact() {
             return;
@@ -144,7 +145,7 @@ impl Oracle {
     /// The last entry of a group in a point, and the entries after it.
     fn split(&self, point: &Point, group: RaftGroupId) -> (Option<&Committed>, &[Committed]) {
         let entries = self.logs.get(&group).map_or(&[][..], |log| &log.entries);
-        let count = point.ends.get(&group).map_or(0, |end| (end + 1 - FIRST_INDEX) as usize);
+        let count = point.ends.get(&group).map_or(0, |end| (end.index + 1 - FIRST_INDEX) as usize);
         // A group may be deleted before any replica has applied its last committed entries.
         let (inside, outside) = entries.split_at(count.min(entries.len()));
         (inside.last(), outside)

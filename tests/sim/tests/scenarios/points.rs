@@ -122,7 +122,8 @@ fn other_groups_advance_while_no_point_is_exact() {
     let points = world.points_during(3_000, Faults::None);
     assert_eq!(exact(&points), 0);
     assert!(points.iter().any(|point| point.unproven == [group]));
-    let ends = Vec::from_iter(points.iter().filter_map(|point| point.ends.get(&world.group())));
+    let ends = points.iter().filter_map(|point| point.ends.get(&world.group()));
+    let ends = Vec::from_iter(ends.map(|end| end.index));
     assert!(ends.first() < ends.last());
     world.check_points();
 }
@@ -194,7 +195,7 @@ fn thirty_brokers_meet_the_goals_under_each_condition() {
 #[test]
 fn a_broker_whose_volume_is_not_confirmed_vouches_for_no_term() {
     let mut world = World::new(1, 3, 3);
-    let note = |world: &World| ShardNote::of(world.core(BrokerId(1), METADATA_GROUP).unwrap());
+    let note = |world: &World| ShardNote::of(world.core(BrokerId(1), METADATA_GROUP).unwrap(), 0);
     world.settle();
     assert!(note(&world).vouches());
 

@@ -47,11 +47,11 @@ impl Default for PointLimits {
 
 /// Names one roll call, or one pause of the cluster. No two controllers use the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CallId(u64);
+pub struct CallId(pub u64);
 
 /// Names one closing of a gate. A repeated request closes the gate again, under another id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ClosingId(u64);
+pub struct ClosingId(pub u64);
 
 /// A message from the controller. Messages may be lost, repeated and reordered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

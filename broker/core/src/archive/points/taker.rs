@@ -49,6 +49,16 @@ impl Taker {
         self.attempts
     }
 
+    /// Time at which [`Self::advance`] is due without another answer.
+    pub fn deadline_ms(&self) -> u64 {
+        self.deadline_ms
+    }
+
+    /// Returns true from the request to pause until the reports are judged.
+    pub fn has_paused(&self) -> bool {
+        matches!(self.phase, Phase::Pausing(_) | Phase::Collecting)
+    }
+
     /// Removes and returns the requests to send.
     pub fn take_requests(&mut self) -> Vec<(BrokerId, CallId, Request)> {
         std::mem::take(&mut self.requests)
@@ -94,8 +104,7 @@ impl Taker {
             Phase::Calling { .. } => self.pause(now_ms),
             Phase::Pausing(closings) => self.release(&closings, now_ms),
             Phase::Collecting => {
-                let reports = std::mem::take(&mut self.reports);
-                let point = judge(&Vec::from_iter(reports.into_values()));
+                let point = judge(&std::mem::take(&mut self.reports));
                 if point.is_exact() || self.attempts >= self.limits.attempts_max {
                     return Some(point);
                 }

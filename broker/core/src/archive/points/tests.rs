@@ -1,11 +1,9 @@
 //! The rules in cases that random schedules rarely reach.
 
 use super::gate::Gate;
-use super::verdict::{LeaderNote, Report, ShardNote, TermNote, judge};
+use super::verdict::{self, LeaderNote, Point, Report, ShardNote, TermNote};
 use super::{Answer, CallId, ClosingId, PointLimits, Request};
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
-use crate::machine::metadata::state::{Assignment, MetadataState};
-use std::sync::Arc;
 
 const CONTROLLER: BrokerId = BrokerId(1);
 const CALL: CallId = CallId(1);
@@ -53,17 +51,24 @@ fn only_the_closing_that_the_controller_knows_counts() {
 
 /// A report of groups with the voters 1 to 3, in which these replicas have paused.
 fn report(groups: u64, paused: &[u64]) -> Report {
-    let mut meta = MetadataState::default();
     let mut note = ShardNote::default();
-    for group in (0..groups).map(RaftGroupId) {
-        meta.groups.insert(group.0, Assignment::default());
+    for group in 0..groups {
         note.terms.extend(paused.iter().map(|&replica| TermNote { group, replica, term: 1 }));
-        let voters = vec![1, 2, 3];
-        note.leaders.push(LeaderNote { group, term: 1, commit: 5, voters, ..Default::default() });
+        let mut leader = LeaderNote { group, voters: vec![1, 2, 3], ..Default::default() };
+        (leader.end.term, leader.end.index) = (1, 5);
+        note.leaders.push(leader);
     }
 
-    note.leaders[0].metadata = Some(Arc::new(meta));
+    note.leaders[0].stored_groups = (0..groups).collect();
     Report { has_held: true, shards: vec![note] }
+}
+
+fn judge(reports: &[Report]) -> Point {
+    verdict::judge(&(1..).map(BrokerId).zip(reports.iter().cloned()).collect())
+}
+
+fn indexes(point: &Point) -> Vec<(RaftGroupId, u64)> {
+    point.ends.iter().map(|(group, end)| (*group, end.index)).collect()
 }
 
 #[test]
@@ -78,12 +83,12 @@ fn a_joint_membership_needs_both_majorities() {
 #[test]
 fn a_late_report_advances_only_unproven_groups() {
     let mut late = Report { has_held: false, ..report(2, &[3]) };
-    late.shards[0].leaders.iter_mut().for_each(|leader| leader.commit = 9);
+    late.shards[0].leaders.iter_mut().for_each(|leader| leader.end.index = 9);
     let mut held = report(2, &[1, 2]);
     held.shards[0].leaders.pop();
 
     let point = judge(&[held, late]);
-    assert_eq!(point.ends, [(METADATA_GROUP, 5), (RaftGroupId(1), 9)].into());
+    assert_eq!(indexes(&point), [(METADATA_GROUP, 5), (RaftGroupId(1), 9)]);
     assert_eq!(point.unproven, [RaftGroupId(1)]);
 }
 
@@ -94,7 +99,7 @@ fn a_deleted_group_is_left_out_although_its_leader_still_serves() {
 
     let point = judge(&[report(1, &[1, 2]), outdated]);
     assert!(point.is_exact());
-    assert_eq!(point.ends, [(METADATA_GROUP, 5)].into());
+    assert_eq!(indexes(&point), [(METADATA_GROUP, 5)]);
 }
 
 #[test]

@@ -1,51 +1,99 @@
-//! What shards note during a pause, and what the notes prove.
+//! What shards note during a pause, and what the notes prove. Brokers exchange the notes as protobuf
+//! messages, so tags are stable.
 
 use crate::effects::Startup;
-use crate::ids::{METADATA_GROUP, RaftGroupId};
-use crate::machine::metadata::state::MetadataState;
+use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
 use crate::node::Node;
 use crate::replica::Replica;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 /// A replica is in a term, so it has voted in no later one.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
 pub(super) struct TermNote {
-    pub(super) group: RaftGroupId,
+    #[prost(uint64, tag = "1")]
+    pub(super) group: u64,
+    #[prost(uint64, tag = "2")]
     pub(super) replica: u64,
+    #[prost(uint64, tag = "3")]
     pub(super) term: u64,
+}
+
+/// Where the leader of a group stands.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct End {
+    /// The leader's broker.
+    #[prost(uint64, tag = "1")]
+    pub broker: u64,
+    /// The leader's term.
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    /// The commit index.
+    #[prost(uint64, tag = "3")]
+    pub index: u64,
+    /// Start of a partition's log.
+    #[prost(uint64, tag = "4")]
+    start_offset: u64,
+    /// Id of the archive that has its segments.
+    #[prost(fixed64, tag = "5")]
+    archive: u64,
+    /// End of these segments.
+    #[prost(uint64, tag = "6")]
+    archived_offset: u64,
+}
+
+impl End {
+    /// Offset before which all kept records are in segments of an archive.
+    pub fn covered_offset(&self, archive: u64) -> u64 {
+        self.start_offset.max(if archive == self.archive { self.archived_offset } else { 0 })
+    }
 }
 
 /// A replica considers itself the leader. It may have been replaced.
-#[derive(Clone, Default)]
+#[derive(Clone, prost::Message)]
 pub(super) struct LeaderNote {
-    pub(super) group: RaftGroupId,
-    pub(super) term: u64,
-    pub(super) commit: u64,
+    #[prost(uint64, tag = "1")]
+    pub(super) group: u64,
+    #[prost(message, required, tag = "2")]
+    pub(super) end: End,
+    #[prost(uint64, repeated, tag = "3")]
     pub(super) voters: Vec<u64>,
     /// The former voters, during a joint change of the membership.
+    #[prost(uint64, repeated, tag = "4")]
     pub(super) outgoing: Vec<u64>,
-    /// The metadata at `commit`. Only the controller has it, so it need not be sent.
-    pub(super) metadata: Option<Arc<MetadataState>>,
+    /// The stored groups of the metadata at its commit index; none if that is not applied.
+    #[prost(uint64, repeated, tag = "5")]
+    pub(super) stored_groups: Vec<u64>,
 }
 
 impl LeaderNote {
-    fn of(leader: &Replica) -> Self {
+    fn of(leader: &Replica, broker: BrokerId) -> Self {
         // Followers, and so their readers, can be ahead of what the leader has applied.
         let commit = leader.committed();
-        Self {
-            group: leader.id(),
+        let state = leader.machine().partition();
+        let end = End {
+            broker: broker.0,
             term: leader.term(),
-            commit,
+            index: commit,
+            start_offset: leader.machine().start_offset(),
+            archive: state.map_or(0, |state| state.segments.archive()),
+            archived_offset: state.map_or(0, |state| state.segments.end()),
+        };
+
+        let metadata = leader.machine().metadata().filter(|_| leader.applied() == commit);
+        let groups = metadata.into_iter().flat_map(|metadata| &metadata.groups);
+        let stored = groups.filter(|(_, assignment)| !assignment.is_volatile);
+        Self {
+            group: leader.id().0,
+            end,
             voters: leader.conf().voters.clone(),
             outgoing: leader.conf().voters_outgoing.clone(),
-            metadata: leader.machine().metadata().filter(|_| leader.applied() == commit).cloned(),
+            stored_groups: stored.map(|(group, _)| *group).collect(),
         }
     }
 
     /// Returns true if no successor can have been elected.
     fn is_confirmed(&self, terms: &BTreeSet<TermNote>) -> bool {
-        let Self { group, term, .. } = *self;
+        let (group, term) = (self.group, self.end.term);
         let confirms = |replica| terms.contains(&TermNote { group, replica, term });
         let has_majority =
             |voters: &[u64]| voters.iter().filter(|id| confirms(**id)).count() > voters.len() / 2;
@@ -55,10 +103,15 @@ impl LeaderNote {
 }
 
 /// The replicas of one shard between two turns.
-#[derive(Clone, Default)]
+#[derive(Clone, prost::Message)]
 pub struct ShardNote {
+    #[prost(message, repeated, tag = "1")]
     pub(super) terms: Vec<TermNote>,
+    #[prost(message, repeated, tag = "2")]
     pub(super) leaders: Vec<LeaderNote>,
+    /// Id of the hold on the leaders' logs.
+    #[prost(fixed64, tag = "3")]
+    hold: u64,
 }
 
 impl ShardNote {
@@ -67,44 +120,50 @@ impl ShardNote {
         !self.terms.is_empty()
     }
 
-    /// Notes all replicas, and wakes none. A group that is unchanged here may have changed under
-    /// another leader.
-    pub fn of(node: &Node) -> Self {
+    /// Notes all stored replicas, and wakes none. A group that is unchanged here may have changed
+    /// under another leader.
+    pub fn of(node: &Node, hold: u64) -> Self {
         // A volume that was rolled back has forgotten its votes.
         if node.startup() != Startup::TakingPart {
-            return Self::default();
+            return Self { hold, ..Self::default() };
         }
 
+        let stored = || node.groups().filter(|replica| !replica.is_volatile);
         let term = |replica: &Replica| TermNote {
-            group: replica.id(),
+            group: replica.id().0,
             replica: replica.replica().0,
             term: replica.term(),
         };
         // Until it serves, a new leader does not know what its predecessor has committed.
-        let leaders = node.groups().filter(|replica| replica.serves());
+        let leaders = stored().filter(|replica| replica.serves());
         Self {
-            terms: node.groups().map(term).collect(),
-            leaders: leaders.map(LeaderNote::of).collect(),
+            terms: stored().map(term).collect(),
+            leaders: leaders.map(|leader| LeaderNote::of(leader, node.broker())).collect(),
+            hold,
         }
     }
 }
 
 /// The notes of one broker.
-#[derive(Clone)]
+#[derive(Clone, prost::Message)]
 pub struct Report {
     /// Whether the gate was closed at the instant of the point.
+    #[prost(bool, tag = "1")]
     pub(super) has_held: bool,
+    #[prost(message, repeated, tag = "2")]
     pub(super) shards: Vec<ShardNote>,
 }
 
 /// A prefix of the log of each stored group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Point {
-    /// The last index of each group that has reported one. It is committed, even if not proven.
-    pub ends: BTreeMap<RaftGroupId, u64>,
+    /// The end of each group that has reported one. It is committed, even if not proven.
+    pub ends: BTreeMap<RaftGroupId, End>,
     /// Groups whose end is missing, or may belong to another instant. If the metadata is unproven,
     /// the list of groups is unknown, and no other group is named.
     pub unproven: Vec<RaftGroupId>,
+    /// The holds of each broker that has reported, by shard.
+    pub holds: BTreeMap<BrokerId, Vec<u64>>,
 }
 
 impl Point {
@@ -115,29 +174,31 @@ impl Point {
 }
 
 /// Makes a point from the reports of one pause.
-pub(super) fn judge(reports: &[Report]) -> Point {
-    let held = || reports.iter().filter(|report| report.has_held).flat_map(|report| &report.shards);
+pub(super) fn judge(reports: &BTreeMap<BrokerId, Report>) -> Point {
+    let held = || reports.values().filter(|report| report.has_held).flat_map(|r| &r.shards);
     let terms = BTreeSet::from_iter(held().flat_map(|shard| &shard.terms).copied());
     let leaders = held().flat_map(|shard| &shard.leaders);
     let confirmed = leaders.filter(|leader| leader.is_confirmed(&terms));
-    let proven = BTreeMap::from_iter(confirmed.map(|leader| (leader.group, leader)));
+    let proven = BTreeMap::from_iter(confirmed.map(|leader| (RaftGroupId(leader.group), leader)));
 
     // Unproven groups advance too, because tiering must not depend on exact points.
+    let shards = reports.values().flat_map(|report| &report.shards);
+    let mut all = Vec::from_iter(shards.flat_map(|shard| &shard.leaders));
+    all.sort_by_key(|leader| (leader.end.term, leader.end.index));
     let mut ends = BTreeMap::new();
-    for leader in reports.iter().flat_map(|report| &report.shards).flat_map(|shard| &shard.leaders)
-    {
-        let end = ends.entry(leader.group).or_insert(0);
-        *end = leader.commit.max(*end);
+    ends.extend(all.iter().map(|leader| (RaftGroupId(leader.group), leader.end)));
+    ends.extend(proven.iter().map(|(group, leader)| (*group, leader.end)));
+
+    let holds_of = |report: &Report| report.shards.iter().map(|shard| shard.hold).collect();
+    let holds = reports.iter().map(|(broker, report)| (*broker, holds_of(report))).collect();
+
+    let groups = proven.get(&METADATA_GROUP).into_iter().flat_map(|leader| &leader.stored_groups);
+    let stored = BTreeSet::from_iter(groups.copied().map(RaftGroupId));
+    if stored.is_empty() {
+        return Point { ends, unproven: vec![METADATA_GROUP], holds };
     }
-    ends.extend(proven.values().map(|leader| (leader.group, leader.commit)));
+    ends.retain(|group, _| stored.contains(group));
 
-    let Some(meta) = proven.get(&METADATA_GROUP).and_then(|leader| leader.metadata.as_ref()) else {
-        return Point { ends, unproven: vec![METADATA_GROUP] };
-    };
-    let is_stored = |group| meta.assignment(group).is_some_and(|found| !found.is_volatile);
-    ends.retain(|group, _| is_stored(*group));
-
-    let groups = meta.groups.keys().copied().map(RaftGroupId);
-    let unproven = groups.filter(|group| is_stored(*group) && !proven.contains_key(group));
-    Point { ends, unproven: unproven.collect() }
+    let unproven = stored.into_iter().filter(|group| !proven.contains_key(group));
+    Point { ends, unproven: unproven.collect(), holds }
 }

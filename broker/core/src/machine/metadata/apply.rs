@@ -100,6 +100,7 @@ impl MetadataState {
             CommandKind::DeleteQueuePolicy(c) => self.delete_queue_policy(c),
             CommandKind::BeginClosing(c) => self.begin_closing(c),
             CommandKind::VoteOnClosing(c) => Ok(self.vote_on_closing(c)),
+            CommandKind::ClaimArchive(c) => self.claim_archive(c),
             CommandKind::LoseMemory(c) => self.lose_memory(c),
         }
     }

@@ -203,6 +203,17 @@ pub struct RaiseFeatureLevel {
     pub to: u32,
 }
 
+/// Records the next point of an archive; feature level 11.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct ClaimArchive {
+    /// The new claim.
+    #[prost(message, required, tag = "1")]
+    pub claim: ArchiveClaim,
+    /// The command is stale unless this is the present claim to that archive.
+    #[prost(message, optional, tag = "2")]
+    pub expected: Option<ArchiveClaim>,
+}
+
 /// A step of the restore of a backup; feature level 7.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Restore {
@@ -299,7 +310,8 @@ pub struct Command {
     #[prost(
         oneof = "CommandKind",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, \
-                25, 26, 27, 28, 35, 50, 51, 60, 70, 71, 72, 73, 74, 75, 76, 77, 78, 85, 86, 87, 88, 89"
+                25, 26, 27, 28, 35, 50, 51, 60, 70, 71, 72, 73, 74, 75, 76, 77, 78, 85, 86, 87, 88, 89, \
+                90"
     )]
     pub kind: Option<CommandKind>,
     /// Feature level of the command; omitted for the first level. An older broker would otherwise
@@ -457,6 +469,9 @@ pub enum CommandKind {
     /// Deletes such a policy, or removes its owner.
     #[prost(message, tag = "89")]
     DeleteQueuePolicy(DeleteQueuePolicy),
+    /// See [`ClaimArchive`].
+    #[prost(message, tag = "90")]
+    ClaimArchive(Box<ClaimArchive>),
 }
 
 impl Command {

@@ -2,8 +2,8 @@
 
 use super::security::{Security, StoredSecurity};
 use super::state::{
-    AcceptedLoss, Assignment, Broker, Expired, MetadataState, QueuePolicy, Restores, Routes,
-    StoredRoutes, Subscription, Topic,
+    AcceptedLoss, ArchiveClaim, Assignment, Broker, Expired, MetadataState, QueuePolicy, Restores,
+    Routes, StoredRoutes, Subscription, Topic,
 };
 use imbl::OrdMap;
 use std::collections::BTreeMap;
@@ -50,6 +50,8 @@ struct Stored {
     losses: Vec<AcceptedLoss>,
     #[prost(message, repeated, tag = "88")]
     queue_policies: Vec<QueuePolicy>,
+    #[prost(message, repeated, tag = "90")]
+    archives: Vec<ArchiveClaim>,
 }
 
 impl MetadataState {
@@ -74,6 +76,7 @@ impl MetadataState {
             first_term: stored.first_term,
             group_configs: stored.group_configs.into(),
             losses: stored.losses,
+            archives: stored.archives,
             queue_policies: stored.queue_policies.into(),
             restores: stored.restores.unwrap_or_default(),
             routes: stored.routes.unwrap_or_default().into(),
@@ -102,6 +105,7 @@ impl MetadataState {
             first_term: self.first_term,
             group_configs: entries(&self.group_configs),
             losses: self.losses.clone(),
+            archives: self.archives.clone(),
             queue_policies: self.queue_policies.all().cloned().collect(),
             restores: Some(self.restores).filter(|ids| *ids != Restores::default()),
             routes: (self.routes != Routes::default()).then(|| (&self.routes).into()),

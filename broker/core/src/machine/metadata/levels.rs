@@ -5,12 +5,12 @@ use super::command::*;
 use super::security::*;
 use super::state::specs::{of_name, of_subscription, of_topic, of_topic_name};
 use super::state::{
-    Argument, Binding, Broker, Conditions, DeadLetterExchange, EarlierLifetime, ExchangeSpec,
-    MoveNote, Owner, Queue, QueuePolicy,
+    ArchiveClaim, Argument, Binding, Broker, Conditions, DeadLetterExchange, EarlierLifetime,
+    ExchangeSpec, MoveNote, Owner, Queue, QueuePolicy,
 };
 use crate::features::{
-    FeatureLevel, LEVEL_BALANCING, LEVEL_BASE, LEVEL_KAFKA, LEVEL_QUEUES, LEVEL_REACH,
-    LEVEL_RESTORE, LEVEL_SAFEGUARDS, LEVEL_SECURITY,
+    FeatureLevel, LEVEL_ARCHIVE, LEVEL_BALANCING, LEVEL_BASE, LEVEL_KAFKA, LEVEL_QUEUES,
+    LEVEL_REACH, LEVEL_RESTORE, LEVEL_SAFEGUARDS, LEVEL_SECURITY,
 };
 
 impl CommandKind {
@@ -51,6 +51,19 @@ impl CommandKind {
             | Self::ExpireSubscription(ExpireSubscription { name: _, at_ms: _ }) => LEVEL_REACH,
             Self::Restore(Restore { id: _, step }) => step.as_ref().map_or(LEVEL_RESTORE, of_step),
             Self::ConfigureGroup(change) => of_group(change),
+            Self::ClaimArchive(change) => {
+                let ClaimArchive { claim, expected: _ } = &**change;
+                let ArchiveClaim {
+                    archive: _,
+                    url: _,
+                    generation: _,
+                    number: _,
+                    token: _,
+                    previous_token: _,
+                    is_fenced: _,
+                } = claim;
+                LEVEL_ARCHIVE
+            }
             Self::RaiseFirstTerm(_) => LEVEL_KAFKA,
             Self::CreateCoordinators(CreateCoordinators { placements: _ }) => LEVEL_KAFKA,
             Self::DeclareQueue(change) => of_queue(change),

@@ -19,6 +19,7 @@
 //! | `routing.rs`, `hashing.rs` | the topics to which an exchange passes a message |
 //! | `coordinators.rs` | the Raft groups that coordinate consumer groups |
 //! | `group_configs.rs` | the configurations of Kafka's groups; the subscriptions of share groups |
+//! | `archive.rs` | the claims to archives |
 //! | `restore.rs` | the staged topics of a restore, and its commit |
 //! | `placement.rs`, `outages.rs` | the choice of brokers for replicas, and those that it avoids |
 //! | `neighbours.rs` | the brokers that share partitions |
@@ -29,6 +30,7 @@
 
 mod access;
 mod apply;
+mod archive;
 mod brokers;
 mod check;
 mod closing;

@@ -93,6 +93,7 @@ impl Metadata {
             CommandKind::AllocateProducers(_)
             | CommandKind::BeginClosing(_)
             | CommandKind::BeginKeyFetch(_)
+            | CommandKind::ClaimArchive(_)
             | CommandKind::CreateCoordinators(_)
             | CommandKind::DeleteExchange(_)
             | CommandKind::DeleteIssuer(_)

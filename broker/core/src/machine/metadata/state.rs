@@ -2,6 +2,7 @@
 //! stable.
 
 mod adoption;
+mod archive;
 mod assignment;
 mod backlog;
 mod cleanup;
@@ -16,6 +17,7 @@ mod staged;
 mod subscriptions;
 
 pub use adoption::AdoptedGroup;
+pub use archive::ArchiveClaim;
 pub use assignment::{Assignment, MoveNote, MoveReason, ReplicaRecord};
 pub use backlog::{BacklogQuota, Expired};
 pub use cleanup::{Cleanup, CleanupPolicy, DELETE_RETENTION_MS_DEFAULT, DIRTY_PERCENT_DEFAULT};
@@ -327,6 +329,8 @@ pub struct MetadataState {
     pub queue_policies: QueuePolicies,
     /// Configurations of Kafka's groups, by full name; feature level 11.
     pub group_configs: OrdMap<String, GroupConfig>,
+    /// Claims to archives, the one that was used last at the end; feature level 11.
+    pub archives: Vec<ArchiveClaim>,
 }
 
 impl MetadataState {

@@ -10,6 +10,7 @@ pub mod producer;
 pub mod transactions;
 pub mod visibility;
 
+use crate::archive::segments::{Archived, SegmentList};
 use crate::batch::{BatchHeader, ProducerStamp};
 use crate::entry::{CompactionLimits, Control, Cut, EntryContext, EntryKind, entry_bytes};
 use crate::features::{FeatureLevel, LEVEL_REACH, LEVEL_TRANSACTIONS, UnknownRecord};
@@ -25,6 +26,7 @@ use crate::machine::partition::visibility::{RevealedSpan, VisibleTimes};
 use bytes::Bytes;
 use prost::Message as _;
 use raft::eraftpb::Entry;
+use std::sync::Arc;
 
 /// Applied state of a partition.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -47,6 +49,8 @@ pub struct PartitionState {
     pub visible_times: VisibleTimes,
     /// All replicas have emptied the aborted batches before this offset; feature level 11.
     pub emptied_offset: u64,
+    /// Its segments in the archive; feature level 11.
+    pub segments: Arc<SegmentList>,
     /// Highest feature level of the records applied; 0 for the first level.
     pub level: u32,
 }
@@ -86,6 +90,8 @@ struct Encoded {
     visible_times: Vec<RevealedSpan>,
     #[prost(uint64, tag = "73")]
     emptied_offset: u64,
+    #[prost(message, optional, tag = "90")]
+    segments: Option<SegmentList>,
     #[prost(uint32, tag = "15")]
     level: u32,
 }
@@ -114,7 +120,7 @@ impl StateMachine for PartitionState {
                 control.cut.iter().for_each(|cut| self.move_start(cut, entry.index));
                 self.producers.forget_before(control.forget_producers_before);
                 if let Some(limits) = &control.compaction {
-                    self.compaction.advance(limits, self.next_offset);
+                    self.advance_compaction(limits);
                 }
                 control.reserve.into_iter().for_each(|one| self.transactions.reserve(*one));
                 let hidden_from = self.stable_offset();
@@ -130,6 +136,7 @@ impl StateMachine for PartitionState {
                 self.emptied_offset = self.emptied_offset.max(control.forget_aborted_before);
                 let cleaned = self.compaction.tombstones.offset.max(control.forget_aborted_before);
                 self.transactions.forget_aborted(self.cut.offset, cleaned);
+                self.update_segments(&control.archived);
             }
             EntryKind::Metadata | EntryKind::Coordinator => return Err(UnknownRecord::Kind),
         }
@@ -152,6 +159,7 @@ impl StateMachine for PartitionState {
             transactions: self.transactions.to_stored(),
             visible_times: self.visible_times.0.to_vec(),
             emptied_offset: self.emptied_offset,
+            segments: (self.segments.archive() != 0).then(|| SegmentList::clone(&self.segments)),
             level: self.level,
         };
         encoded.encode_to_vec().into()
@@ -174,6 +182,7 @@ impl StateMachine for PartitionState {
             sealed_by: encoded.sealed_by,
             visible_times: VisibleTimes(encoded.visible_times.into()),
             emptied_offset: encoded.emptied_offset,
+            segments: Arc::new(encoded.segments.unwrap_or_default()),
             level: encoded.level,
         })
     }
@@ -183,6 +192,12 @@ impl PartitionState {
     /// Offset before which every transaction is decided: Kafka's last stable offset.
     pub fn stable_offset(&self) -> u64 {
         self.transactions.first_open().unwrap_or(self.next_offset)
+    }
+
+    /// Offset before which all kept records are in segments of an archive.
+    pub fn covered_offset(&self, archive: u64) -> u64 {
+        let listed = self.segments.segments_in(archive).last();
+        listed.map_or(0, |last| last.extent.end).max(self.cut.offset)
     }
 
     /// Returns false if it has never taken part in a transaction.
@@ -215,7 +230,35 @@ impl PartitionState {
         let origins = self.producers.origins.sources().filter_map(tail).collect();
         let forget_stamps = Some(ReusedStamps { origins }.into());
         records.push(Control { forget_stamps, ..Default::default() });
+
+        // The lost entries may have replaced listed segments, which the sweep then deletes.
+        if self.segments.end() > 0 {
+            let archived = Some(Archived::default().into());
+            records.push(Control { archived, ..Default::default() });
+        }
         records
+    }
+
+    /// A leader without the archive may remove tombstones that no segment has. The segments would
+    /// bring the deleted keys back, so they are forgotten.
+    fn advance_compaction(&mut self, limits: &CompactionLimits) {
+        let before = self.compaction.tombstones.next_offset;
+        self.compaction.advance(limits, self.next_offset);
+
+        let end = self.segments.end();
+        if end > 0 && self.compaction.tombstones.next_offset > before.max(end) {
+            Arc::make_mut(&mut self.segments).clear();
+        }
+    }
+
+    fn update_segments(&mut self, archived: &Option<Box<Archived>>) {
+        let log = self.cut.offset..self.stable_offset();
+        if self.segments.has_before(log.start) {
+            Arc::make_mut(&mut self.segments).forget_before(log.start);
+        }
+        if let Some(record) = archived {
+            Arc::make_mut(&mut self.segments).apply(record, log);
+        }
     }
 
     /// Moves the start of the log. It never moves back, nor past the end that the log had when the

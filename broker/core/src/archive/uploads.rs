@@ -1,0 +1,98 @@
+//! The segments that the leader of a partition uploads, one after the other.
+
+use super::segments::{Segment, SegmentName};
+use super::{ArchiveLimits, LogSource};
+use crate::batch::is_transactional;
+use crate::ids::RaftGroupId;
+use crate::machine::partition::transactions::AbortedRanges;
+use crate::replica::tail::{Isolation, LogBatch};
+use crate::storage::StoreError;
+use std::ops::Range;
+
+/// A segment that is due.
+pub struct Upload {
+    /// Raft group of the partition.
+    pub group: RaftGroupId,
+    /// Its name, without the random part. The record must be proposed in the name's term.
+    pub name: SegmentName,
+    /// What it is made of.
+    pub content: Content,
+}
+
+/// What a segment is made of.
+pub enum Content {
+    /// Batches of the log.
+    Batches {
+        /// A small segment that goes before them. It is read from the bucket, because compaction
+        /// may have removed its tombstones from the log.
+        merged: Option<Segment>,
+        /// The segment may end before the last of them.
+        batches: Batches,
+    },
+    /// The descriptors of other segments.
+    Index(Vec<Segment>),
+}
+
+/// A batch as a segment has it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ArchivedBatch {
+    /// The batch, with all its records.
+    pub batch: LogBatch,
+    /// Whether its transaction is aborted.
+    pub is_aborted: bool,
+}
+
+/// Reads decided batches of a log.
+pub struct Batches {
+    pub(crate) group: RaftGroupId,
+    pub(crate) log: LogSource,
+    pub(crate) offsets: Range<u64>,
+    /// From before the reads, because a range is forgotten once its batches are emptied.
+    pub(crate) aborted: AbortedRanges,
+}
+
+impl Batches {
+    /// Returns the next batches, which may wait for the disk. There are none at the end, and after
+    /// retention has overtaken the reads.
+    pub fn read(&mut self, bytes_max: usize) -> Result<Vec<ArchivedBatch>, StoreError> {
+        let Range { start, end } = self.offsets;
+        if start >= end {
+            return Ok(Vec::new());
+        }
+
+        let LogSource { tail, store } = &self.log;
+        let mut batches = match tail.batches_for(Isolation::Uncommitted, start, bytes_max) {
+            Some(batches) => batches,
+            None => {
+                tail.read_stored(&**store, self.group, Isolation::Uncommitted, start, bytes_max)?
+            }
+        };
+        batches.retain(|batch| batch.end_offset() <= end);
+        if batches.first().is_none_or(|first| first.base_offset > start) {
+            return Ok(Vec::new());
+        }
+
+        // A restore may have skipped offsets, and has then moved the start behind them.
+        let is_adjacent = |pair: &&[LogBatch]| pair[0].end_offset() == pair[1].base_offset;
+        batches.truncate(1 + batches.windows(2).take_while(is_adjacent).count());
+        self.offsets.start = batches.last().map_or(start, LogBatch::end_offset);
+
+        let flagged = |batch: LogBatch| ArchivedBatch {
+            is_aborted: is_transactional(&batch.data)
+                && self.aborted.hides(batch.base_offset, batch.end_offset()),
+            batch,
+        };
+        Ok(batches.into_iter().map(flagged).collect())
+    }
+}
+
+/// Returns the oldest run of segments of one level that fills an index. The last segment stays out,
+/// because it may still be merged.
+pub(crate) fn full_index<'a>(
+    listed: &'a [Segment],
+    limits: &ArchiveLimits,
+) -> Option<&'a [Segment]> {
+    let (_, earlier) = listed.split_last()?;
+    let mut runs = earlier.chunk_by(|one, next| one.level == next.level);
+    runs.find_map(|run| run.get(..limits.index_segments))
+}

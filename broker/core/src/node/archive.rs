@@ -1,0 +1,137 @@
+//! What the archiver asks of a node: the segments that are due, and notes and pieces for a point.
+
+use crate::archive::ArchiveLimits;
+use crate::archive::pieces::{PieceOrder, PiecePlan};
+use crate::archive::points::verdict::ShardNote;
+use crate::archive::uploads::Upload;
+use crate::hash::mix;
+use crate::ids::RaftGroupId;
+use crate::node::Node;
+use crate::replica::Replica;
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
+/// The state of a node about the archive.
+#[derive(Default)]
+pub(super) struct Archiving {
+    /// `None` without an archive.
+    limits: Option<ArchiveLimits>,
+    /// The id of the hold on the noted logs, and its end in monotonic ms.
+    hold: Option<(u64, u64)>,
+    /// Number of the notes so far.
+    notes: u64,
+    /// Group of the last upload; they take turns.
+    last_upload: RaftGroupId,
+}
+
+/// Sizes of the partitions that a node leads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ArchiveBytes {
+    /// Estimated bytes that are in no segment.
+    pub pending: u64,
+    /// Bytes of the segments.
+    pub stored: u64,
+}
+
+/// Segments.
+impl Node {
+    /// Says whether this broker has an archive. If so, tombstones wait for their segments.
+    pub fn set_archiving(&mut self, limits: Option<ArchiveLimits>) {
+        self.archiving.limits = limits;
+        self.release_logs();
+    }
+
+    /// Returns the next segment that is due in `archive`, except for the `busy` groups.
+    pub fn plan_upload(&mut self, archive: u64, busy: &BTreeSet<RaftGroupId>) -> Option<Upload> {
+        let limits = self.archiving.limits?;
+        let claim = self.meta.archive().filter(|c| c.archive == archive && !c.is_fenced)?;
+
+        let last = self.archiving.last_upload;
+        let turns =
+            [(Bound::Excluded(last), Bound::Unbounded), (Bound::Unbounded, Bound::Included(last))];
+        let upload = turns.into_iter().find_map(|turn| {
+            let groups = self.groups.range_mut(turn).map(|(_, group)| group);
+            let mut led =
+                groups.filter(|g| g.serves() && !g.is_volatile && !busy.contains(&g.id()));
+            led.find_map(|group| group.plan_upload(claim, &limits, self.now.mono_ms, &mut self.ops))
+        })?;
+
+        self.archiving.last_upload = upload.group;
+        Some(upload)
+    }
+
+    /// Adds up the partitions that are led here.
+    pub fn archive_bytes(&self) -> ArchiveBytes {
+        let archive = self.meta.archive().map_or(0, |claim| claim.archive);
+        let mut bytes = ArchiveBytes::default();
+        for group in self.groups.values().filter(|group| group.serves() && !group.is_volatile) {
+            let Some(state) = group.machine().partition() else { continue };
+            let segments = state.segments.segments_in(archive).iter();
+            bytes.stored += segments.map(|segment| segment.extent.bytes).sum::<u64>();
+            bytes.pending += group.unarchived_bytes(archive);
+        }
+        bytes
+    }
+
+    /// Offset from which a partition keeps its tombstones for the archive, which may have the
+    /// records that they delete.
+    pub(super) fn tombstones_needed_from(&self, group: &Replica) -> Option<u64> {
+        self.archiving.limits?;
+        Some(group.covered_offset(self.meta.archive().map_or(0, |claim| claim.archive)))
+    }
+}
+
+/// Points.
+impl Node {
+    /// Makes the note that a pause asks for. The noted logs are then held: they are neither
+    /// truncated nor compacted until [`Self::end_hold`], the next note, or the end of their time.
+    pub fn note_for_point(&mut self) -> ShardNote {
+        self.release_logs();
+        self.archiving.notes += 1;
+        let hold = mix(self.seed).wrapping_add(self.archiving.notes);
+
+        if let Some(limits) = self.archiving.limits {
+            self.archiving.hold = Some((hold, self.now.mono_ms + limits.hold_ms));
+            let noted = self.groups.values_mut().filter(|g| g.serves() && !g.is_volatile);
+            noted.for_each(|group| group.archive.is_held = true);
+        }
+        ShardNote::of(self, hold)
+    }
+
+    /// Returns what a journal gets of a group that was noted with this `hold`.
+    pub fn plan_piece(&self, hold: u64, order: &PieceOrder) -> Option<PiecePlan> {
+        let group = self.groups.get(&order.group).filter(|_| self.is_holding(hold))?;
+        group.archive.is_held.then_some(group)?.plan_piece(order, &self.archiving.limits?)
+    }
+
+    /// Ends a hold. Returns false if it has ended before, so that the pieces may lack records.
+    pub fn end_hold(&mut self, hold: u64) -> bool {
+        let has_lasted = self.is_holding(hold);
+        if has_lasted {
+            self.release_logs();
+        }
+        has_lasted
+    }
+
+    fn is_holding(&self, hold: u64) -> bool {
+        self.archiving.hold.is_some_and(|(id, _)| id == hold)
+    }
+
+    /// Ends a hold whose point was abandoned.
+    pub(super) fn expire_hold(&mut self) {
+        if self.archiving.hold.is_some_and(|(_, until_ms)| until_ms <= self.now.mono_ms) {
+            self.release_logs();
+        }
+    }
+
+    fn release_logs(&mut self) {
+        if self.archiving.hold.take().is_none() {
+            return;
+        }
+
+        let groups = self.groups.iter_mut();
+        let held =
+            groups.filter_map(|(id, g)| std::mem::take(&mut g.archive.is_held).then_some(*id));
+        Vec::from_iter(held).into_iter().for_each(|id| self.remove_cut(id));
+    }
+}

@@ -1,0 +1,213 @@
+//! The part of a replica in the archive: the segment that is due, and its piece of a journal.
+
+use crate::archive::pieces::{Base, Chain, PieceOrder, PiecePlan};
+use crate::archive::segments::SegmentName;
+use crate::archive::uploads::{Batches, Content, Upload, full_index};
+use crate::archive::{ArchiveLimits, LogSource};
+use crate::machine::metadata::state::ArchiveClaim;
+use crate::replica::Replica;
+use crate::storage::WriteOp;
+use raft::Storage as _;
+
+/// What a replica remembers of the archive beside its replicated state.
+#[derive(Default)]
+pub(crate) struct ArchiveProgress {
+    /// An end of the log that no segment has reached, and the monotonic time at which it was seen.
+    waiting: Option<(u64, u64)>,
+    /// Whether a point needs the log as it is, so that it is neither truncated nor compacted.
+    pub(crate) is_held: bool,
+}
+
+/// A checkpoint with which a piece may begin.
+struct BaseChoice {
+    index: u64,
+    state_bytes: u64,
+    /// Size of the state and of the entries after it.
+    bytes: u64,
+    is_applied: bool,
+}
+
+/// Segments.
+impl Replica {
+    /// Offset before which all kept records are in segments of an archive.
+    pub fn covered_offset(&self, archive: u64) -> u64 {
+        self.machine().partition().map_or(0, |state| state.covered_offset(archive))
+    }
+
+    /// Estimated bytes of log that are in no segment of an archive.
+    pub(crate) fn unarchived_bytes(&self, archive: u64) -> u64 {
+        let covered = self.covered_offset(archive);
+        if covered < self.machine().next_offset() { self.bytes_from(covered) } else { 0 }
+    }
+
+    /// Returns the segment that this leader should upload now.
+    pub(crate) fn plan_upload(
+        &mut self,
+        claim: &ArchiveClaim,
+        limits: &ArchiveLimits,
+        now_ms: u64,
+        ops: &mut Vec<WriteOp>,
+    ) -> Option<Upload> {
+        let state = self.machine().partition()?;
+        let content = match full_index(state.segments.segments_in(claim.archive), limits) {
+            Some(segments) => Content::Index(segments.to_vec()),
+            None => self.due_batches(claim.archive, limits, now_ms, ops)?,
+        };
+
+        let (generation, term, counter) = (claim.generation, self.term(), self.last_index());
+        let name = SegmentName { generation, term, counter, random: 0 };
+        Some(Upload { group: self.id, name, content })
+    }
+
+    fn due_batches(
+        &mut self,
+        archive: u64,
+        limits: &ArchiveLimits,
+        now_ms: u64,
+        ops: &mut Vec<WriteOp>,
+    ) -> Option<Content> {
+        let start = self.covered_offset(archive);
+        let stable = self.machine().partition()?.stable_offset();
+        self.archive.waiting.take_if(|(end, _)| *end <= start);
+        if stable <= start {
+            return None;
+        }
+
+        // A segment ends at a checkpoint if it can, because a base then has few entries.
+        let (_, since_ms) = *self.archive.waiting.get_or_insert((stable, now_ms));
+        let is_old = now_ms.saturating_sub(since_ms) >= limits.segment_ms;
+        let pending = self.bytes_from(start);
+        let end = if is_old {
+            self.checkpoint(ops);
+            stable
+        } else if pending < limits.object_bytes / 2 {
+            return None;
+        } else {
+            let is_large = |end: &u64| {
+                pending.saturating_sub(self.bytes_from(*end)) >= limits.object_bytes / 2
+            };
+            let ends = self.log().checkpoints().iter().map(|c| c.next_offset);
+            let at_checkpoint =
+                ends.filter(|end| (start + 1..=stable).contains(end)).find(is_large);
+            let is_overdue = pending >= 2 * limits.object_bytes;
+            at_checkpoint.or(Some(stable).filter(|end| is_overdue && is_large(end)))?
+        };
+
+        let state = self.machine().partition()?;
+        let last = state.segments.segments_in(archive).last();
+        let merged = last.filter(|last| last.level == 0 && last.extent.bytes < limits.merge_bytes);
+        let batches = Batches {
+            group: self.id,
+            log: self.log_source(),
+            offsets: start..end,
+            aborted: state.transactions.aborted().clone(),
+        };
+        Some(Content::Batches { merged: merged.copied(), batches })
+    }
+
+    fn log_source(&self) -> LogSource {
+        LogSource { tail: self.log().tail().clone(), store: self.log().store().clone() }
+    }
+}
+
+/// Journals.
+impl Replica {
+    /// Returns what a journal gets of this group; `None` if that is too much.
+    pub(crate) fn plan_piece(
+        &self,
+        order: &PieceOrder,
+        limits: &ArchiveLimits,
+    ) -> Option<PiecePlan> {
+        if order.index > self.committed() {
+            return None;
+        }
+
+        let is_affordable = |bytes| bytes <= limits.piece_bytes_max;
+        let bytes_after = |chain: &Chain| self.bytes_of(order.index - chain.index);
+        let chain = order.previous.filter(|(chain, _)| {
+            self.may_continue(chain, order) && is_affordable(bytes_after(chain))
+        });
+        let base = self.newest_base(order).filter(|base| {
+            is_affordable(base.bytes)
+                && chain.is_none_or(|(chain, age_ms)| self.replaces(base, &chain, age_ms, limits))
+        });
+
+        let (after, bytes, base) = match (base, chain) {
+            (Some(base), _) => (base.index, base.bytes, Some(self.to_base(&base)?)),
+            (None, Some((chain, _))) => (chain.index, bytes_after(&chain), None),
+            (None, None) => return None,
+        };
+        Some(PiecePlan {
+            group: self.id,
+            term: self.raft.raft.raft_log.term(order.index).ok().filter(|term| *term > 0)?,
+            bytes,
+            base,
+            indexes: after + 1..order.index + 1,
+            log: self.log_source(),
+        })
+    }
+
+    /// Committed entries are the same under every leader, unless data was lost.
+    fn may_continue(&self, chain: &Chain, order: &PieceOrder) -> bool {
+        chain.index <= order.index
+            && chain.base_offset <= order.covered_offset
+            && self.log().term(chain.index).is_ok_and(|term| term == chain.term)
+    }
+
+    /// Returns true if a new base is smaller than the entries that it spares, or if the old one is
+    /// due. A new leader may have no recent checkpoint yet, so a large base waits for one.
+    fn replaces(
+        &self,
+        base: &BaseChoice,
+        chain: &Chain,
+        age_ms: u64,
+        limits: &ArchiveLimits,
+    ) -> bool {
+        let spared = self.bytes_of(base.index.saturating_sub(chain.index));
+        let is_smaller = !base.is_applied && (1..spared).contains(&base.state_bytes);
+        let is_small = base.bytes <= chain.bytes + limits.merge_bytes;
+        is_smaller || age_ms >= limits.rebase_ms * if is_small { 1 } else { 2 }
+    }
+
+    /// Finds the newest state at or before the noted index whose records are all in segments.
+    fn newest_base(&self, order: &PieceOrder) -> Option<BaseChoice> {
+        let is_covered =
+            |index, next_offset| index <= order.index && next_offset <= order.covered_offset;
+        let state_bytes = self.log().checkpoints().back()?.state_bytes;
+        if is_covered(self.applied.index, self.machine().next_offset()) {
+            let index = self.applied.index;
+            let stored = self.sized_checkpoints().next_back()?;
+            // Of a busy group, a recent checkpoint may be the smaller choice.
+            if stored.index <= order.previous.map_or(u64::MAX, |(chain, _)| chain.index) {
+                return Some(BaseChoice {
+                    index,
+                    state_bytes,
+                    bytes: state_bytes,
+                    is_applied: true,
+                });
+            }
+        }
+
+        // The store may not have a checkpoint of entries that are not persisted.
+        let persisted = self.raft.raft.raft_log.persisted;
+        let is_usable = |index, next_offset| index <= persisted && is_covered(index, next_offset);
+        let stored = self.sized_checkpoints().rfind(|c| is_usable(c.index, c.next_offset))?;
+        let bytes = stored.state_bytes + self.total_bytes().saturating_sub(stored.log_bytes);
+        let state_bytes = stored.state_bytes;
+        Some(BaseChoice { index: stored.index, state_bytes, bytes, is_applied: false })
+    }
+
+    fn to_base(&self, choice: &BaseChoice) -> Option<Base> {
+        if !choice.is_applied {
+            return Some(Base::Stored(choice.index));
+        }
+
+        match self.applied.to_write(self.id, self.log().term(choice.index).ok()?) {
+            (_, WriteOp::PutCheckpoint { checkpoint, .. }) => {
+                Some(Base::Applied(checkpoint.into()))
+            }
+            (_, WriteOp::PutUnencoded { checkpoint, .. }) => Some(Base::Unencoded(checkpoint)),
+            _ => None,
+        }
+    }
+}

@@ -35,7 +35,8 @@ impl Client {
     pub fn bucket(&self, url: &ObjectUrl) -> anyhow::Result<Bucket> {
         let _ = rustls::crypto::ring::default_provider().install_default(); // fails after the first time
         let has_answered = self.has_answered[url.cloud as usize].clone();
-        let retries = Retries { cloud: url.cloud, attempts_max: None, has_answered };
+        let retries =
+            Retries { cloud: Some(url.cloud), attempts_max: None, patience: None, has_answered };
 
         Ok(match url.cloud {
             Cloud::S3 => {
@@ -52,7 +53,7 @@ impl Client {
 /// A bucket in any cloud. Clones share connections and tokens.
 #[derive(Clone)]
 pub struct Bucket {
-    objects: Arc<dyn ObjectStore>,
+    pub(crate) objects: Arc<dyn ObjectStore>,
     pub(crate) uploads: Arc<dyn MultipartStore>,
     pub(crate) retries: Retries,
 }

@@ -6,6 +6,7 @@
 use crate::url::{Cloud, without_credentials};
 use object_store::client::HttpError;
 use std::error::Error;
+use std::io;
 
 /// Error codes that AWS's SDKs retry whatever the status is.
 const TRANSIENT_CODES: [&str; 7] = [
@@ -25,6 +26,13 @@ const ISSUER_ERRORS: [&str; 3] = [
     "Error reading federated token",
 ];
 
+/// How the library's errors begin if it leaves the status of a store's response unclassified.
+const UNCLASSIFIED_ERRORS: [&str; 2] =
+    ["Error performing list request", "Error performing bulk delete request"];
+
+/// The library's name for the file system.
+pub(crate) const FILE_STORE: &str = "LocalFileSystem";
+
 const NO_BUCKET_CODES: [&str; 2] = ["NoSuchBucket", "ContainerNotFound"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +43,8 @@ pub enum FailureKind {
     NoBucket,
     /// The store has answered with 401, or the issuer of tokens has refused one.
     Unauthenticated,
-    /// The store has answered with 403, which S3 and Azure also use for a wrong key.
+    /// The store has answered with 403, which S3 and Azure also use for a wrong key. Or the file
+    /// system denies the access.
     Forbidden,
     /// No complete response has arrived.
     Unanswered,
@@ -55,9 +64,14 @@ pub struct Failure {
 }
 
 impl Failure {
-    pub(crate) fn with_remedy(mut self, cloud: Cloud) -> Self {
+    pub(crate) fn new(kind: FailureKind, text: String) -> Self {
+        Self { kind, is_from_issuer: false, text }
+    }
+
+    pub(crate) fn with_remedy(mut self, cloud: Option<Cloud>) -> Self {
         use FailureKind::{Forbidden, NoBucket, Unanswered, Unauthenticated};
 
+        let Some(cloud) = cloud else { return self };
         let kind = if self.is_from_issuer { Unauthenticated } else { self.kind };
         let remedy = match (cloud, kind) {
             (Cloud::Gcs, NoBucket) => "create the bucket, or correct its name",
@@ -90,12 +104,22 @@ impl From<object_store::Error> for Failure {
         let is_bucket_missing = code.is_some_and(|code| NO_BUCKET_CODES.contains(&code));
         let is_from_issuer =
             texts.iter().any(|text| ISSUER_ERRORS.iter().any(|start| text.starts_with(start)));
+        let is_unclassified = texts
+            .iter()
+            .any(|text| UNCLASSIFIED_ERRORS.iter().any(|start| text.starts_with(start)));
+        let status = response.as_ref().filter(|_| is_unclassified).and_then(Response::status_code);
+        let status = status.or_else(|| batch_status(root_cause));
 
         let kind = match error {
+            object_store::Error::Generic { store: FILE_STORE, .. } => file_failure_kind(&error),
             object_store::Error::NotFound { .. } if is_bucket_missing => FailureKind::NoBucket,
             object_store::Error::NotFound { .. } => FailureKind::NotFound,
             object_store::Error::Unauthenticated { .. } => FailureKind::Unauthenticated,
             object_store::Error::PermissionDenied { .. } => FailureKind::Forbidden,
+            _ if status == Some(404) && is_bucket_missing => FailureKind::NoBucket,
+            _ if status == Some(401) => FailureKind::Unauthenticated,
+            _ if status == Some(403) => FailureKind::Forbidden,
+            _ if status.is_some_and(is_transient_status) => FailureKind::Transient,
             _ if causes(&error).any(|cause| cause.is::<HttpError>()) => FailureKind::Unanswered,
             _ if response.as_ref().is_some_and(Response::is_transient) => FailureKind::Transient,
             _ if is_from_issuer => FailureKind::Unauthenticated,
@@ -114,6 +138,26 @@ impl From<object_store::Error> for Failure {
             text: join([heading, request.as_deref(), Some(cause.trim_end())]),
         }
     }
+}
+
+fn file_failure_kind(error: &object_store::Error) -> FailureKind {
+    use io::ErrorKind::{PermissionDenied, QuotaExceeded, ReadOnlyFilesystem, StorageFull};
+
+    match causes(error).find_map(|cause| cause.downcast_ref()).map(io::Error::kind) {
+        Some(PermissionDenied | ReadOnlyFilesystem) => FailureKind::Forbidden,
+        Some(StorageFull | QuotaExceeded) => FailureKind::Transient,
+        _ => FailureKind::Permanent,
+    }
+}
+
+/// Returns the status of a deletion in Azure, which arrives inside the response to a batch.
+fn batch_status(error: &str) -> Option<u16> {
+    let (_, status) = error.strip_prefix("Bulk delete request failed")?.rsplit_once("(code: ")?;
+    status.strip_suffix(')')?.parse().ok()
+}
+
+fn is_transient_status(status: u16) -> bool {
+    matches!(status, 408 | 429 | 500 | 502..=599)
 }
 
 /// Returns an error and its sources.
@@ -156,9 +200,12 @@ impl<'a> Response<'a> {
         Some(rest.split_once('<')?.0)
     }
 
+    fn status_code(&self) -> Option<u16> {
+        self.status.get(..3)?.parse().ok()
+    }
+
     fn is_transient(&self) -> bool {
-        let status = self.status.get(..3).and_then(|digits| digits.parse::<u16>().ok());
-        matches!(status, Some(408 | 429 | 500 | 502..=599))
+        self.status_code().is_some_and(is_transient_status)
             || self.element("Code").is_some_and(|code| TRANSIENT_CODES.contains(&code))
     }
 

@@ -21,29 +21,57 @@ const BACKOFF_MAX: Duration = Duration::from_secs(10);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Slowest transfer that succeeds. TCP notices a dead link much sooner.
 const BYTES_PER_SECOND_MIN: u64 = 8 << 10;
+/// Least time for a response. No attempt is added if the patience leaves less.
+const RESPONSE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// The part of the patience that is kept back, so that a timeout is reported within the patience.
+const PATIENCE_RESERVE: Duration = Duration::from_millis(100);
+/// A file system has no outages that are worth a long wait.
+const FILE_ATTEMPTS_MAX: u32 = 3;
 
 /// Returns the time for one attempt of a request that transfers `bytes`.
 pub(crate) fn timeout_for(bytes: u64) -> Duration {
-    RESPONSE_TIMEOUT + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN)
+    RESPONSE_TIMEOUT + transfer_time(bytes)
+}
+
+pub(crate) fn transfer_time(bytes: u64) -> Duration {
+    Duration::from_secs(bytes / BYTES_PER_SECOND_MIN)
 }
 
 /// The failed attempts of one request.
 #[derive(Clone, Copy)]
 struct Attempts {
     count: u32,
+    since_start: Duration,
     since_first_failure: Duration,
     has_store_answered: bool,
 }
 
 #[derive(Clone)]
 pub(crate) struct Retries {
-    pub(crate) cloud: Cloud,
+    /// `None` for the file system.
+    pub(crate) cloud: Option<Cloud>,
     pub(crate) attempts_max: Option<u32>,
+    /// Limits the time from the start of a request's first attempt to the end of its last.
+    pub(crate) patience: Option<Duration>,
     /// Whether the store has ever answered, for any of its buckets.
     pub(crate) has_answered: Arc<AtomicBool>,
 }
 
 impl Retries {
+    pub(crate) fn for_files() -> Self {
+        let has_answered = Arc::new(AtomicBool::new(true));
+        Self { cloud: None, attempts_max: Some(FILE_ATTEMPTS_MAX), patience: None, has_answered }
+    }
+
+    fn patience_left(&self, since_start: Duration) -> Duration {
+        self.patience.unwrap_or(Duration::MAX).saturating_sub(since_start + PATIENCE_RESERVE)
+    }
+
+    /// Returns the time for a response to an attempt that begins `since_start` after the first.
+    pub(crate) fn response_timeout(&self, since_start: Duration) -> Duration {
+        self.patience_left(since_start).clamp(RESPONSE_TIMEOUT_MIN, RESPONSE_TIMEOUT)
+    }
+
     /// Returns the longest pause before the next attempt, or `None` if the request has failed.
     fn backoff(&self, kind: FailureKind, attempts: Attempts) -> Option<Duration> {
         let within = match kind {
@@ -55,7 +83,9 @@ impl Retries {
             | FailureKind::Forbidden
             | FailureKind::Permanent => return None,
         };
-        let time_left = within.saturating_sub(attempts.since_first_failure);
+        let pause_max =
+            self.patience_left(attempts.since_start).saturating_sub(RESPONSE_TIMEOUT_MIN);
+        let time_left = within.saturating_sub(attempts.since_first_failure).min(pause_max);
         if time_left.is_zero() || self.attempts_max.is_some_and(|max| attempts.count >= max) {
             return None;
         }
@@ -73,11 +103,23 @@ impl Retries {
     where
         R: Future<Output = object_store::Result<T>>,
     {
+        self.repeat_steps(|_| self.attempt(timeout, request())).await
+    }
+
+    /// Repeats a sequence of calls of [`Self::attempt`]. `steps` is given the time for a response.
+    pub(crate) async fn repeat_steps<T, R>(
+        &self,
+        steps: impl Fn(Duration) -> R,
+    ) -> Result<T, Failure>
+    where
+        R: Future<Output = Result<T, Failure>>,
+    {
+        let start = Instant::now();
         // The first attempt at a silent address counts towards the time for a first answer.
         let mut first_failure = (!self.has_answered()).then(Instant::now);
         let mut count = 0;
         loop {
-            let mut failure = match self.attempt(timeout, request()).await {
+            let mut failure = match steps(self.response_timeout(start.elapsed())).await {
                 Ok(response) => return Ok(response),
                 Err(failure) => failure,
             };
@@ -85,6 +127,7 @@ impl Retries {
             count += 1;
             let attempts = Attempts {
                 count,
+                since_start: start.elapsed(),
                 since_first_failure: first_failure.get_or_insert_with(Instant::now).elapsed(),
                 has_store_answered: self.has_answered(),
             };
@@ -105,11 +148,11 @@ impl Retries {
         timeout: Duration,
         request: impl Future<Output = object_store::Result<T>>,
     ) -> Result<T, Failure> {
-        let timeout = if self.has_answered() { timeout } else { FIRST_ANSWER_TIMEOUT };
+        let timeout = if self.has_answered() { timeout } else { timeout.min(FIRST_ANSWER_TIMEOUT) };
         let Ok(outcome) = tokio::time::timeout(timeout, request).await else {
-            let text =
-                format!("{} has not answered within {} s", self.cloud.name(), timeout.as_secs());
-            return Err(Failure { kind: FailureKind::Unanswered, is_from_issuer: false, text });
+            let store = self.cloud.map_or("the file system", Cloud::name);
+            let text = format!("{store} has not answered within {:.0} s", timeout.as_secs_f64());
+            return Err(Failure::new(FailureKind::Unanswered, text));
         };
 
         let outcome = outcome.map_err(Failure::from);
@@ -121,7 +164,7 @@ impl Retries {
         outcome
     }
 
-    fn has_answered(&self) -> bool {
+    pub(crate) fn has_answered(&self) -> bool {
         self.has_answered.load(Ordering::Relaxed)
     }
 }
@@ -132,9 +175,18 @@ mod tests {
 
     fn is_retried(kind: FailureKind, seconds: u64, has_store_answered: bool) -> bool {
         let since_first_failure = Duration::from_secs(seconds);
-        let attempts = Attempts { count: 100, since_first_failure, has_store_answered };
-        let retries =
-            Retries { cloud: Cloud::S3, attempts_max: None, has_answered: Arc::default() };
+        let attempts = Attempts {
+            count: 100,
+            since_start: since_first_failure,
+            since_first_failure,
+            has_store_answered,
+        };
+        let retries = Retries {
+            cloud: Some(Cloud::S3),
+            attempts_max: None,
+            patience: None,
+            has_answered: Arc::default(),
+        };
         let backoff = retries.backoff(kind, attempts);
         assert!(backoff.is_none_or(|pause| pause <= BACKOFF_MAX));
         backoff.is_some()

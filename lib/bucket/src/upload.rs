@@ -59,7 +59,7 @@ impl Upload {
             let id = bucket.uploads.create_multipart(&path).await?;
             // Azure has no request that begins an upload, so a block of one byte tests the address
             // and the rights. The block is never committed, and an existing blob stays as it is.
-            if bucket.retries.cloud == Cloud::Azure {
+            if bucket.retries.cloud == Some(Cloud::Azure) {
                 bucket.uploads.put_part(&path, &id, 0, PutPayload::from_static(&[0])).await?;
             }
             Ok(id)

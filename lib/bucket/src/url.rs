@@ -54,6 +54,19 @@ pub enum Url {
     File(PathBuf),
 }
 
+impl fmt::Display for Url {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            // A pasted URL may end with a signature, which is parsed as a part of the key.
+            Self::Object(url) => f.write_str(&without_credentials(&url.to_string())),
+            Self::File(path) => match reqwest::Url::from_file_path(path) {
+                Ok(url) => f.write_str(url.as_str()),
+                Err(()) => write!(f, "{}", path.display()),
+            },
+        }
+    }
+}
+
 /// Why a text is no [`Url`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UrlError {

@@ -34,11 +34,49 @@ impl Gcs {
             Some(READ_ONLY_TOKEN) => return error(403, "AccessDenied"),
             _ => return error(401, "AuthenticationRequired"),
         }
+        if request.uri().path() == "/backups" {
+            return self.list(&decode(parameter(request, "prefix").unwrap_or_default()));
+        }
         if !request.uri().path().starts_with("/backups/") {
             return error(404, "NoSuchBucket");
         }
 
-        if is_read { self.read(request) } else { self.write(request) }
+        match (request.method().as_str(), request.uri().query()) {
+            _ if is_read => self.read(request),
+            ("PUT", None) => self.put(request),
+            ("DELETE", None) => match self.objects.remove(request.uri().path()) {
+                Some(_) => response(204, ""),
+                None => error(404, "NoSuchKey"),
+            },
+            _ => self.write(request),
+        }
+    }
+
+    fn list(&self, prefix: &str) -> Response {
+        let mut contents = String::new();
+        for (path, (_, object)) in &self.objects {
+            let key = decode(&path["/backups/".len()..]);
+            if key.starts_with(prefix) {
+                contents += &format!(
+                    "<Contents><Key>{key}</Key><Size>{}</Size>\
+                     <LastModified>2026-01-01T00:00:00Z</LastModified></Contents>",
+                    object.len()
+                );
+            }
+        }
+        response(200, format!("<ListBucketResult>{contents}</ListBucketResult>"))
+    }
+
+    fn put(&mut self, request: &Request) -> Response {
+        let path = request.uri().path();
+        let must_be_new = header(request, "x-goog-if-generation-match") == Some("0");
+        if must_be_new && self.objects.contains_key(path) {
+            return error(412, "PreconditionFailed");
+        }
+
+        let etag = fastrand::u64(..).to_string();
+        self.objects.insert(path.into(), (etag.clone(), request.body().clone()));
+        with_header(response(200, ""), "etag", &etag)
     }
 
     fn read(&self, request: &Request) -> Response {
@@ -52,8 +90,14 @@ impl Gcs {
         let found = match header(request, "range").and_then(|range| range.strip_prefix("bytes=")) {
             Some(range) => {
                 let (first, last) = range.split_once('-').unwrap();
-                let bytes = object.slice(first.parse::<usize>().unwrap()..=last.parse().unwrap());
-                let content_range = format!("bytes {range}/{}", object.len());
+                let first = first.parse::<usize>().unwrap();
+                if first >= object.len() {
+                    return error(416, "InvalidRange");
+                }
+
+                let last = last.parse::<usize>().unwrap().min(object.len() - 1);
+                let bytes = object.slice(first..=last);
+                let content_range = format!("bytes {first}-{last}/{}", object.len());
                 with_header(response(206, bytes), "content-range", &content_range)
             }
             None => response(200, object.clone()),
@@ -91,6 +135,17 @@ impl Gcs {
 
 fn parameter<'a>(request: &'a Request, name: &str) -> Option<&'a str> {
     request.uri().query()?.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
+}
+
+/// Reverses percent-encoding.
+fn decode(text: &str) -> String {
+    let mut parts = text.split('%');
+    let mut bytes = Vec::from(parts.next().unwrap());
+    for part in parts {
+        bytes.push(u8::from_str_radix(&part[..2], 16).unwrap());
+        bytes.extend(part[2..].bytes());
+    }
+    String::from_utf8(bytes).unwrap()
 }
 
 fn with_header(mut response: Response, name: &'static str, value: &str) -> Response {

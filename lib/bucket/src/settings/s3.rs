@@ -21,6 +21,8 @@ impl Settings {
         }
         let mut builder =
             AmazonS3Builder::new().with_client_options(client).with_retry(no_retries());
+        // Every store has the plain DELETE, and its status tells why it has failed.
+        builder = builder.with_disable_bulk_delete(true);
 
         // Object Lock requires a checksum. The signature of a part already needs this one.
         if sends_checksums(variables.text("AWS_REQUEST_CHECKSUM_CALCULATION")?)? {

@@ -3,6 +3,7 @@
 
 mod credentials;
 mod failures;
+mod folders;
 mod objects;
 
 use std::io::Read as _;
@@ -18,9 +19,13 @@ fn open(url: &str, variables: &[(&str, &str)]) -> anyhow::Result<Bucket> {
     Client::new(variables.iter().copied()).bucket(&url)
 }
 
-/// Opens a bucket of any cloud, with the credentials that the harness's stores accept.
 fn bucket_at(url: &str, endpoint: &str) -> Bucket {
-    let variables = [
+    open(url, &variables_for(endpoint)).unwrap()
+}
+
+/// Returns the settings of every cloud, with the credentials that the harness's stores accept.
+fn variables_for(endpoint: &str) -> [(&str, &str); 8] {
+    [
         ("AWS_ENDPOINT_URL", endpoint),
         ("AWS_ACCESS_KEY_ID", "weir"),
         ("AWS_SECRET_ACCESS_KEY", "secret"),
@@ -29,8 +34,7 @@ fn bucket_at(url: &str, endpoint: &str) -> Bucket {
         ("AZURE_STORAGE_ENDPOINT", endpoint),
         ("AZURE_STORAGE_ACCOUNT", azurite::ACCOUNT),
         ("AZURE_STORAGE_KEY", azurite::KEY),
-    ];
-    open(url, &variables).unwrap()
+    ]
 }
 
 async fn write(bucket: &Bucket, key: &str, bytes: &[u8]) -> anyhow::Result<()> {

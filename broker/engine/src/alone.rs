@@ -22,6 +22,7 @@ use weir_core::machine::metadata::command::{Command, CommandKind};
 use weir_core::machine::metadata::state::{Broker, MetadataState};
 use weir_core::memory_store::MemoryStore;
 use weir_core::node::Node;
+use weir_core::node::incarnation::IdOrigin;
 use weir_core::shards::{FIRST_SHARD, Shards};
 use weir_core::storage::{Store, StoreError};
 use weir_records::Record;
@@ -87,7 +88,9 @@ pub(crate) fn open(
     first: &MetadataState,
 ) -> Result<(Vec<Node>, Arc<BrokerView>), StoreError> {
     let is_new = store.load()?.is_empty();
-    let mut nodes = Node::open_shards(ID, store.clone(), limits, seed, clock.now(), shards)?;
+    let origin = if is_new { IdOrigin::ThisProcess } else { IdOrigin::EarlierProcess };
+    let mut nodes =
+        Node::open_shards(ID, origin, store.clone(), limits, seed, clock.now(), shards)?;
     let node = &mut nodes[FIRST_SHARD];
     if is_new {
         node.create_metadata_replica(ReplicaId(ID.0), Some(first));

@@ -44,6 +44,7 @@ use weir_core::limits::Limits;
 use weir_core::machine::metadata::command::CommandKind;
 use weir_core::machine::metadata::state::{Broker, MetadataState};
 use weir_core::node::Node;
+use weir_core::node::incarnation::IdOrigin;
 use weir_core::shards::{FIRST_SHARD, Shards};
 use weir_core::storage::{Store, StoreError};
 use weir_engine::memory::budget::Budget;
@@ -146,6 +147,9 @@ async fn open_and_serve(config: Config, budget: Budget) -> anyhow::Result<Runnin
     let expected = expected_cluster_id(&config);
     let me = own_entry(&config, &ports);
     let formation = Arc::new(identity::open(me.clone(), peers, expected, store.clone(), dialer)?);
+    // before the peer port is served, where another broker may assign an id
+    let has_id = formation.identity().broker_id != 0;
+    let origin = if has_id { IdOrigin::EarlierProcess } else { IdOrigin::ThisProcess };
     store.handle_accepted_loss(|| {
         let broker = BrokerId(formation.identity().broker_id);
         if has_peers { identity::mark_rolled_back(&store, broker) } else { Ok(()) }
@@ -164,7 +168,8 @@ async fn open_and_serve(config: Config, budget: Budget) -> anyhow::Result<Runnin
     let weak_store = Arc::downgrade(&store);
     let introductions = Arc::new(Introductions::new(&formation, known));
     let remote = Arc::new(RemoteBrokers::new(formation));
-    let (view, driver) = start_core(&config, &budget, &identity, store, &introductions, &metrics)?;
+    let (view, driver) =
+        start_core(&config, &budget, &identity, origin, store, &introductions, &metrics)?;
     let settings = ports.settings.clone();
     let engine =
         Engine::new(view.clone(), driver.clone(), metrics, remote.clone(), settings, budget);
@@ -276,6 +281,7 @@ fn start_core(
     config: &Config,
     budget: &Budget,
     identity: &Identity,
+    origin: IdOrigin,
     store: Arc<RocksStore>,
     introductions: &Arc<Introductions>,
     metrics: &Arc<Metrics>,
@@ -283,7 +289,7 @@ fn start_core(
     let broker = BrokerId(identity.broker_id);
     let cluster_id = identity.cluster_id.clone();
     let clock = Clock::new();
-    let shards = open_core(config, budget, identity, store.clone(), &clock)?;
+    let shards = open_core(config, budget, identity, origin, store.clone(), &clock)?;
     let core = &shards[FIRST_SHARD];
     let driver = Driver::new(core.shards());
     let not_opened = shards.iter().flat_map(|shard| {
@@ -365,6 +371,7 @@ fn open_core(
     config: &Config,
     budget: &Budget,
     identity: &Identity,
+    origin: IdOrigin,
     store: Arc<RocksStore>,
     clock: &Clock,
 ) -> anyhow::Result<Vec<Node>> {
@@ -378,8 +385,8 @@ fn open_core(
     let by_default = processors::default_shards(processors::available(), budget.tails.limit());
     let shards = Shards::new(config.shards.unwrap_or(by_default));
 
-    let mut nodes = match Node::open_shards(BrokerId(id), store, limits, seed, clock.now(), shards)
-    {
+    let opened = Node::open_shards(BrokerId(id), origin, store, limits, seed, clock.now(), shards);
+    let mut nodes = match opened {
         Err(StoreError::Unsupported(record)) => exit::too_old(record),
         Err(error) if error.is_damage() => {
             let data = config.data.display();

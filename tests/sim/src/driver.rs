@@ -6,11 +6,12 @@ use crate::host::{GONE, ROUND_MS_MAX};
 use crate::points::delays;
 use crate::shard::Shard;
 use weir_core::effects::{Damage, DiskSpace, Effects, PeerMessage, Round};
-use weir_core::ids::{BrokerId, RaftGroupId, ReplicaId};
+use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId, ReplicaId};
 use weir_core::limits::Limits;
 use weir_core::node::Node;
+use weir_core::node::incarnation::IdOrigin;
 use weir_core::shards::FIRST_SHARD;
-use weir_core::storage::{Store as _, StoreError};
+use weir_core::storage::StoreError;
 
 impl World {
     /// Starts a broker's process with the data on its disk.
@@ -20,7 +21,10 @@ impl World {
         let host = self.hosts.get_mut(&id).expect("a host");
         let limits = Limits { feature_level_max: host.supports, ..self.limits.clone() };
         let now = host.time(self.now);
-        let mut nodes = match Node::open_shards(id, host.store.clone(), limits, seed, now, shards) {
+        let origin =
+            if host.starts == 0 { IdOrigin::ThisProcess } else { IdOrigin::EarlierProcess };
+        let opened = Node::open_shards(id, origin, host.store.clone(), limits, seed, now, shards);
+        let mut nodes = match opened {
             Err(StoreError::Unsupported(record)) => return self.too_old(id, &record),
             opened => opened.expect("memory does not fail"),
         };
@@ -29,11 +33,13 @@ impl World {
             "broker {id} found damage: nothing was damaged"
         );
 
-        // A founder has lost power before its first sync.
+        // A founder has lost power before its first sync, or has a copy of its disk from then.
+        let first = &mut nodes[FIRST_SHARD];
         if let Some(plan) = &host.plan
-            && host.store.load().expect("memory does not fail").is_empty()
+            && first.group(METADATA_GROUP).is_none()
+            && !first.damaged().contains_key(&METADATA_GROUP)
         {
-            nodes[FIRST_SHARD].create_metadata_replica(ReplicaId(id.0), Some(plan));
+            first.create_metadata_replica(ReplicaId(id.0), Some(plan));
         }
 
         host.shards = nodes.into_iter().map(Shard::new).collect();

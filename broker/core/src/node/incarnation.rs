@@ -2,8 +2,8 @@
 //!
 //! An old copy of a volume forgets votes and acknowledged records, and nothing in the copy itself
 //! shows that. Therefore each broker counts the starts and the progress of its data in an
-//! [`Incarnation`], which other brokers remember. A broker that starts with data asks the others
-//! first, and until then it neither votes nor appends.
+//! [`Incarnation`], which other brokers remember. A broker that starts with data, or with an id from
+//! an earlier process, asks the others first, and until then it neither votes nor appends.
 //!
 //! | state | meaning |
 //! |---|---|
@@ -26,6 +26,15 @@ use crate::machine::metadata::command::{Command, CommandKind, SetIncarnation};
 use crate::machine::metadata::state::{MetadataState, Phase};
 use crate::storage::WriteOp;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// Which process has received a broker's id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IdOrigin {
+    /// This one, by forming or joining a cluster. No other process has voted under the id.
+    ThisProcess,
+    /// An earlier one. Even a store without replicas may be an old copy.
+    EarlierProcess,
+}
 
 /// Conclusion from the answers so far.
 #[derive(Debug, PartialEq, Eq)]
@@ -63,8 +72,10 @@ fn judge(
         return Judgement::Old { newest: answer.newest, known_by: *known_by };
     }
     // The metadata of a broker that was stopped for long may name members that were removed since.
-    let newer = answers.values().filter(|a| a.version > version).max_by_key(|a| a.version);
-    let members = newer.map_or(members, |a| &a.members[..]);
+    let members = newer_answer(answers, version).map_or(members, |a| &a.members[..]);
+    if members.is_empty() {
+        return Judgement::Wait; // a broker without metadata cannot tell that it is alone
+    }
     let others: BTreeSet<BrokerId> = members.iter().copied().filter(|b| *b != me).collect();
 
     // Of equally new answers, that of a voter that stands in names one witness more.
@@ -86,6 +97,14 @@ fn judge(
         return Judgement::Newest;
     }
     Judgement::Wait
+}
+
+/// The answer from the newest metadata, if that is newer than `version`.
+fn newer_answer(
+    answers: &BTreeMap<BrokerId, IncarnationAnswer>,
+    version: u64,
+) -> Option<&IncarnationAnswer> {
+    answers.values().filter(|a| a.version > version).max_by_key(|a| a.version)
 }
 
 /// Ticks after which any majority of answers is enough: 5 s.
@@ -133,18 +152,19 @@ pub(super) struct Guard {
 
 /// This broker's own data.
 impl Guard {
-    /// The guard of the broker `me`, as its disk has it. An empty disk holds nothing that could be
-    /// outdated.
+    /// The guard of the broker `me`, as its disk has it. Only a broker with a new id and an `empty`
+    /// store has nothing that could be outdated.
     pub(super) fn open(
         me: BrokerId,
         incarnations: &[(BrokerId, Incarnation)],
         empty: bool,
+        origin: IdOrigin,
         seed: u64,
     ) -> Self {
         let own =
             incarnations.iter().find(|(b, _)| *b == me).map_or(Incarnation::default(), |(_, i)| *i);
         let newest = incarnations.iter().copied().filter(|(b, _)| *b != me).collect();
-        let fresh = empty && own == Incarnation::default();
+        let fresh = origin == IdOrigin::ThisProcess && empty && own == Incarnation::default();
         let startup = if fresh { Startup::TakingPart } else { Startup::Asking };
         Self { me, startup, own, nonce: mix(seed), newest, ..Self::default() }
     }
@@ -188,6 +208,11 @@ impl Guard {
     /// Each answer lists all members, so many of them are neither requested nor judged as often.
     fn has_many_answers(&self) -> bool {
         self.answers.len() > FULL_MESH_BROKERS_MAX
+    }
+
+    /// The members according to the answers, if these are from newer metadata than `meta`.
+    pub(super) fn newer_members(&self, meta: &MetadataState) -> impl Iterator<Item = BrokerId> {
+        newer_answer(&self.answers, meta.version).into_iter().flat_map(|a| &a.members).copied()
     }
 
     /// Returns true if a broker gets the query in this tick.
@@ -520,7 +545,8 @@ mod tests {
             ..answer(5, true)
         };
         let meta = MetadataState::default();
-        let mut guard = Guard::open(ME, &[(ME, Incarnation(5))], false, 0);
+        let mut guard =
+            Guard::open(ME, &[(ME, Incarnation(5))], false, IdOrigin::EarlierProcess, 0);
         let mut out = Effects::default();
 
         // Broker 3 is a witness only by its outdated metadata.
@@ -544,7 +570,7 @@ mod tests {
         let peer = BrokerId(2);
         let first = Incarnation::default().next_start();
         let second = first.next_start();
-        let mut guard = Guard::open(ME, &[], true, 0);
+        let mut guard = Guard::open(ME, &[], true, IdOrigin::ThisProcess, 0);
         let rows = |guard: &mut Guard| {
             let mut ops = Vec::new();
             guard.write_others(&mut ops);

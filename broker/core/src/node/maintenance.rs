@@ -124,6 +124,8 @@ impl Node {
         let Some(query) = self.guard.query() else { return };
         self.guard.decide(&self.meta, self.ticks, &mut self.ops, &mut self.out);
         let known = members(&self.meta).chain(self.liveness.known_brokers());
+        // Brokers without metadata do not contact each other, but may need each other's answers.
+        let known = known.chain(self.guard.newer_members(&self.meta));
         let known = known.filter(|b| self.guard.asks(*b, self.ticks));
         let others: BTreeSet<BrokerId> = known.filter(|b| *b != self.broker).collect();
         let queries = others.into_iter().map(|to| (to, PeerMessage::IncarnationQuery(query)));

@@ -82,7 +82,7 @@ use crate::node::clocks::Clocks;
 use crate::node::controller::Controller;
 use crate::node::disk_pressure::DiskPressure;
 use crate::node::handoffs::{FirstShard, FurtherShard};
-use crate::node::incarnation::Guard;
+use crate::node::incarnation::{Guard, IdOrigin};
 use crate::node::leaders::{Claims, KnownLeaders};
 use crate::node::liveness::Liveness;
 use crate::node::neighbours::Neighbours;
@@ -185,7 +185,8 @@ pub struct Node {
 
 /// Start.
 impl Node {
-    /// Opens the replicas that the store holds. A damaged replica does not affect the others.
+    /// Opens the replicas that the store holds. A damaged replica does not affect the others. An
+    /// empty store counts as that of a new broker.
     ///
     /// # Errors
     /// [`StoreError::Unsupported`] if the data has records of a newer version; errors of the store.
@@ -196,15 +197,19 @@ impl Node {
         seed: u64,
         now: Now,
     ) -> Result<Self, StoreError> {
-        Ok(Self::open_shards(broker, store, limits, seed, now, Shards::ONE)?.remove(FIRST_SHARD))
+        let origin = IdOrigin::ThisProcess;
+        let mut nodes = Self::open_shards(broker, origin, store, limits, seed, now, Shards::ONE)?;
+        Ok(nodes.remove(FIRST_SHARD))
     }
 
     /// As [`Self::open`], with a node for each shard. `limits` are those of the whole broker.
+    /// `origin` tells whether an empty store may be an old copy.
     ///
     /// # Errors
     /// Those of [`Self::open`].
     pub fn open_shards(
         broker: BrokerId,
+        origin: IdOrigin,
         store: Arc<dyn Store>,
         mut limits: Limits,
         seed: u64,
@@ -218,7 +223,7 @@ impl Node {
         limits.tail_bytes_max /= shards.count() as u64;
 
         let empty_shard = |shard: usize| {
-            let guard = Guard::open(broker, &incarnations, stored.is_empty(), seed);
+            let guard = Guard::open(broker, &incarnations, stored.is_empty(), origin, seed);
             let seed = seed ^ avalanche(shard as u64);
             Self::without_replicas(broker, store.clone(), limits.clone(), seed, now, guard, shards)
         };

@@ -288,7 +288,8 @@ fn a_broker_that_returns_applies_no_settings_that_may_have_changed_meanwhile() {
         let direct = node.take_effects().direct;
         let [(_, PeerMessage::IncarnationQuery(query))] = direct[..] else { panic!("{direct:?}") };
         let (nonce, version) = (query.nonce, meta.version + u64::from(has_changed));
-        let answer = IncarnationAnswer { nonce, version, ..Default::default() };
+        let members = vec![BrokerId(1), BrokerId(2)];
+        let answer = IncarnationAnswer { nonce, version, members, ..Default::default() };
         node.peer(BrokerId(2), PeerMessage::IncarnationAnswer(answer));
         node.pass_time(50, 6_000);
         assert_eq!(node.has_outdated_metadata(), has_changed);

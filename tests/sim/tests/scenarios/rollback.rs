@@ -1,9 +1,40 @@
 //! Volumes that are replaced by old copies, and logs that have lost committed entries.
 
 use super::*;
+use weir_core::node::incarnation::IdOrigin;
+use weir_core::shards::{FIRST_SHARD, Shards};
+use weir_store::mem::MemStore;
 
 /// Two brokers acknowledge records that the third does not have. Then the disk of one is replaced
 /// by an old copy. Without the guard, it and the third would continue without these records.
+fn roll_back_one(world: &mut World, seed: u64, [copied, away, other]: [BrokerId; 3]) {
+    world.stop(away, u64::MAX);
+    let before = world.history.acknowledged();
+    world.run(6_000, Faults::None);
+    assert!(world.history.acknowledged() > before, "seed {seed}: two of three must continue");
+    world.stop(other, u64::MAX);
+    world.roll_back(copied);
+    world.start_again(away);
+    world.start_again(copied);
+    let before = world.history.acknowledged();
+    world.run(15_000, Faults::None);
+    assert!(!world.taking_part().contains(&copied), "seed {seed}: it takes part with old data");
+    assert_eq!(
+        world.history.acknowledged(),
+        before,
+        "seed {seed}: records are committed without earlier acknowledged ones"
+    );
+    assert_eq!(world.rolled_back(away), [copied], "seed {seed}");
+    assert!(
+        matches!(world.alarms[..], [Alarm::RolledBack { .. }, ..]),
+        "seed {seed}: {:?}",
+        world.alarms
+    );
+    world.settle();
+    assert!(!world.brokers().contains(&copied), "seed {seed}: it has joined under a new id");
+    world.check();
+}
+
 #[test]
 fn an_old_copy_of_a_disk_neither_votes_nor_appends_and_is_rebuilt() {
     for seed in 0..20 {
@@ -15,32 +46,100 @@ fn an_old_copy_of_a_disk_neither_votes_nor_appends_and_is_rebuilt() {
             world.crash(copied); // half of the brokers are restarted after the copy
         }
         world.run(8_000, Faults::None);
-        world.stop(away, u64::MAX);
-        let before = world.history.acknowledged();
-        world.run(6_000, Faults::None);
-        assert!(world.history.acknowledged() > before, "seed {seed}: two of three must continue");
-        world.stop(other, u64::MAX);
-        world.roll_back(copied);
-        world.start_again(away);
-        world.start_again(copied);
-        let before = world.history.acknowledged();
-        world.run(15_000, Faults::None);
-        assert!(!world.taking_part().contains(&copied), "seed {seed}: it takes part with old data");
-        assert_eq!(
-            world.history.acknowledged(),
-            before,
-            "seed {seed}: records are committed without earlier acknowledged ones"
-        );
-        assert_eq!(world.rolled_back(away), [copied], "seed {seed}");
-        assert!(
-            matches!(world.alarms[..], [Alarm::RolledBack { .. }, ..]),
-            "seed {seed}: {:?}",
-            world.alarms
-        );
-        world.settle();
-        assert!(!world.brokers().contains(&copied), "seed {seed}: it has joined under a new id");
-        world.check();
+        roll_back_one(&mut world, seed, [copied, away, other]);
     }
+}
+
+#[test]
+fn a_copy_from_before_a_founders_first_sync_is_detected() {
+    for seed in 0..10 {
+        let mut world = World::new(seed, 3, 3);
+        let (copied, away, other) = three(seed);
+        world.copy_volume(copied);
+        world.run(8_000, Faults::None);
+        roll_back_one(&mut world, seed, [copied, away, other]);
+    }
+}
+
+#[test]
+fn a_copy_from_before_a_joiners_first_metadata_is_detected() {
+    for seed in 0..10 {
+        let mut world = healthy(seed, 2_000);
+        let (lost, away, other) = three(seed);
+        let joiner = join_without_metadata(&mut world, seed, lost);
+        world.copy_volume(joiner);
+        world.heal();
+        world.run(15_000, Faults::None);
+        roll_back_one(&mut world, seed, [joiner, away, other]);
+    }
+}
+
+/// Replaces a broker, and returns its successor, which gets no metadata until [`World::heal`]. With
+/// an odd seed, the successor has stored its first incarnation; otherwise its disk is empty.
+fn join_without_metadata(world: &mut World, seed: u64, lost: BrokerId) -> BrokerId {
+    world.lose_volume(lost);
+    let joiner = (0..10_000).find_map(|_| {
+        world.run(1, Faults::None);
+        world.brokers().into_iter().find(|broker| broker.0 > 3)
+    });
+    let joiner = joiner.expect("a broker joins");
+
+    world.isolate_metadata(joiner, u64::MAX);
+    world.run(if seed % 2 == 1 { 500 } else { 1 }, Faults::None);
+    assert_eq!(world.metadata_replica(joiner), None, "seed {seed}");
+    joiner
+}
+
+#[test]
+fn founders_that_all_lose_power_before_their_first_sync_take_part() {
+    for (seed, brokers) in (0..20).zip([1, 3].into_iter().cycle()) {
+        let mut world = World::new(seed, brokers, brokers as u32);
+        world.brokers().into_iter().for_each(|broker| world.stop(broker, 100));
+        world.run(2_000, Faults::None);
+        assert_eq!(world.taking_part(), world.brokers(), "seed {seed}");
+        assert_eq!(world.alarms, [], "seed {seed}");
+        world.finish();
+    }
+}
+
+#[test]
+fn a_joiner_that_loses_power_before_its_first_metadata_takes_part() {
+    for seed in 0..10 {
+        let mut world = healthy(seed, 2_000);
+        let joiner = join_without_metadata(&mut world, seed, three(seed).0);
+        world.stop(joiner, 100);
+        world.run(2_000, Faults::None);
+        assert!(world.taking_part().contains(&joiner), "seed {seed}");
+        assert_eq!(world.alarms, [], "seed {seed}");
+        world.finish();
+    }
+}
+
+/// If most members are such joiners, the brokers that contact them are no majority.
+#[test]
+fn a_joiner_without_metadata_asks_the_members_that_an_answer_names() {
+    let store = std::sync::Arc::new(MemStore::default());
+    let origin = IdOrigin::EarlierProcess;
+    let opened =
+        Node::open_shards(BrokerId(5), origin, store, Limits::default(), 1, at(0), Shards::ONE);
+    let mut node = opened.unwrap().remove(FIRST_SHARD);
+    let queries_until = |node: &mut Node, ms| {
+        node.tick(at(ms));
+        let queries = node.take_effects().direct.into_iter().filter_map(|sent| match sent {
+            (to, PeerMessage::IncarnationQuery(query)) => Some((to.0, query.nonce)),
+            _ => None,
+        });
+        BTreeMap::from_iter(queries)
+    };
+
+    node.peer(BrokerId(1), PeerMessage::Alive);
+    let nonce = queries_until(&mut node, 1_000)[&1];
+    let members = (1..=5).map(BrokerId).collect();
+    let answer = IncarnationAnswer { nonce, version: 9, members, ..Default::default() };
+    node.peer(BrokerId(1), PeerMessage::IncarnationAnswer(answer));
+
+    assert_eq!(Vec::from_iter(queries_until(&mut node, 2_000).into_keys()), [1, 2, 3, 4]);
+    assert_eq!(node.startup(), Startup::Asking);
 }
 
 /// Three brokers in an order that depends on the seed.

@@ -13,6 +13,7 @@ use crate::machine::metadata::command::{
 use crate::machine::metadata::state::{Broker, MetadataState, TopicSpec};
 use crate::memory_store::MemoryStore;
 use crate::node::Node;
+use crate::node::incarnation::IdOrigin;
 use crate::node::leaders::ANNOUNCE_TICKS;
 use crate::node::vitals::STALL_TICKS;
 use crate::replica::Replica;
@@ -77,8 +78,10 @@ impl Cluster {
         // The tests decide where leaders are.
         let limits = Limits { balance_after_ms: u64::MAX, ..Default::default() };
         let shards = Shards::new(count);
+        let has_run = broker < self.brokers.len();
+        let origin = if has_run { IdOrigin::EarlierProcess } else { IdOrigin::ThisProcess };
         let mut nodes =
-            Node::open_shards(id(broker), store, limits, seed, self.now, shards).unwrap();
+            Node::open_shards(id(broker), origin, store, limits, seed, self.now, shards).unwrap();
         nodes[FIRST_SHARD].balancing.settings.paused = true;
         nodes
     }

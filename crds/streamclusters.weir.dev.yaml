@@ -78,6 +78,62 @@ spec:
                 items:
                   type: string
                 type: array
+              archive:
+                description: 'The bucket to which brokers continuously upload the cluster. Default: none.'
+                nullable: true
+                properties:
+                  history:
+                    description: |-
+                      Time for which points, and so deleted records, remain; `10s` to `365d`, and at least three
+                      intervals. Default: `24h`.
+                    maxLength: 64
+                    nullable: true
+                    pattern: ^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: use 10s to 365d
+                      rule: '!self.matches(''^[0-9]{1,6}(ms|s|m|h)$'') || duration(self) >= duration(''10s'') && duration(self) <= duration(''8760h'')'
+                    - message: use a duration such as 30s, 1h30m or 7d
+                      rule: type(self) != string || self.matches(r'^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$')
+                  interval:
+                    description: 'Time between points, which is about what a lost cluster loses; `1s` to `1h`. Default: `10s`.'
+                    maxLength: 64
+                    nullable: true
+                    pattern: ^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: use 1s to 1h
+                      rule: '!self.matches(''^[0-9]{1,6}(ms|s|m|h)$'') || duration(self) >= duration(''1s'') && duration(self) <= duration(''1h'')'
+                    - message: use a duration such as 30s, 1h30m or 7d
+                      rule: type(self) != string || self.matches(r'^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)+$')
+                  secretName:
+                    description: |-
+                      Secret in the cluster's namespace whose keys become environment variables of the brokers,
+                      such as `AWS_ACCESS_KEY_ID` and `AWS_ENDPOINT_URL`. A change of its contents rolls the pods,
+                      so keep the old key valid until the roll has ended. Default: the identity of the pods.
+                    maxLength: 253
+                    nullable: true
+                    pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                    type: string
+                  serviceAccountAnnotations:
+                    additionalProperties:
+                      type: string
+                    description: |-
+                      Annotations of the brokers' ServiceAccount `NAME-broker` that give the pods an identity, such
+                      as `eks.amazonaws.com/role-arn`. A change rolls the pods.
+                    type: object
+                  url:
+                    description: |-
+                      `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`. Each cluster needs its
+                      own. `file:///PATH` needs a volume that all brokers share, mounted with `template`.
+                    maxLength: 1024
+                    type: string
+                    x-kubernetes-validations:
+                    - message: use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///PATH; credentials belong in the Secret of secretName
+                      rule: self.matches('^((s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*(/[^?]*)?|file:///[^?]*)$')
+                required:
+                - url
+                type: object
               audit:
                 default:
                   sessions: false
@@ -1619,6 +1675,55 @@ spec:
                 description: Address for clients, `host:port`.
                 nullable: true
                 type: string
+              archive:
+                description: Newest points in the bucket of `spec.archive`.
+                nullable: true
+                properties:
+                  measuredAt:
+                    description: |-
+                      Time at which these points were the newest. They are updated each minute, and whenever the
+                      reason of `Archiving` changes.
+                    format: date-time
+                    type: string
+                  newest:
+                    description: Newest point of any kind.
+                    nullable: true
+                    properties:
+                      number:
+                        description: Number of the point, as in `weir restore --point`.
+                        format: int64
+                        type: integer
+                      time:
+                        description: Time of the state that it holds.
+                        format: date-time
+                        type: string
+                    required:
+                    - number
+                    - time
+                    type: object
+                  newestExact:
+                    description: Newest point that shows all partitions at the same instant.
+                    nullable: true
+                    properties:
+                      number:
+                        description: Number of the point, as in `weir restore --point`.
+                        format: int64
+                        type: integer
+                      time:
+                        description: Time of the state that it holds.
+                        format: date-time
+                        type: string
+                    required:
+                    - number
+                    - time
+                    type: object
+                  url:
+                    description: URL that the brokers use.
+                    type: string
+                required:
+                - measuredAt
+                - url
+                type: object
               audience:
                 description: Audience that ServiceAccount tokens need for this cluster.
                 nullable: true
@@ -1676,6 +1781,7 @@ spec:
                   replaced. `Degraded`: a partition lacks a leader or a replica. `UpgradeFinalized`: the
                   brokers use everything that their version supports. `Secured`: all brokers require TLS,
                   credentials and grants. `CertificateInvalid`: a certificate of the spec cannot be used.
+                  `Archiving`, only with `spec.archive`: the bucket has a recent, exact point.
                   These exist only while they are true: `Reconciling`: the spec is not carried out yet.
                   `Stalled`: that needs an administrator. `Colocated`: a majority of the brokers shares a node
                   or a zone, or one zone's failure would stop the topics that the message names.

@@ -23,7 +23,7 @@ type Plain<T> = T extends string ? \`\${T}\` : T extends (infer U)[] ? Plain<U>[
 type Some<T> = T extends unknown[] ? T : T extends object ? { [K in keyof T]?: Some<T[K]> } : T;
 export const board: Plain<Dashboard> = $(cat "$board");
 EOD
-    jq -r '.panels[] | "export const options\(.id): Some<Plain<\(.type).Options>> = \(.options);",
+    jq -r '.panels[] | .panels[]? // . | "export const options\(.id): Some<Plain<\(.type).Options>> = \(.options);",
       (select(.fieldConfig.defaults.custom) | "export const custom\(.id): Plain<\(.type).FieldConfig> = \(.fieldConfig.defaults.custom);")' "$board"
   } > "$work/$(basename "$board" .json).ts"
 done

@@ -423,6 +423,40 @@ groups:
           summary: "Weir replica is not catching up"
           description: "Publishers of {{ if $labels.partition }}{{ $labels.topic }}/{{ $labels.partition }}{{ else }}a folded topic{{ end }} have been throttled by {{ $value }}% for ten minutes, and a replica is still far behind."
           runbook_url: docs/runbook.md#weirreplicadoesnotcatchup
+      - alert: WeirArchivePointTooOld
+        # Only the controller reports the age, so the labels leave out its pod.
+        expr: >-
+          max by (namespace, weir_cluster) (label_replace(weir_archive_point_age_seconds{exact="false"}, "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))
+          > 60 + 3 * max by (namespace, weir_cluster) (label_replace(weir_archive_interval_seconds, "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Weir archive has no recent point"
+          description: "Cluster {{ $labels.weir_cluster }} has written no point for {{ $value | humanizeDuration }}. Later records are only on its disks."
+          runbook_url: docs/runbook.md#weirarchivepointtooold
+      - alert: WeirArchiveExactPointTooOld
+        # The difference stops growing while there are no points at all, which is the alert above.
+        expr: >-
+          max by (namespace, weir_cluster) (label_replace(
+          weir_archive_point_age_seconds{exact="true"} - ignoring (exact) weir_archive_point_age_seconds{exact="false"}, "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))
+          > 900 + 3 * max by (namespace, weir_cluster) (label_replace(weir_archive_interval_seconds, "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Weir archive has no recent exact point"
+          description: "The points of cluster {{ $labels.weir_cluster }} have been inexact for {{ $value | humanizeDuration }}. They may lack partitions or tear transactions."
+          runbook_url: docs/runbook.md#weirarchiveexactpointtooold
+      - alert: WeirArchiveDamaged
+        expr: ((weir_archive_damaged_total unless weir_archive_damaged_total offset 1h) or increase(weir_archive_damaged_total[1h])) > 0
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Weir archive is damaged"
+          description: "{{ $labels.pod }} found a corrupt or missing object in the bucket."
+          runbook_url: docs/runbook.md#weirarchivedamaged
       - alert: WeirOperatorNotReconciling
         expr: max by (namespace) (weir_operator_leader) < 1 or absent(weir_operator_leader)
         for: 5m

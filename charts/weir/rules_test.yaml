@@ -711,3 +711,45 @@ tests:
               summary: "Weir has no recent backup"
               description: "The CronJob weir-backup in never has not succeeded for more than 26 hours."
               runbook_url: docs/runbook.md#weirbackuptooold
+  # archives: the bucket is away, the points are inexact, and hourly points are in time
+  - interval: 1m
+    input_series:
+      - {series: 'weir_archive_interval_seconds{namespace="away", pod="default-broker-0"}', values: '10x60'}
+      - {series: 'weir_archive_point_age_seconds{namespace="away", pod="default-broker-0", exact="false"}', values: '0+60x60'}
+      - {series: 'weir_archive_point_age_seconds{namespace="away", pod="default-broker-0", exact="true"}', values: '0+60x60'}
+      - {series: 'weir_archive_interval_seconds{namespace="torn", pod="default-broker-0"}', values: '10x60'}
+      - {series: 'weir_archive_point_age_seconds{namespace="torn", pod="default-broker-0", exact="false"}', values: '0x60'}
+      - {series: 'weir_archive_point_age_seconds{namespace="torn", pod="default-broker-0", exact="true"}', values: '0+60x60'}
+      - {series: 'weir_archive_interval_seconds{namespace="hourly", pod="default-broker-0"}', values: '3600x60'}
+      - {series: 'weir_archive_point_age_seconds{namespace="hourly", pod="default-broker-0", exact="false"}', values: '0+60x60'}
+      - {series: 'weir_archive_point_age_seconds{namespace="hourly", pod="default-broker-0", exact="true"}', values: '3600+60x60'}
+      - {series: 'weir_archive_damaged_total{namespace="away", pod="default-broker-0"}', values: '0x60'}
+      - {series: 'weir_archive_damaged_total{namespace="torn", pod="default-broker-0"}', values: '0x9 1x50'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: WeirArchivePointTooOld}
+      - {eval_time: 5m, alertname: WeirArchiveDamaged}
+      - {eval_time: 15m, alertname: WeirArchiveExactPointTooOld}
+      - eval_time: 30m
+        alertname: WeirArchivePointTooOld
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: away, weir_cluster: default}
+            exp_annotations:
+              summary: "Weir archive has no recent point"
+              description: "Cluster default has written no point for 30m 0s. Later records are only on its disks."
+              runbook_url: docs/runbook.md#weirarchivepointtooold
+      - eval_time: 30m
+        alertname: WeirArchiveExactPointTooOld
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: torn, weir_cluster: default}
+            exp_annotations:
+              summary: "Weir archive has no recent exact point"
+              description: "The points of cluster default have been inexact for 30m 0s. They may lack partitions or tear transactions."
+              runbook_url: docs/runbook.md#weirarchiveexactpointtooold
+      - eval_time: 30m
+        alertname: WeirArchiveDamaged
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: torn, pod: default-broker-0}
+            exp_annotations:
+              summary: "Weir archive is damaged"
+              description: "default-broker-0 found a corrupt or missing object in the bucket."
+              runbook_url: docs/runbook.md#weirarchivedamaged

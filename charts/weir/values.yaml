@@ -76,6 +76,9 @@ cluster:
   finalizeAfter: ""
   # Moves of replicas between brokers. Empty: {paused: false, bytesPerSecond: 96Mi, replaceAfter: 30m}.
   balancing: {}
+  # The bucket to which brokers continuously upload the cluster, such as {url: "s3://east/weir", secretName: bucket}. Empty: none.
+  # Further fields: interval (10s), history (24h), and serviceAccountAnnotations for a pod identity.
+  archive: {}
   # Limits of Subscriptions that set none, such as {backlogQuota: {bytes: 1Gi}, expireAfter: 30d}. Empty: no limits.
   subscriptionDefaults: {}
   # Clients that may connect to the brokers: {enabled: false} for no NetworkPolicy, {from: [...]} for these clients only. Empty: those in the release's namespace and in allowedNamespaces.

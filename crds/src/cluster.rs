@@ -1,6 +1,7 @@
 //! StreamCluster: a cluster of brokers.
 
 pub mod access;
+pub mod archive;
 pub mod balancing;
 pub mod listeners;
 pub mod metadata;
@@ -96,6 +97,9 @@ pub struct StreamClusterSpec {
     /// Moves of replicas between brokers; changes need no restart.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub balancing: Option<balancing::Balancing>,
+    /// The bucket to which brokers continuously upload the cluster. Default: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub archive: Option<archive::Archive>,
     /// Pod template that is merged over the operator's; a change rolls the pods.
     /// It cannot change the broker's image, command, ports, probes or volumes, nor the operator's
     /// labels. The condition `TemplateIgnored` names such fields.
@@ -431,6 +435,7 @@ pub struct StreamClusterStatus {
     /// replaced. `Degraded`: a partition lacks a leader or a replica. `UpgradeFinalized`: the
     /// brokers use everything that their version supports. `Secured`: all brokers require TLS,
     /// credentials and grants. `CertificateInvalid`: a certificate of the spec cannot be used.
+    /// `Archiving`, only with `spec.archive`: the bucket has a recent, exact point.
     /// These exist only while they are true: `Reconciling`: the spec is not carried out yet.
     /// `Stalled`: that needs an administrator. `Colocated`: a majority of the brokers shares a node
     /// or a zone, or one zone's failure would stop the topics that the message names.
@@ -477,6 +482,9 @@ pub struct StreamClusterStatus {
     /// What balancing does, and the goals that it cannot meet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub balancing: Option<balancing::BalancingStatus>,
+    /// Newest points in the bucket of `spec.archive`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub archive: Option<archive::ArchiveStatus>,
     /// Brokers as recorded in the cluster's metadata.
     #[serde(default)]
     pub members: Vec<Member>,

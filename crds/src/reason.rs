@@ -98,7 +98,7 @@ reasons! {
     StorageChanged,
     /// All brokers require TLS, credentials and grants.
     Secured,
-    /// A broker that is ready has not reported its settings.
+    /// A broker that is ready has not reported its settings, or the controller its archive.
     NotReported,
     /// The brokers change to mutual TLS. Event: they take the next step.
     Migrating,
@@ -108,6 +108,20 @@ reasons! {
     CaRotation,
     /// Event: certificates of the brokers were replaced.
     CertificateRenewed,
+    /// The archive has a recent, exact point.
+    Current,
+    /// The archive has no recent point, or old records are still being uploaded.
+    Behind => "WeirArchivePointTooOld",
+    /// The newest point of the archive does not show all partitions at the same instant.
+    Inexact => "WeirArchiveExactPointTooOld",
+    /// The address of the archive is wrong, rights are missing, or the bucket is away.
+    BucketUnreachable => "BucketUnreachable",
+    /// The store of the archive lacks conditional writes, or the brokers do not share it.
+    BucketUnsuitable => "BucketUnreachable",
+    /// The URL of the archive belongs to another cluster.
+    ArchiveInUse => "ArchiveInUse",
+    /// Another cluster has taken over the archive.
+    Fenced => "ArchiveInUse",
     /// A cluster that was created without security still admits every client.
     OpenSinceUpgrade => "OpenSinceUpgrade",
     /// The operator or a broker refuses a certificate.

@@ -1,6 +1,7 @@
 //! Validates a StreamCluster, and converts its security fields to the brokers' settings.
 
 use crate::cluster::access::{self, Quota, Rate};
+use crate::cluster::archive::Archive;
 use crate::cluster::balancing::Balancing;
 use crate::cluster::listeners::{self, ExposureKind, Listener, ORDINAL, Rotation};
 use crate::cluster::{BROKERS_MAX, Kafka, Storage, StreamClusterSpec, TopicDefaults};
@@ -60,6 +61,7 @@ impl StreamClusterSpec {
         self.settings(names::NAMESPACE_DEFAULT)?;
         self.validate_last_addresses().map_err(at("spec.listeners"))?;
         self.validate_metadata()?;
+        self.validate_archive_volume()?;
         self.probes.validate()?;
         let is_safe = matches!(self.disruption_budget.max_unavailable, None | Some(0 | 1));
         require(is_safe, "must be 0 or 1; two brokers could be a majority")
@@ -137,6 +139,7 @@ impl StreamClusterSpec {
             declare: self.declare,
             kafka: self.kafka.clone().unwrap_or_default().settings()?,
             balancing: self.balancing.clone().unwrap_or_default().into_settings()?,
+            archive: self.archive.as_ref().map(Archive::settings).transpose()?,
             topic_defaults: self.defaults_for_brokers(),
             ..Default::default()
         };

@@ -406,6 +406,8 @@ fn a_wrong_value_is_refused_with_its_path() {
         ("openshift=maybe", "openshift"),
         ("monitoring.rules.runbookUrl=docs/runbook.md", "monitoring.rules.runbookUrl"),
         ("cluster.networkPolicy.form=x", "cluster.networkPolicy"),
+        ("cluster.archive.secretName=bucket", "url"),
+        ("cluster.archive.url=s3://a,cluster.archive.secret=b", "cluster.archive"),
         ("logFormat=xml", "logFormat"),
         ("operator.logLevel=inof", "operator.logLevel"),
         ("security.mode=false", "security.mode"),

@@ -197,7 +197,9 @@ fn every_rule_has_data(brokers: &Brokers, server: &Prometheus, at: &Path) -> any
     brokers.run(&format!("subscription apply -f {}", manifest.display()))?;
     try_eventually_blocking(SCRAPED, || {
         brokers.run("bench produce --topic orders --records 20")?;
-        for (name, expression) in rules() {
+        // only brokers with an archive have its metrics; the drills of these alerts have one
+        let of_all_clusters = rules().into_iter().filter(|(name, _)| !name.contains("Archive"));
+        for (name, expression) in of_all_clusters {
             let compared = &expression[..expression.rfind(['>', '<']).expect("a comparison")];
             ensure!(!server.query(compared)?.is_empty(), "no data for {name}");
         }

@@ -21,6 +21,7 @@ pub const KINDS: &[&str] = &[
     "VolumesRolledBack",
     "Secured",
     "CertificateInvalid",
+    "Archiving",
     "DeadLetterTopicMissing",
     "FilterMistyped",
     "BacklogFull",

@@ -4225,6 +4225,317 @@ data:
          "interval": "15s"
         }
        ]
+      },
+      {
+       "id": 31,
+       "type": "row",
+       "title": "Archive",
+       "collapsed": true,
+       "gridPos": {
+        "x": 0,
+        "y": 100,
+        "w": 24,
+        "h": 1
+       },
+       "panels": [
+        {
+         "id": 32,
+         "type": "timeseries",
+         "title": "Age of the newest point",
+         "description": "About what a lost cluster would lose. exact=false is the newest point of any kind.",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "gridPos": {
+          "x": 0,
+          "y": 101,
+          "w": 8,
+          "h": 8
+         },
+         "fieldConfig": {
+          "defaults": {
+           "unit": "s",
+           "custom": {
+            "fillOpacity": 10,
+            "lineWidth": 1,
+            "showPoints": "never"
+           }
+          },
+          "overrides": []
+         },
+         "options": {
+          "legend": {
+           "displayMode": "list",
+           "placement": "bottom",
+           "showLegend": true
+          },
+          "tooltip": {
+           "mode": "multi",
+           "sort": "desc"
+          }
+         },
+         "targets": [
+          {
+           "refId": "A",
+           "datasource": {
+            "type": "prometheus",
+            "uid": "${datasource}"
+           },
+           "expr": "max by (exact) (weir_archive_point_age_seconds{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"})",
+           "legendFormat": "exact={{exact}}"
+          }
+         ]
+        },
+        {
+         "id": 33,
+         "type": "timeseries",
+         "title": "Bytes in no segment yet",
+         "description": "Up to 16 MiB for each partition is normal.",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "gridPos": {
+          "x": 8,
+          "y": 101,
+          "w": 8,
+          "h": 8
+         },
+         "fieldConfig": {
+          "defaults": {
+           "unit": "bytes",
+           "custom": {
+            "fillOpacity": 10,
+            "lineWidth": 1,
+            "showPoints": "never"
+           }
+          },
+          "overrides": []
+         },
+         "options": {
+          "legend": {
+           "displayMode": "list",
+           "placement": "bottom",
+           "showLegend": true
+          },
+          "tooltip": {
+           "mode": "multi",
+           "sort": "desc"
+          }
+         },
+         "targets": [
+          {
+           "refId": "A",
+           "datasource": {
+            "type": "prometheus",
+            "uid": "${datasource}"
+           },
+           "expr": "sum by (pod) (weir_archive_pending_bytes{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"})",
+           "legendFormat": "{{pod}}"
+          }
+         ]
+        },
+        {
+         "id": 34,
+         "type": "timeseries",
+         "title": "Bytes in segments",
+         "description": "Without journals, and without segments that only earlier points need.",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "gridPos": {
+          "x": 16,
+          "y": 101,
+          "w": 8,
+          "h": 8
+         },
+         "fieldConfig": {
+          "defaults": {
+           "unit": "bytes",
+           "custom": {
+            "fillOpacity": 10,
+            "lineWidth": 1,
+            "showPoints": "never"
+           }
+          },
+          "overrides": []
+         },
+         "options": {
+          "legend": {
+           "displayMode": "list",
+           "placement": "bottom",
+           "showLegend": true
+          },
+          "tooltip": {
+           "mode": "multi",
+           "sort": "desc"
+          }
+         },
+         "targets": [
+          {
+           "refId": "A",
+           "datasource": {
+            "type": "prometheus",
+            "uid": "${datasource}"
+           },
+           "expr": "sum(weir_archive_stored_bytes{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"})",
+           "legendFormat": "stored"
+          }
+         ]
+        },
+        {
+         "id": 35,
+         "type": "timeseries",
+         "title": "Uploads",
+         "description": "Records of slow partitions are uploaded twice: in a journal, and in a segment.",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "gridPos": {
+          "x": 0,
+          "y": 109,
+          "w": 8,
+          "h": 8
+         },
+         "fieldConfig": {
+          "defaults": {
+           "unit": "Bps",
+           "custom": {
+            "fillOpacity": 10,
+            "lineWidth": 1,
+            "showPoints": "never"
+           }
+          },
+          "overrides": []
+         },
+         "options": {
+          "legend": {
+           "displayMode": "list",
+           "placement": "bottom",
+           "showLegend": true
+          },
+          "tooltip": {
+           "mode": "multi",
+           "sort": "desc"
+          }
+         },
+         "targets": [
+          {
+           "refId": "A",
+           "datasource": {
+            "type": "prometheus",
+            "uid": "${datasource}"
+           },
+           "expr": "sum by (kind) (rate(weir_archive_uploaded_bytes_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval]))",
+           "legendFormat": "{{kind}}",
+           "interval": "15s"
+          }
+         ]
+        },
+        {
+         "id": 36,
+         "type": "timeseries",
+         "title": "Requests to the bucket",
+         "description": "Stores charge for each request.",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "gridPos": {
+          "x": 8,
+          "y": 109,
+          "w": 8,
+          "h": 8
+         },
+         "fieldConfig": {
+          "defaults": {
+           "unit": "reqps",
+           "custom": {
+            "fillOpacity": 10,
+            "lineWidth": 1,
+            "showPoints": "never"
+           }
+          },
+          "overrides": []
+         },
+         "options": {
+          "legend": {
+           "displayMode": "list",
+           "placement": "bottom",
+           "showLegend": true
+          },
+          "tooltip": {
+           "mode": "multi",
+           "sort": "desc"
+          }
+         },
+         "targets": [
+          {
+           "refId": "A",
+           "datasource": {
+            "type": "prometheus",
+            "uid": "${datasource}"
+           },
+           "expr": "sum by (operation, outcome) (rate(weir_archive_requests_total{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval]))",
+           "legendFormat": "{{operation}} {{outcome}}",
+           "interval": "15s"
+          }
+         ]
+        },
+        {
+         "id": 37,
+         "type": "timeseries",
+         "title": "Pause for a point, p99",
+         "description": "Brokers pause together, so that a point shows one instant.",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "gridPos": {
+          "x": 16,
+          "y": 109,
+          "w": 8,
+          "h": 8
+         },
+         "fieldConfig": {
+          "defaults": {
+           "unit": "s",
+           "custom": {
+            "fillOpacity": 10,
+            "lineWidth": 1,
+            "showPoints": "never"
+           }
+          },
+          "overrides": []
+         },
+         "options": {
+          "legend": {
+           "displayMode": "list",
+           "placement": "bottom",
+           "showLegend": true
+          },
+          "tooltip": {
+           "mode": "multi",
+           "sort": "desc"
+          }
+         },
+         "targets": [
+          {
+           "refId": "A",
+           "datasource": {
+            "type": "prometheus",
+            "uid": "${datasource}"
+           },
+           "expr": "histogram_quantile(0.99, sum by (le) (rate(weir_archive_pause_seconds_bucket{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[$__rate_interval])))",
+           "legendFormat": "p99",
+           "interval": "15s"
+          }
+         ]
+        }
+       ]
       }
      ]
     }
@@ -6668,6 +6979,40 @@ spec:
             summary: "Weir replica is not catching up"
             description: "Publishers of {{ if $labels.partition }}{{ $labels.topic }}/{{ $labels.partition }}{{ else }}a folded topic{{ end }} have been throttled by {{ $value }}% for ten minutes, and a replica is still far behind."
             runbook_url: https://runbook.example/weir#weirreplicadoesnotcatchup
+        - alert: WeirArchivePointTooOld
+          # Only the controller reports the age, so the labels leave out its pod.
+          expr: >-
+            max by (namespace, weir_cluster) (label_replace(weir_archive_point_age_seconds{exact="false"}, "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))
+            > 60 + 3 * max by (namespace, weir_cluster) (label_replace(weir_archive_interval_seconds, "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))
+          for: 5m
+          labels:
+            severity: critical
+          annotations:
+            summary: "Weir archive has no recent point"
+            description: "Cluster {{ $labels.weir_cluster }} has written no point for {{ $value | humanizeDuration }}. Later records are only on its disks."
+            runbook_url: https://runbook.example/weir#weirarchivepointtooold
+        - alert: WeirArchiveExactPointTooOld
+          # The difference stops growing while there are no points at all, which is the alert above.
+          expr: >-
+            max by (namespace, weir_cluster) (label_replace(
+            weir_archive_point_age_seconds{exact="true"} - ignoring (exact) weir_archive_point_age_seconds{exact="false"}, "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))
+            > 900 + 3 * max by (namespace, weir_cluster) (label_replace(weir_archive_interval_seconds, "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))
+          for: 5m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir archive has no recent exact point"
+            description: "The points of cluster {{ $labels.weir_cluster }} have been inexact for {{ $value | humanizeDuration }}. They may lack partitions or tear transactions."
+            runbook_url: https://runbook.example/weir#weirarchiveexactpointtooold
+        - alert: WeirArchiveDamaged
+          expr: ((weir_archive_damaged_total unless weir_archive_damaged_total offset 1h) or increase(weir_archive_damaged_total[1h])) > 0
+          for: 0m
+          labels:
+            severity: critical
+          annotations:
+            summary: "Weir archive is damaged"
+            description: "{{ $labels.pod }} found a corrupt or missing object in the bucket."
+            runbook_url: https://runbook.example/weir#weirarchivedamaged
         - alert: WeirOperatorNotReconciling
           expr: max by (namespace) (weir_operator_leader) < 1 or absent(weir_operator_leader)
           for: 5m

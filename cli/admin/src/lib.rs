@@ -1,5 +1,6 @@
 //! What the command line and the console share.
 
+pub mod archive;
 pub mod balancing;
 pub mod change;
 pub mod clients;

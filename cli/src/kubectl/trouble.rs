@@ -50,7 +50,7 @@ const INHERITED: &[Reason] = &[
     Reason::Outdated,
 ];
 /// Conditions that are true in a healthy cluster. `Progressing` may be either.
-const WANTED: &[&str] = &["Ready", "Secured", "TokensVerifiable", "UpgradeFinalized"];
+const WANTED: &[&str] = &["Ready", "Secured", "TokensVerifiable", "UpgradeFinalized", "Archiving"];
 
 /// The place of a trouble on the page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -166,6 +166,7 @@ fn conditions(cluster: &Value) -> Vec<Trouble> {
             _ if includes(HARMLESS, reason) => Rank::Note,
             _ if includes(EFFECTS, reason) => Rank::Effect,
             "Colocated" | "MemoryUnlimited" | "TemplateIgnored" | "Secured" => Rank::Warning,
+            "Archiving" => Rank::Warning,
             _ => Rank::Cause,
         };
         found.push(trouble(rank, reason, text(&c["message"])));

@@ -132,7 +132,7 @@ fn is_reserved(key: &str) -> bool {
     RESERVED_KEYS.contains(&key) || RESERVED_PREFIXES.iter().any(|prefix| key.starts_with(prefix))
 }
 
-fn check_map(map: &BTreeMap<String, String>) -> Result<(), String> {
+pub(super) fn check_map(map: &BTreeMap<String, String>) -> Result<(), String> {
     let bytes: usize = map.iter().map(|(key, value)| key.len() + value.len()).sum();
     if bytes > MAP_BYTES_MAX {
         return Err(format!("keys and values have {bytes} bytes; use at most {MAP_BYTES_MAX}"));

@@ -2,6 +2,7 @@
 //! the chart, and most have a namespace with a broker of their own.
 
 mod access;
+mod archive;
 mod backups;
 mod certificates;
 mod clients;

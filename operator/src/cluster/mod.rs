@@ -1,6 +1,7 @@
 //! Reconciles a StreamCluster: dereference → plan → apply → call the brokers → status. All
 //! decisions are in [`plan`].
 
+mod archive;
 mod balance;
 pub mod build;
 mod calls;
@@ -121,6 +122,7 @@ async fn reconcile_once(
     };
     let seen = observe(&context, &cluster, &names).await?;
     let mut plan = plan::plan(&security.cluster, &names, &seen, Timestamp::now());
+    security.report_archive(&seen, &mut plan);
     let executed = execute_plan(&context, &cluster, &names, &security, &seen, &mut plan).await;
     // the status is written even if a step has failed
     if let Err(error) = &executed {
@@ -176,6 +178,7 @@ async fn execute_plan(
         plan.report_blocked(Reason::Conflict, &message);
     }
     let has_template = merge_template(cluster, &mut children, plan);
+    security.add_archive_access(&mut children);
     if !children.allows_disruption() {
         let mut budget = children.budget.clone();
         budget.spec.get_or_insert_default().selector = Some(exemption::selector(names, exempt));
@@ -351,6 +354,7 @@ async fn renew(
 ) -> Result<Plan, ClusterError> {
     let seen = observe(context, &security.cluster, names).await?;
     let mut plan = plan::plan(&security.cluster, names, &seen, Timestamp::now());
+    security.report_archive(&seen, &mut plan);
     security.apply(&seen, &mut plan).await?;
     Ok(plan)
 }
@@ -365,6 +369,8 @@ async fn paused(
     match renewed {
         Ok(Plan { status, conditions, .. }) => {
             before.security.clone_from(&status.security);
+            before.archive.clone_from(&status.archive);
+            updates.extend(conditions.iter().find(|c| c.kind == archive::CONDITION).cloned());
             (before.brokers, before.ready_brokers) = (status.brokers, status.ready_brokers);
             (before.leaderless, before.under_replicated) =
                 (status.leaderless, status.under_replicated);
@@ -376,6 +382,7 @@ async fn paused(
         Err(why) => {
             let known = OBSERVED
                 .into_iter()
+                .chain([archive::CONDITION])
                 .filter(|kind| before.conditions.iter().any(|c| c.type_ == *kind));
             let text = format!("the operator cannot observe the brokers; {why}");
             updates.extend(known.map(|kind| ConditionUpdate::unknown(kind, Reason::Paused, &text)));
@@ -497,6 +504,11 @@ fn is_event(update: &ConditionUpdate, before: &[Condition]) -> bool {
         // a new cluster is not ready and lacks replicas, which needs no action
         "Ready" | "Degraded" if update.reason != Reason::VersionTooOld => {
             old.is_some_and(|c| (c.status == "True") != update.holds)
+        }
+        // every new archive is behind, and the brokers' messages contain figures
+        archive::CONDITION => {
+            let needs_action = update.reason.section().is_some() && update.reason != Reason::Behind;
+            needs_action && old.is_none_or(|c| c.reason != update.reason.name())
         }
         _ => {
             let is_new =

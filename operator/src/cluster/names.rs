@@ -30,6 +30,9 @@ pub(super) const FILES_VOLUME: &str = "tls";
 pub(super) const SETTINGS_FILE: &str = "broker.yaml";
 /// Annotation of a pod whose change makes kubelet refresh that volume.
 pub(super) const FILES_ANNOTATION: &str = "weir.dev/files";
+/// Annotation of a pod with the digest of its credentials for the archive. A process cannot reload
+/// its environment, so a new digest rolls the pods.
+pub const ACCESS_ANNOTATION: &str = "weir.dev/archive-access";
 /// Annotation of a volume claim whose broker a scale-down removes, with the id of its cluster.
 pub(super) const REMOVED_ANNOTATION: &str = "weir.dev/removed-from";
 /// Annotation of a volume claim whose broker is being replaced.

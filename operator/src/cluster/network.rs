@@ -305,13 +305,41 @@ fn egress(cluster: &StreamCluster, names: &Names) -> Vec<NetworkPolicyEgressRule
         rules.push(rule(Some(vec![namespaces(&names.namespace, &spec.allowed_namespaces)]), None));
         return rules;
     }
-    let outside = OUTSIDE.map(|(all, local)| {
-        let except = Some(local.iter().map(|range| (*range).to_owned()).collect());
-        let block = IPBlock { cidr: all.to_owned(), except };
-        NetworkPolicyPeer { ip_block: Some(block), ..Default::default() }
-    });
     let ports = issuers.into_iter().map(|at| port("TCP", at.into()));
     rules.push(rule(Some(vec![namespaces("*", &[])]), None));
-    rules.push(rule(Some(outside.into()), (!pushes_outside).then(|| ports.collect())));
+    rules.push(rule(Some(outside()), (!pushes_outside).then(|| ports.collect())));
     rules
+}
+
+/// Builds the rules for the store of an archive: HTTPS, the ports of the `endpoints` that replace a
+/// cloud's own, and the `agents` on a node that issue credentials.
+pub(super) fn bucket_egress(
+    endpoints: &BTreeSet<u16>,
+    agents: &[(&str, u16)],
+) -> Vec<NetworkPolicyEgressRule> {
+    let rule = |to, ports| NetworkPolicyEgressRule { to: Some(to), ports };
+    let tcp = |number: u16| port("TCP", number.into());
+    let ports: BTreeSet<_> = endpoints.iter().copied().chain([443]).collect();
+    let mut rules = vec![rule(outside(), Some(ports.into_iter().map(tcp).collect()))];
+
+    if !endpoints.is_empty() {
+        // the endpoint may be a Service, whose pods listen on another port
+        rules.push(rule(vec![namespaces("*", &[])], None));
+    }
+    for (address, number) in agents {
+        rules.push(rule(vec![addresses(address, None)], Some(vec![tcp(*number)])));
+    }
+    rules
+}
+
+fn addresses(cidr: &str, except: Option<Vec<String>>) -> NetworkPolicyPeer {
+    let block = IPBlock { cidr: cidr.to_owned(), except };
+    NetworkPolicyPeer { ip_block: Some(block), ..Default::default() }
+}
+
+fn outside() -> Vec<NetworkPolicyPeer> {
+    let peers = OUTSIDE.map(|(all, local)| {
+        addresses(all, Some(local.iter().map(|range| (*range).to_owned()).collect()))
+    });
+    peers.into()
 }

@@ -1,8 +1,8 @@
 //! Observed state of a cluster, from which its next steps are planned.
 
 use super::names::{
-    CONTAINER, FILES_ANNOTATION, FILES_VOLUME, LOST_ANNOTATION, Names, OUTDATED_ANNOTATION,
-    REMOVED_ANNOTATION, REPLACEMENT_ANNOTATION, STORAGE_ANNOTATION,
+    ACCESS_ANNOTATION, CONTAINER, FILES_ANNOTATION, FILES_VOLUME, LOST_ANNOTATION, Names,
+    OUTDATED_ANNOTATION, REMOVED_ANNOTATION, REPLACEMENT_ANNOTATION, STORAGE_ANNOTATION,
 };
 use crate::brokers::ClusterSnapshot;
 use crate::reason::Blocked;
@@ -67,6 +67,8 @@ pub struct PodSeen {
     pub too_old: Option<String>,
     /// Value of the annotation that refreshes its files.
     pub files: String,
+    /// Digest of the credentials for the archive with which it was created.
+    pub archive_access: Option<String>,
     /// The broker's container has no memory limit.
     pub lacks_memory_limit: bool,
     /// An administrator asks for a restart.
@@ -262,6 +264,7 @@ impl PodSeen {
             unready_since,
             too_old: too_old(pod).filter(|_| !ready),
             lacks_memory_limit: lacks_memory_limit(pod),
+            archive_access: pod.annotations().get(ACCESS_ANNOTATION).cloned(),
             asks_restart: pod.annotations().contains_key(RESTART_ANNOTATION),
             asks_replacement_of: pod.annotations().get(REPLACE_ANNOTATION).cloned(),
         }

@@ -37,6 +37,7 @@ pub(crate) struct State {
     pub(crate) is_service_empty: bool,
     /// feature level of the cluster
     pub(crate) feature_level: u32,
+    pub(crate) archive: Option<v1::ArchiveStatus>,
     pub(crate) security: crate::security::Stored,
     pub(crate) exchanges: crate::exchanges::Stored,
     pub(crate) queue_policies: BTreeMap<String, v1::QueuePolicy>,
@@ -206,6 +207,7 @@ impl v1::metadata_server::Metadata for Scripted {
         Ok(Response::new(v1::GetMetadataResponse {
             cluster_id: "c".into(),
             feature_level: state.feature_level,
+            archive: state.archive.clone(),
             brokers: state.brokers.iter().map(with_address).collect(),
             next_page_token: topics
                 .last()

@@ -52,11 +52,15 @@ fn pod(set: &Value, ordinal: usize, version: String) -> Value {
     let name = format!("default-broker-{ordinal}");
     let mut labels = set["spec"]["selector"]["matchLabels"].clone();
     labels["controller-revision-hash"] = set["status"]["updateRevision"].clone();
-    json!({"apiVersion": "v1", "kind": "Pod",
+    let mut pod = json!({"apiVersion": "v1", "kind": "Pod",
         "metadata": {"name": name, "namespace": "shop", "uid": format!("pod-{version}"),
             "resourceVersion": version,
             "labels": labels, "creationTimestamp": k8s_openapi::jiff::Timestamp::now().to_string()},
-        "spec": {"containers": set["spec"]["template"]["spec"]["containers"].clone()}})
+        "spec": {"containers": set["spec"]["template"]["spec"]["containers"].clone()}});
+    if let Some(annotations) = set["spec"]["template"]["metadata"].get("annotations") {
+        pod["metadata"]["annotations"] = annotations.clone();
+    }
+    pod
 }
 
 pub(crate) fn claim(ordinal: usize, version: String) -> Value {

@@ -4,6 +4,7 @@
 //! The drills of CI use `weir serve --secure` and the helpers below. Those of `make remedies` use a
 //! [`site::Site`], whose Prometheus evaluates the alerts of the chart.
 
+mod archive;
 mod availability;
 mod damage;
 mod groups;

@@ -1,5 +1,6 @@
 //! The result of `weir cluster status`.
 
+use crate::archive::ArchiveSummary;
 use crate::balancing::progress;
 use crate::reports::moves::MoveTotals;
 use crate::reports::{Report, non_empty};
@@ -24,6 +25,7 @@ pub struct ClusterStatus<'a> {
     feature_level: u32,
     feature_level_supported: u32,
     balancing: Option<MoveTotals<'a>>,
+    archive: Option<ArchiveSummary<'a>>,
     #[serde(skip)]
     progress: Option<String>,
     #[serde(skip)]
@@ -90,6 +92,7 @@ impl<'a> ClusterStatus<'a> {
             feature_level: metadata.feature_level,
             feature_level_supported: weir_proto::common_feature_level(metadata),
             balancing: survey.balance.as_ref().map(MoveTotals::new),
+            archive: ArchiveSummary::of(survey),
             progress: survey.balance.as_ref().and_then(progress),
             metadata,
         }
@@ -129,6 +132,7 @@ impl Report for ClusterStatus<'_> {
             lines.push(self.partition_totals());
             lines.extend(self.progress.iter().map(|progress| format!("moves: {progress}")));
         }
+        lines.extend(self.archive.iter().flat_map(ArchiveSummary::lines));
         if !self.rolled_back.is_empty() {
             let brokers = self.rolled_back.join(", ");
             lines.push(format!("volumes rolled back to older copies: {brokers}"));

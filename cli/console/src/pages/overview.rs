@@ -12,8 +12,10 @@ use crate::html::table::Table;
 use crate::visit::Visit;
 use maud::{Markup, html};
 use std::cmp::Reverse;
+use weir_admin::archive::ArchiveSummary;
 use weir_admin::balancing::{moved_topic, progress, route};
 use weir_admin::findings::{Finding, Severity};
+use weir_proto::v1::ArchiveState;
 
 /// Number of rows of each list.
 const TOP: usize = 5;
@@ -62,6 +64,7 @@ pub(crate) fn overview(visit: &Visit) -> Result<Page, Failure> {
             }
         }
         div.optional { @if let Some(moves) = moves_card(visit) { (moves) } }
+        div.optional { @if let Some(archive) = archive_card(visit) { (archive) } }
         div.pair {
             (chart(visit, "Messages per second", &Of::Cluster, &[PUBLISHED, ACKNOWLEDGED]))
             (chart(visit, "Backlog of all subscriptions", &Of::Cluster, &[BACKLOG]))
@@ -137,6 +140,26 @@ fn moves_card(visit: &Visit) -> Option<Markup> {
         .text("Obstacle", |row| html! { div.prose { (format::sentence(&row.obstacle)) } })
         .first(TOP);
     Some(card("Moves", html! { span.hint { (progress) } }, table))
+}
+
+/// Shows how current the archive is; `None` without one.
+fn archive_card(visit: &Visit) -> Option<Markup> {
+    let archive = ArchiveSummary::of(&visit.view().survey)?;
+    let severity = match archive.state {
+        ArchiveState::Current => "good",
+        ArchiveState::Unspecified => "note",
+        ArchiveState::Behind | ArchiveState::Inexact => "warning",
+        _ => "critical",
+    };
+
+    let table = Table::new("archive", vec![&archive])
+        .text("State", |row| badge(severity, row.reason))
+        .text("Newest point", |row| html! { (row.newest_text()) })
+        .text("Newest exact point", |row| html! { (row.newest_exact_text()) })
+        .minor()
+        .text("Details", |row| html! { div.prose { (format::sentence(row.message)) } })
+        .first(1);
+    Some(card("Archive", html! { span.hint { (format::visible(archive.url)) } }, table))
 }
 
 fn busiest(visit: &Visit) -> Markup {

@@ -122,6 +122,10 @@ impl Plan {
         if input.feature_level.is_some_and(|level| level < levels::SAFEGUARDS) {
             settings.listeners.retain(|listener| listener.protocol != Protocol::Management);
         }
+        if settings.archive.is_some() && !input.may_change_archive {
+            let written = serde_yaml_ng::from_str::<settings::Settings>(file(&old, SETTINGS_FILE));
+            settings.archive = written.ok().and_then(|written| written.archive);
+        }
         settings.client_certificates = self.copy_client_cas(input, &old);
         settings.internal = Some(Internal {
             mode: self.state.mode,

@@ -1,6 +1,7 @@
 //! The CAs, certificates and settings of a cluster. This file reads and writes the Secrets; all
 //! decisions are in `plan`. An object is written only if it is unchanged since it was read.
 
+mod archive;
 mod authority;
 pub mod bundle;
 mod cert_manager;
@@ -48,6 +49,8 @@ pub(super) struct Security<'a> {
     /// The operator's Secrets as they were read, by name.
     secrets: BTreeMap<String, Secret>,
     bundle: Option<ConfigMap>,
+    /// The Secret that the archive names does not exist.
+    lacks_archive_secret: bool,
 }
 
 fn blocked(reason: Reason, message: String) -> ClusterError {
@@ -104,8 +107,18 @@ impl<'a> Security<'a> {
         let spec = spec.map_err(|invalid| blocked(Reason::Invalid, invalid.to_string()))?;
         let cluster = StreamCluster { spec, ..cluster.clone() };
         let stored = Stored { internal, serving, files, state };
-        let this = Self { context, names, cluster, listeners_before, stored, secrets, bundle };
+        let mut this = Self {
+            context,
+            names,
+            cluster,
+            listeners_before,
+            stored,
+            secrets,
+            bundle,
+            lacks_archive_secret: false,
+        };
         this.connect(&this.stored.internal(now_ms())?, this.stored.state.mode)?;
+        this.read_archive_secret().await?;
         Ok(this)
     }
 
@@ -145,6 +158,7 @@ impl<'a> Security<'a> {
             reports: &seen.reports,
             sources: self.read_sources().await?,
             feature_level: outer.status.feature_level,
+            may_change_archive: self.may_change_archive(seen, outer.status.feature_level),
             now_ms: now_ms(),
         };
         let before = &self.listeners_before;

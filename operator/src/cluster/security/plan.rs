@@ -54,6 +54,8 @@ pub(super) struct Input<'a> {
     /// The Secrets that the spec names and that exist.
     pub(super) sources: BTreeMap<String, Files>,
     pub(super) feature_level: Option<u32>,
+    /// All brokers can use the archive of the spec.
+    pub(super) may_change_archive: bool,
     pub(super) now_ms: u64,
 }
 

@@ -1,11 +1,13 @@
 //! What the operator remembers in the brokers' Secret, so that it changes atomically with the files
 //! that it describes.
 
+use crate::cluster::archive::Access;
 use crate::reason::Reason;
 use k8s_openapi::api::core::v1::Secret;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use weir_crds::cluster::access::{Audit, Authorization, Monitoring, PushRules, Quotas};
+use weir_crds::cluster::archive::Archive;
 use weir_crds::cluster::balancing::Balancing;
 use weir_crds::cluster::listeners::{Listener, Tls};
 use weir_crds::cluster::metadata::{Metadata, Services};
@@ -64,6 +66,8 @@ pub(super) struct State {
     /// CAs of copied certificates that a broker may still serve, PEM.
     pub(super) served: BTreeSet<String>,
     pub(super) accepted: Option<Accepted>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) archive_access: Access,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -93,6 +97,8 @@ pub(super) struct Accepted {
     kafka: Option<Kafka>,
     #[serde(skip_serializing_if = "Option::is_none")]
     balancing: Option<Balancing>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    archive: Option<Archive>,
     #[serde(skip_serializing_if = "is_default")]
     services: Services,
     #[serde(skip_serializing_if = "is_default")]
@@ -113,6 +119,7 @@ impl Accepted {
             monitoring: self.monitoring,
             kafka: self.kafka,
             balancing: self.balancing,
+            archive: self.archive,
             services: self.services,
             storage: Storage { metadata: self.claims, ..spec.storage.clone() },
             ..spec.clone()
@@ -168,6 +175,7 @@ impl State {
                 monitoring: spec.monitoring.clone(),
                 kafka: spec.kafka.clone(),
                 balancing: spec.balancing.clone(),
+                archive: spec.archive.clone(),
                 services: spec.services.clone(),
                 claims: spec.storage.metadata.clone(),
             },

@@ -49,6 +49,7 @@ impl Model {
             reports: &self.reports,
             sources: BTreeMap::new(),
             feature_level: Some(self.level),
+            may_change_archive: true,
             now_ms: self.now_ms,
         };
         let plan = plan::plan(&self.stored, &input).unwrap();
@@ -260,6 +261,7 @@ fn the_keys_of_the_largest_cluster_fit_into_a_secret_if_it_has_the_default_name(
         reports: &BTreeMap::new(),
         sources: BTreeMap::new(),
         feature_level: Some(levels::SAFEGUARDS),
+        may_change_archive: true,
         now_ms: 20_000 * DAY_MS,
     };
 

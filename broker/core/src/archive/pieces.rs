@@ -60,6 +60,11 @@ pub struct PiecePlan {
 }
 
 impl PiecePlan {
+    /// Returns true if it begins with a checkpoint that was not read yet.
+    pub fn has_base(&self) -> bool {
+        self.base.is_some()
+    }
+
     /// Returns the checkpoint if the piece begins with one that was not read yet. It may wait for
     /// the disk.
     pub fn read_base(&mut self) -> Result<Option<Checkpoint>, StoreError> {

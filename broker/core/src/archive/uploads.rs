@@ -16,11 +16,13 @@ pub struct Upload {
     /// Its name, without the random part. The record must be proposed in the name's term.
     pub name: SegmentName,
     /// What it is made of.
-    pub content: Content,
+    pub material: Material,
+    /// Estimated size.
+    pub bytes: u64,
 }
 
 /// What a segment is made of.
-pub enum Content {
+pub enum Material {
     /// Batches of the log.
     Batches {
         /// A small segment that goes before them. It is read from the bucket, because compaction

@@ -2,10 +2,10 @@
 
 use crate::archive::ArchiveLimits;
 use crate::archive::pieces::{PieceOrder, PiecePlan};
-use crate::archive::points::verdict::ShardNote;
+use crate::archive::points::verdict::{End, LeaderNote, ShardNote, TermNote};
 use crate::archive::uploads::Upload;
 use crate::hash::mix;
-use crate::ids::RaftGroupId;
+use crate::ids::{BrokerId, RaftGroupId};
 use crate::node::Node;
 use crate::replica::Replica;
 use std::collections::BTreeSet;
@@ -95,7 +95,30 @@ impl Node {
             let noted = self.groups.values_mut().filter(|g| g.serves() && !g.is_volatile);
             noted.for_each(|group| group.archive.is_held = true);
         }
-        ShardNote::of(self, hold)
+        self.note(hold)
+    }
+
+    /// Notes all stored replicas, and wakes none. A group that is unchanged here may have changed
+    /// under another leader.
+    pub fn note(&self, hold: u64) -> ShardNote {
+        // A volume that was rolled back has forgotten its votes.
+        if !self.takes_part() {
+            return ShardNote { hold, ..Default::default() };
+        }
+
+        let stored = || self.groups.values().filter(|replica| !replica.is_volatile);
+        let term = |replica: &Replica| TermNote {
+            group: replica.id().0,
+            replica: replica.replica().0,
+            term: replica.term(),
+        };
+        // Until it serves, a new leader does not know what its predecessor has committed.
+        let leaders = stored().filter(|replica| replica.serves());
+        ShardNote {
+            terms: stored().map(term).collect(),
+            leaders: leaders.map(|leader| leader_note(leader, self.broker)).collect(),
+            hold,
+        }
     }
 
     /// Returns what a journal gets of a group that was noted with this `hold`.
@@ -133,5 +156,30 @@ impl Node {
         let held =
             groups.filter_map(|(id, g)| std::mem::take(&mut g.archive.is_held).then_some(*id));
         Vec::from_iter(held).into_iter().for_each(|id| self.remove_cut(id));
+    }
+}
+
+fn leader_note(leader: &Replica, broker: BrokerId) -> LeaderNote {
+    // Followers, and so their readers, can be ahead of what the leader has applied.
+    let commit = leader.committed();
+    let state = leader.machine().partition();
+    let end = End {
+        broker: broker.0,
+        term: leader.term(),
+        index: commit,
+        start_offset: leader.machine().start_offset(),
+        archive: state.map_or(0, |state| state.segments.archive()),
+        archived_offset: state.map_or(0, |state| state.segments.end()),
+    };
+
+    let metadata = leader.machine().metadata().filter(|_| leader.applied() == commit);
+    let groups = metadata.into_iter().flat_map(|metadata| &metadata.groups);
+    let stored = groups.filter(|(_, assignment)| !assignment.is_volatile);
+    LeaderNote {
+        group: leader.id().0,
+        end,
+        voters: leader.conf().voters.clone(),
+        outgoing: leader.conf().voters_outgoing.clone(),
+        stored_groups: stored.map(|(group, _)| *group).collect(),
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::archive::pieces::{Base, Chain, PieceOrder, PiecePlan};
 use crate::archive::segments::SegmentName;
-use crate::archive::uploads::{Batches, Content, Upload, full_index};
+use crate::archive::uploads::{Batches, Material, Upload, full_index};
 use crate::archive::{ArchiveLimits, LogSource};
 use crate::machine::metadata::state::ArchiveClaim;
 use crate::replica::Replica;
@@ -49,14 +49,21 @@ impl Replica {
         ops: &mut Vec<WriteOp>,
     ) -> Option<Upload> {
         let state = self.machine().partition()?;
-        let content = match full_index(state.segments.segments_in(claim.archive), limits) {
-            Some(segments) => Content::Index(segments.to_vec()),
+        let material = match full_index(state.segments.segments_in(claim.archive), limits) {
+            Some(segments) => Material::Index(segments.to_vec()),
             None => self.due_batches(claim.archive, limits, now_ms, ops)?,
         };
 
         let (generation, term, counter) = (claim.generation, self.term(), self.last_index());
         let name = SegmentName { generation, term, counter, random: 0 };
-        Some(Upload { group: self.id, name, content })
+        let bytes = match &material {
+            Material::Index(_) => 0,
+            Material::Batches { merged, batches } => {
+                let earlier = merged.map_or(0, |segment| segment.extent.bytes);
+                earlier + self.bytes_from(batches.offsets.start)
+            }
+        };
+        Some(Upload { group: self.id, name, material, bytes })
     }
 
     fn due_batches(
@@ -65,7 +72,7 @@ impl Replica {
         limits: &ArchiveLimits,
         now_ms: u64,
         ops: &mut Vec<WriteOp>,
-    ) -> Option<Content> {
+    ) -> Option<Material> {
         let start = self.covered_offset(archive);
         let stable = self.machine().partition()?.stable_offset();
         self.archive.waiting.take_if(|(end, _)| *end <= start);
@@ -102,7 +109,7 @@ impl Replica {
             offsets: start..end,
             aborted: state.transactions.aborted().clone(),
         };
-        Some(Content::Batches { merged: merged.copied(), batches })
+        Some(Material::Batches { merged: merged.copied(), batches })
     }
 
     fn log_source(&self) -> LogSource {

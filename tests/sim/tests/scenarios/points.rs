@@ -2,7 +2,7 @@
 
 use super::*;
 use weir_core::archive::points::PointLimits;
-use weir_core::archive::points::verdict::{Point, ShardNote};
+use weir_core::archive::points::verdict::Point;
 use weir_sim::points::delays::Conditions;
 use weir_sim::points::measure::{Figures, measure};
 
@@ -195,7 +195,7 @@ fn thirty_brokers_meet_the_goals_under_each_condition() {
 #[test]
 fn a_broker_whose_volume_is_not_confirmed_vouches_for_no_term() {
     let mut world = World::new(1, 3, 3);
-    let note = |world: &World| ShardNote::of(world.core(BrokerId(1), METADATA_GROUP).unwrap(), 0);
+    let note = |world: &World| world.core(BrokerId(1), METADATA_GROUP).unwrap().note(0);
     world.settle();
     assert!(note(&world).vouches());
 

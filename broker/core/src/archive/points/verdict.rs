@@ -1,21 +1,18 @@
 //! What shards note during a pause, and what the notes prove. Brokers exchange the notes as protobuf
 //! messages, so tags are stable.
 
-use crate::effects::Startup;
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
-use crate::node::Node;
-use crate::replica::Replica;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A replica is in a term, so it has voted in no later one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
-pub(super) struct TermNote {
+pub(crate) struct TermNote {
     #[prost(uint64, tag = "1")]
-    pub(super) group: u64,
+    pub(crate) group: u64,
     #[prost(uint64, tag = "2")]
-    pub(super) replica: u64,
+    pub(crate) replica: u64,
     #[prost(uint64, tag = "3")]
-    pub(super) term: u64,
+    pub(crate) term: u64,
 }
 
 /// Where the leader of a group stands.
@@ -32,13 +29,13 @@ pub struct End {
     pub index: u64,
     /// Start of a partition's log.
     #[prost(uint64, tag = "4")]
-    start_offset: u64,
+    pub(crate) start_offset: u64,
     /// Id of the archive that has its segments.
     #[prost(fixed64, tag = "5")]
-    archive: u64,
+    pub(crate) archive: u64,
     /// End of these segments.
     #[prost(uint64, tag = "6")]
-    archived_offset: u64,
+    pub(crate) archived_offset: u64,
 }
 
 impl End {
@@ -50,47 +47,22 @@ impl End {
 
 /// A replica considers itself the leader. It may have been replaced.
 #[derive(Clone, prost::Message)]
-pub(super) struct LeaderNote {
+pub(crate) struct LeaderNote {
     #[prost(uint64, tag = "1")]
-    pub(super) group: u64,
+    pub(crate) group: u64,
     #[prost(message, required, tag = "2")]
-    pub(super) end: End,
+    pub(crate) end: End,
     #[prost(uint64, repeated, tag = "3")]
-    pub(super) voters: Vec<u64>,
+    pub(crate) voters: Vec<u64>,
     /// The former voters, during a joint change of the membership.
     #[prost(uint64, repeated, tag = "4")]
-    pub(super) outgoing: Vec<u64>,
+    pub(crate) outgoing: Vec<u64>,
     /// The stored groups of the metadata at its commit index; none if that is not applied.
     #[prost(uint64, repeated, tag = "5")]
-    pub(super) stored_groups: Vec<u64>,
+    pub(crate) stored_groups: Vec<u64>,
 }
 
 impl LeaderNote {
-    fn of(leader: &Replica, broker: BrokerId) -> Self {
-        // Followers, and so their readers, can be ahead of what the leader has applied.
-        let commit = leader.committed();
-        let state = leader.machine().partition();
-        let end = End {
-            broker: broker.0,
-            term: leader.term(),
-            index: commit,
-            start_offset: leader.machine().start_offset(),
-            archive: state.map_or(0, |state| state.segments.archive()),
-            archived_offset: state.map_or(0, |state| state.segments.end()),
-        };
-
-        let metadata = leader.machine().metadata().filter(|_| leader.applied() == commit);
-        let groups = metadata.into_iter().flat_map(|metadata| &metadata.groups);
-        let stored = groups.filter(|(_, assignment)| !assignment.is_volatile);
-        Self {
-            group: leader.id().0,
-            end,
-            voters: leader.conf().voters.clone(),
-            outgoing: leader.conf().voters_outgoing.clone(),
-            stored_groups: stored.map(|(group, _)| *group).collect(),
-        }
-    }
-
     /// Returns true if no successor can have been elected.
     fn is_confirmed(&self, terms: &BTreeSet<TermNote>) -> bool {
         let (group, term) = (self.group, self.end.term);
@@ -106,41 +78,18 @@ impl LeaderNote {
 #[derive(Clone, prost::Message)]
 pub struct ShardNote {
     #[prost(message, repeated, tag = "1")]
-    pub(super) terms: Vec<TermNote>,
+    pub(crate) terms: Vec<TermNote>,
     #[prost(message, repeated, tag = "2")]
-    pub(super) leaders: Vec<LeaderNote>,
+    pub(crate) leaders: Vec<LeaderNote>,
     /// Id of the hold on the leaders' logs.
     #[prost(fixed64, tag = "3")]
-    hold: u64,
+    pub(crate) hold: u64,
 }
 
 impl ShardNote {
     /// Returns true if it confirms the term of any replica.
     pub fn vouches(&self) -> bool {
         !self.terms.is_empty()
-    }
-
-    /// Notes all stored replicas, and wakes none. A group that is unchanged here may have changed
-    /// under another leader.
-    pub fn of(node: &Node, hold: u64) -> Self {
-        // A volume that was rolled back has forgotten its votes.
-        if node.startup() != Startup::TakingPart {
-            return Self { hold, ..Self::default() };
-        }
-
-        let stored = || node.groups().filter(|replica| !replica.is_volatile);
-        let term = |replica: &Replica| TermNote {
-            group: replica.id().0,
-            replica: replica.replica().0,
-            term: replica.term(),
-        };
-        // Until it serves, a new leader does not know what its predecessor has committed.
-        let leaders = stored().filter(|replica| replica.serves());
-        Self {
-            terms: stored().map(term).collect(),
-            leaders: leaders.map(|leader| LeaderNote::of(leader, node.broker())).collect(),
-            hold,
-        }
     }
 }
 
@@ -149,9 +98,9 @@ impl ShardNote {
 pub struct Report {
     /// Whether the gate was closed at the instant of the point.
     #[prost(bool, tag = "1")]
-    pub(super) has_held: bool,
+    pub(crate) has_held: bool,
     #[prost(message, repeated, tag = "2")]
-    pub(super) shards: Vec<ShardNote>,
+    pub(crate) shards: Vec<ShardNote>,
 }
 
 /// A prefix of the log of each stored group.

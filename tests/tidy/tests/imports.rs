@@ -29,6 +29,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("tls", ""),
     ("proto", "limits pattern records"),
     ("store", "core"),
+    ("archive", "core"),
     ("engine", "core filter records security stderr"),
     ("rpc", "core engine proto security"),
     ("peer", "core engine proto records rpc security tls"),
@@ -81,6 +82,7 @@ const IMPORTS: &[(&str, &str)] = &[
 /// Prefixes of libraries on which a crate does not depend, not even through others.
 const NEVER_LINKED: &[(&str, &str)] = &[
     ("core", "tokio tonic kube rocksdb"),
+    ("archive", "tokio tonic rocksdb object_store"),
     ("records", "tokio tonic prost"),
     ("security", "tokio tonic"),
     ("checker", "tonic"),

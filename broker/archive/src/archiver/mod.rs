@@ -1,0 +1,166 @@
+//! Writes the archive for one broker.
+//!
+//! | file | owns |
+//! |---|---|
+//! | `segments.rs` | the uploads of the partitions that are led here |
+//! | `journals.rs` | this broker's part of a point |
+//! | `ownership.rs` | the controller's proof that the archive is its cluster's |
+//! | `pause.rs`, `points.rs` | the controller's way to a point |
+//! | `sweep.rs` | the horizon, and the deletion of what only earlier points need |
+//! | `status.rs` | what the controller reports |
+//! | `host.rs`, `messages.rs` | the broker, and the questions to other ones |
+
+mod host;
+mod journals;
+mod messages;
+mod ownership;
+mod pause;
+mod points;
+mod segments;
+mod status;
+mod sweep;
+
+pub use host::{Event, Host, ObjectKind};
+pub use status::{State, Status};
+
+use crate::format::{ObjectWriter, Point};
+use crate::{Archive, ArchiveError};
+use bytes::Bytes;
+use messages::{Question, QuestionKind, Reply, ReplyKind};
+use parking_lot::Mutex;
+use prost::Message as _;
+use std::sync::Arc;
+use weir_core::archive::ArchiveLimits;
+use weir_core::archive::points::{CallId, ClosingId, PointLimits, Request};
+use weir_core::ids::BrokerId;
+
+/// What an archiver does.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// Address of the archive.
+    pub url: String,
+    /// Time between two points.
+    pub interval_ms: u64,
+    /// Time for which a point can be recovered.
+    pub history_ms: u64,
+    /// Sizes and times of objects.
+    pub limits: ArchiveLimits,
+    /// Times of the pause.
+    pub points: PointLimits,
+}
+
+/// What the parts of an archiver tell each other.
+#[derive(Default)]
+struct Shared {
+    /// Id in the root that this broker has read last; 0 for none.
+    seen_archive: u64,
+    /// Whether the store has refused a second creation.
+    is_probed: bool,
+    /// The point that this broker has created last, while it is the controller.
+    newest: Option<Arc<Point>>,
+    /// The id of an archive, and the horizon that its next point should record.
+    wanted_horizon: Option<(u64, u64)>,
+    /// `None` unless this broker is the controller.
+    status: Option<status::Tracker>,
+}
+
+/// See the module. Another URL or other settings need another archiver.
+pub struct Archiver {
+    host: Arc<dyn Host>,
+    archive: Archive,
+    settings: Settings,
+    shared: Mutex<Shared>,
+}
+
+impl Archiver {
+    /// Makes no request.
+    pub fn new(host: Arc<dyn Host>, archive: Archive, settings: Settings) -> Self {
+        Self { host, archive, settings, shared: Mutex::default() }
+    }
+
+    /// Works until it is dropped. Without a successor, the caller then ends the archiving of all
+    /// shards with [`Node::set_archiving`](weir_core::node::Node::set_archiving).
+    pub async fn run(&self) {
+        let limits = self.settings.limits;
+        for shard in 0..self.host.shards().count() {
+            self.host.call_shard(shard, Box::new(move |node| node.set_archiving(Some(limits))));
+        }
+
+        futures::join!(
+            self.follow_claim(),
+            self.upload_segments(),
+            self.measure(),
+            self.take_points(),
+            self.sweep()
+        );
+    }
+
+    /// Answers the question of another broker.
+    pub async fn answer(&self, question: Bytes) -> Result<Bytes, String> {
+        let Question { from, kind } = Question::decode(question).map_err(|e| e.to_string())?;
+        let kind = kind.ok_or("the question about the archive is of a newer version")?;
+        Ok(Reply { kind: self.reply(BrokerId(from), kind).await }.encode_to_vec().into())
+    }
+
+    async fn reply(&self, from: BrokerId, question: QuestionKind) -> Option<ReplyKind> {
+        let (call, request) = match question {
+            QuestionKind::Journal(order) => {
+                return Some(ReplyKind::Journaled(self.journal(order).await));
+            }
+            QuestionKind::RollCall(call) => (call, Request::RollCall),
+            QuestionKind::Pause(call) => (call, Request::Pause),
+            QuestionKind::Release(release) => {
+                (release.call, Request::Release(release.closing.map(ClosingId)))
+            }
+        };
+        self.host.ask_gate(from, CallId(call), request).await.map(ReplyKind::from)
+    }
+
+    /// Asks any broker, also this one.
+    async fn ask(&self, broker: BrokerId, question: QuestionKind) -> Result<ReplyKind, String> {
+        let me = self.host.broker();
+        let reply = if broker == me {
+            self.reply(me, question).await
+        } else {
+            let question = Question { from: me.0, kind: Some(question) }.encode_to_vec();
+            let reply = self.host.ask(broker, question.into()).await?;
+            Reply::decode(reply).map_err(|error| error.to_string())?.kind
+        };
+        reply.ok_or_else(|| "it has no answer".to_owned())
+    }
+
+    /// Returns false if the key has another content.
+    async fn create(&self, object: ObjectWriter) -> Result<bool, ArchiveError> {
+        let ObjectWriter { key, parts, .. } = object;
+        self.archive.objects.create(&key, parts).await.map_err(ArchiveError::Bucket)
+    }
+
+    /// Creates an object whose key nobody else should have.
+    async fn upload(&self, kind: ObjectKind, object: ObjectWriter) -> Result<(), ArchiveError> {
+        let (key, bytes) = (object.key.clone(), object.bytes);
+        if !self.create(object).await? {
+            return Err(ArchiveError::Interrupted(format!("another broker has created {key}")));
+        }
+
+        self.host.report(Event::Uploaded(kind, bytes));
+        Ok(())
+    }
+
+    /// Fails unless this broker's URL leads to the archive with this id.
+    async fn check_archive(&self, archive: u64) -> Result<(), ArchiveError> {
+        if self.shared.lock().seen_archive == archive {
+            return Ok(());
+        }
+
+        let seen = self.archive.root().await?.map_or(0, |root| root.id);
+        self.shared.lock().seen_archive = seen;
+        if seen != archive {
+            let url = &self.settings.url;
+            return Err(ArchiveError::Unsuitable(format!(
+                "{url} is not the controller's archive here; give all brokers the same url, and \
+                 one folder that they share"
+            )));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,134 @@
+//! The controller's proof that an archive is its cluster's. Ids tell other clusters apart, and
+//! tokens tell copies of one cluster apart.
+
+use super::{Archiver, Event};
+use crate::ArchiveError;
+use crate::format::{ObjectWriter, Point, ROOT, Root};
+use std::sync::Arc;
+use weir_core::machine::metadata::command::{ClaimArchive, CommandKind};
+use weir_core::machine::metadata::state::{ArchiveClaim, MetadataState};
+
+/// The newest objects in the folder of the points.
+#[derive(Default)]
+pub(super) struct Newest {
+    /// The highest number; 0 without points.
+    number: u64,
+    /// The newest point that is not damaged.
+    pub(super) point: Option<Arc<Point>>,
+}
+
+impl From<Arc<Point>> for Newest {
+    fn from(point: Arc<Point>) -> Self {
+        Self { number: point.number, point: Some(point) }
+    }
+}
+
+impl Newest {
+    /// Returns false if a copy of the cluster has created the newest point.
+    fn is_own(&self, meta: &MetadataState) -> bool {
+        let Some(point) = &self.point else { return true };
+        // An accepted loss may have taken the last claims, and has ended the brokers that knew them.
+        if point.losses < meta.losses.len() as u64 {
+            return true;
+        }
+
+        let Some(claim) = meta.claim_to(point.archive) else { return false };
+        match claim.number.checked_sub(self.number) {
+            Some(0) if point.number == self.number => point.token == claim.token,
+            Some(1) if point.number == self.number => point.token == claim.previous_token,
+            // No claim passes the point of another cluster, so someone has removed later points.
+            Some(_) => true,
+            None => false,
+        }
+    }
+}
+
+impl Archiver {
+    /// Returns the id of the archive. It creates one in a folder that has none.
+    pub(super) async fn own_archive(&self, meta: &MetadataState) -> Result<u64, ArchiveError> {
+        let found = self.archive.root().await?;
+        if let Some(root) = found.as_ref().filter(|root| root.cluster_id != meta.cluster_id) {
+            return Err(ArchiveError::InUse(root.cluster_id.clone()));
+        }
+        self.probe().await?;
+
+        let id = match found {
+            Some(root) => root.id,
+            None => {
+                let root =
+                    Root { id: self.host.random().max(1), cluster_id: meta.cluster_id.clone() };
+                if !self.create(ObjectWriter::of(ROOT.to_owned(), &root)).await? {
+                    return Err(ArchiveError::Interrupted(
+                        "another broker has begun it".to_owned(),
+                    ));
+                }
+                root.id
+            }
+        };
+        self.shared.lock().seen_archive = id;
+        Ok(id)
+    }
+
+    /// Refuses a store that overwrites objects, or lets none be deleted.
+    async fn probe(&self) -> Result<(), ArchiveError> {
+        if self.shared.lock().is_probed {
+            return Ok(());
+        }
+
+        let key = format!("probes/{:016x}", self.host.random());
+        let probe = |id| ObjectWriter::of(key.clone(), &Root { id, ..Default::default() });
+        let is_exclusive = self.create(probe(1)).await? && !self.create(probe(2)).await?;
+        self.archive.objects.delete(&key).await.map_err(ArchiveError::Bucket)?;
+        if !is_exclusive {
+            let text = "the store overwrites an object that it should only create; use one that \
+                        honours If-None-Match";
+            return Err(ArchiveError::Unsuitable(text.to_owned()));
+        }
+
+        self.shared.lock().is_probed = true;
+        Ok(())
+    }
+
+    pub(super) async fn find_newest(&self) -> Result<Newest, ArchiveError> {
+        let numbers = self.archive.point_numbers().await?;
+        let number = numbers.last().copied().unwrap_or(0);
+
+        for earlier in numbers.into_iter().rev() {
+            match self.archive.point(earlier).await {
+                Ok(point) => return Ok(Newest { number, point: Some(point.into()) }),
+                Err(error) if error.is_damage() => {
+                    self.host.report(Event::Failed("continue the newest point", error));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(Newest { number, point: None })
+    }
+
+    /// Records the number and the token of the next point. `meta` must be older than `newest`, so
+    /// that a deposed controller fails here, and does not mistake its successor for a copy.
+    pub(super) async fn claim_next(
+        &self,
+        archive: u64,
+        meta: &MetadataState,
+        newest: &Newest,
+    ) -> Result<ArchiveClaim, ArchiveError> {
+        let expected = meta.claim_to(archive).cloned();
+        let known = expected.clone().unwrap_or_default();
+        let is_fenced = !newest.is_own(meta);
+
+        let url = self.settings.url.clone();
+        let generation = newest.point.as_ref().map_or(1, |point| point.generation());
+        let mut claim = ArchiveClaim { archive, url, generation, is_fenced, ..known };
+        if !is_fenced && claim.number <= newest.number {
+            claim.number = newest.number + 1;
+            claim.token = self.host.random();
+            claim.previous_token = newest.point.as_ref().map_or(0, |point| point.token);
+        }
+
+        let change = ClaimArchive { claim: claim.clone(), expected };
+        let command = CommandKind::ClaimArchive(change.into());
+        self.host.propose(command.into()).await.map_err(ArchiveError::Interrupted)?;
+        if is_fenced { Err(ArchiveError::Fenced(newest.number)) } else { Ok(claim) }
+    }
+}

@@ -1,0 +1,252 @@
+//! The controller's way to a point: a claim, a pause, the journals of all brokers, and the object.
+
+use super::messages::{GroupOrder, JournalOrder, Journaled, Obstacle, QuestionKind, ReplyKind};
+use super::ownership::Newest;
+use super::status::Tracker;
+use super::{Archiver, Event, ObjectKind};
+use crate::ArchiveError;
+use crate::format::{GroupRecord, ObjectWriter, Point, PointMark, point_key};
+use futures::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use weir_core::archive::points::verdict::{self, End};
+use weir_core::features::LEVEL_ARCHIVE;
+use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
+use weir_core::machine::metadata::state::{ArchiveClaim, MetadataState};
+use weir_core::node::Node;
+use weir_core::shards::FIRST_SHARD;
+
+/// Time between two checks whether this broker is the controller.
+const CHECK_MS: u64 = 250;
+/// Longest time after which a point that has failed is tried again.
+const RETRY_MS_MAX: u64 = 5_000;
+
+/// What the controller knows before it asks the bucket.
+struct Office {
+    term: u64,
+    meta: Arc<MetadataState>,
+}
+
+impl Office {
+    fn of(node: &Node) -> Option<Self> {
+        let replica = node.group(METADATA_GROUP).filter(|replica| replica.serves())?;
+        Some(Self { term: replica.term(), meta: replica.machine().metadata()?.clone() })
+    }
+}
+
+/// What the brokers have journaled for a point.
+#[derive(Default)]
+struct Journals {
+    groups: BTreeMap<u64, GroupRecord>,
+    /// Groups that keep their earlier state, although they have changed.
+    behind: BTreeSet<u64>,
+    obstacle: Option<ArchiveError>,
+}
+
+impl Archiver {
+    pub(super) async fn take_points(&self) {
+        let (mut term, mut due_ms) = (0, 0);
+        loop {
+            let office = self.host.in_shard(FIRST_SHARD, |node| Office::of(node)).await;
+            let Ok(Some(office)) = office else {
+                self.leave_office();
+                self.host.sleep(CHECK_MS).await;
+                continue;
+            };
+            if office.term != term {
+                self.leave_office();
+                (term, due_ms) = (office.term, 0);
+            }
+
+            let now_ms = self.host.now_ms();
+            if now_ms < due_ms {
+                self.host.sleep(CHECK_MS.min(due_ms - now_ms)).await;
+                continue;
+            }
+
+            self.shared.lock().status.get_or_insert_with(|| Tracker::new(now_ms));
+            let outcome = self.take_point(&office.meta).await;
+            let interval_ms = self.settings.interval_ms;
+            due_ms = match &outcome {
+                Ok(_) => now_ms + interval_ms,
+                Err(_) => self.host.now_ms() + interval_ms.min(RETRY_MS_MAX),
+            };
+            self.record_outcome(outcome);
+        }
+    }
+
+    fn leave_office(&self) {
+        let mut shared = self.shared.lock();
+        shared.newest = None;
+        shared.status = None;
+    }
+
+    fn record_outcome(&self, outcome: Result<(Arc<Point>, Option<ArchiveError>), ArchiveError>) {
+        if let Err(error) = &outcome {
+            self.host.report(Event::Failed("create a point", error.clone()));
+        }
+
+        // After a failure, only the bucket knows which point is the newest.
+        let mut shared = self.shared.lock();
+        shared.newest = outcome.as_ref().ok().map(|(point, _)| point.clone());
+        let Some(tracker) = &mut shared.status else { return };
+        match outcome {
+            Ok((point, obstacle)) => tracker.created(&point, obstacle),
+            Err(error) => tracker.failed(error),
+        }
+    }
+
+    /// Returns the point, and what has kept a broker from its part.
+    async fn take_point(
+        &self,
+        meta: &MetadataState,
+    ) -> Result<(Arc<Point>, Option<ArchiveError>), ArchiveError> {
+        if meta.feature_level() < LEVEL_ARCHIVE {
+            let level = LEVEL_ARCHIVE.number();
+            let text = format!("the archive needs feature level {level}; finish the upgrade");
+            return Err(ArchiveError::Interrupted(text));
+        }
+
+        let archive = self.own_archive(meta).await?;
+        let known = self.shared.lock().newest.clone().filter(|point| point.archive == archive);
+        let newest = match known {
+            Some(point) => Newest::from(point),
+            None => self.find_newest().await?,
+        };
+        let claim = self.claim_next(archive, meta, &newest).await?;
+        let parent = newest.point.as_deref().filter(|point| point.archive == archive);
+        if let (Some(parent), Some(tracker)) = (parent, &mut self.shared.lock().status) {
+            tracker.found(parent);
+        }
+
+        let noted = self.pause().await?;
+        let confirmed_ms = self.host.in_shard(FIRST_SHARD, |node| node.confirmed_ms()).await?;
+        let time_ms = confirmed_ms.max(parent.map(|parent| parent.time_ms));
+        let mark = PointMark { number: claim.number, time_ms: time_ms.unwrap_or(0) };
+        let journals = self.collect_journals(archive, meta, mark, &noted, parent).await;
+
+        let obstacle = journals.obstacle.clone();
+        let mut point = assemble(&claim, meta, mark, &noted, parent, journals);
+        if !point.groups.contains_key(&METADATA_GROUP.0) || time_ms.is_none() {
+            let text = "the metadata is not journaled, or no majority confirms the time";
+            return Err(obstacle.unwrap_or(ArchiveError::Interrupted(text.to_owned())));
+        }
+        self.move_horizon(&mut point);
+
+        self.upload(ObjectKind::Point, ObjectWriter::of(point_key(point.number), &point)).await?;
+        Ok((point.into(), obstacle))
+    }
+
+    /// Every broker that has reported gets an order, because that ends its holds.
+    async fn collect_journals(
+        &self,
+        archive: u64,
+        meta: &MetadataState,
+        point: PointMark,
+        noted: &verdict::Point,
+        parent: Option<&Point>,
+    ) -> Journals {
+        let order = |holds: &Vec<u64>| JournalOrder {
+            archive,
+            point,
+            holds: holds.clone(),
+            groups: Vec::new(),
+        };
+        let mut orders =
+            BTreeMap::from_iter(noted.holds.iter().map(|(at, holds)| (*at, order(holds))));
+
+        let mut journals = Journals::default();
+        for (&RaftGroupId(group), end) in &noted.ends {
+            let previous = parent.and_then(|parent| parent.groups.get(&group)).copied();
+            let is_changed =
+                previous.is_none_or(|previous| position(&previous) != (end.term, end.index));
+            if is_changed {
+                journals.behind.insert(group);
+            }
+
+            if self.needs_piece(end, previous, point.time_ms)
+                && let Some(order) = orders.get_mut(&BrokerId(end.broker))
+            {
+                let (leader_term, index, covered_offset) =
+                    (end.term, end.index, end.covered_offset(archive));
+                order.groups.push(GroupOrder {
+                    group,
+                    leader_term,
+                    index,
+                    covered_offset,
+                    previous,
+                });
+            }
+        }
+
+        let answers = orders.into_iter().map(|(broker, order)| self.order_journal(broker, order));
+        for (broker, Journaled { groups, obstacle }) in join_all(answers).await {
+            let name = meta.broker(broker).map_or("a broker", |known| &known.name);
+            journals.obstacle = journals.obstacle.or(obstacle.map(|obstacle| obstacle.at(name)));
+            journals.groups.extend(groups);
+        }
+        journals.behind.retain(|group| !journals.groups.contains_key(group));
+        journals
+    }
+
+    /// A deposed leader must not take a group back, and an idle group must not keep old journals.
+    fn needs_piece(&self, end: &End, previous: Option<GroupRecord>, now_ms: u64) -> bool {
+        let Some(previous) = previous else { return true };
+        let is_old = now_ms.saturating_sub(previous.base.time_ms) >= self.settings.limits.rebase_ms;
+
+        let noted = (end.term, end.index);
+        noted > position(&previous) || noted == position(&previous) && is_old
+    }
+
+    async fn order_journal(&self, broker: BrokerId, order: JournalOrder) -> (BrokerId, Journaled) {
+        let reply = self.ask(broker, QuestionKind::Journal(order));
+        let why = match self.host.within(self.settings.limits.hold_ms, reply).await {
+            Some(Ok(ReplyKind::Journaled(journaled))) => return (broker, journaled),
+            Some(Err(why)) => why,
+            _ => "it does not answer".to_owned(),
+        };
+        (broker, Journaled { groups: BTreeMap::new(), obstacle: Some(Obstacle::Other(why)) })
+    }
+}
+
+/// Orders the states of a group. After a loss of data, a later one may have a lower index.
+fn position(record: &GroupRecord) -> (u64, u64) {
+    (record.leader_term, record.chain.index)
+}
+
+fn assemble(
+    claim: &ArchiveClaim,
+    meta: &MetadataState,
+    mark: PointMark,
+    noted: &verdict::Point,
+    parent: Option<&Point>,
+    journals: Journals,
+) -> Point {
+    let mut unproven = journals.behind.clone();
+    unproven.extend(noted.unproven.iter().map(|group| group.0));
+
+    let mut groups = parent.map(|parent| parent.groups.clone()).unwrap_or_default();
+    groups.extend(journals.groups);
+    // Only metadata of this instant proves that a group was deleted.
+    if !unproven.contains(&METADATA_GROUP.0) {
+        groups.retain(|id, _| noted.ends.contains_key(&RaftGroupId(*id)) || unproven.contains(id));
+    }
+
+    Point {
+        number: mark.number,
+        time_ms: mark.time_ms,
+        parent: parent.map_or(0, |parent| parent.number),
+        archive: claim.archive,
+        cluster_id: meta.cluster_id.clone(),
+        token: claim.token,
+        feature_level: meta.feature_level().number(),
+        losses: meta.losses.len() as u64,
+        generations: parent.map_or(vec![mark.number], |parent| parent.generations.clone()),
+        horizon: parent.map_or(mark.number, |parent| parent.horizon),
+        horizon_moved_ms: parent.map_or(mark.time_ms, |parent| parent.horizon_moved_ms),
+        newest_exact: unproven.is_empty().then_some(mark).or(parent.and_then(|p| p.newest_exact)),
+        groups,
+        unproven: unproven.into_iter().collect(),
+        behind: journals.behind.into_iter().collect(),
+    }
+}

@@ -1,0 +1,185 @@
+//! Uploads the segments of the partitions that are led here. An uploader never deletes, because it
+//! may not learn whether its record was committed.
+
+use super::{Archiver, Event, ObjectKind};
+use crate::ArchiveError;
+use crate::format::SegmentWriter;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use std::collections::BTreeSet;
+use weir_core::archive::segments::{Archived, Segment, SegmentName};
+use weir_core::archive::uploads::{ArchivedBatch, Batches, Material, Upload};
+use weir_core::entry::Control;
+use weir_core::ids::RaftGroupId;
+use weir_core::node::archive::ArchiveBytes;
+use weir_core::shards::FIRST_SHARD;
+use weir_core::storage::StoreError;
+
+/// Limit of the uploads at one time, each of another partition.
+const UPLOADS_MAX: usize = 8;
+/// Time between two searches for due segments while none is found.
+const SEARCH_MS: u64 = 250;
+/// Time for which a failed upload keeps its place, so that the next attempts wait.
+const RETRY_MS: u64 = 2_000;
+/// Time between two measurements of the sizes.
+const MEASURE_MS: u64 = 5_000;
+
+impl Archiver {
+    pub(super) async fn upload_segments(&self) {
+        let mut uploads = FuturesUnordered::new();
+        let mut busy = BTreeSet::new();
+        let mut shard = FIRST_SHARD;
+
+        loop {
+            while busy.len() < UPLOADS_MAX
+                && let Some((archive, upload)) = self.next_upload(&mut shard, &busy).await
+            {
+                busy.insert(upload.group);
+                uploads.push(self.upload_or_wait(archive, upload));
+            }
+
+            if uploads.is_empty() {
+                self.host.sleep(SEARCH_MS).await;
+            } else if let Some(Some(group)) = self.host.within(SEARCH_MS, uploads.next()).await {
+                busy.remove(&group);
+            }
+        }
+    }
+
+    /// Asks one shard after the other, beginning behind the last one.
+    async fn next_upload(
+        &self,
+        shard: &mut usize,
+        busy: &BTreeSet<RaftGroupId>,
+    ) -> Option<(u64, Upload)> {
+        let archive = Some(self.shared.lock().seen_archive).filter(|id| *id != 0)?;
+
+        let shards = self.host.shards().count();
+        for _ in 0..shards {
+            *shard = (*shard + 1) % shards;
+            let busy = busy.clone();
+            let planned = self.host.in_shard(*shard, move |node| node.plan_upload(archive, &busy));
+            if let Some(upload) = planned.await.ok()? {
+                return Some((archive, upload));
+            }
+        }
+        None
+    }
+
+    async fn upload_or_wait(&self, archive: u64, upload: Upload) -> RaftGroupId {
+        let group = upload.group;
+        if let Err(error) = self.upload_segment(archive, upload).await {
+            self.host.report(Event::Failed("upload a segment", error));
+            self.host.sleep(RETRY_MS).await;
+        }
+        group
+    }
+
+    async fn upload_segment(&self, archive: u64, upload: Upload) -> Result<(), ArchiveError> {
+        let Upload { group, name, material, bytes } = upload;
+        let memory = self.host.reserve(bytes.min(self.segment_bytes_max())).await;
+        let mut writer =
+            SegmentWriter::new(group, SegmentName { random: self.host.random(), ..name });
+        match material {
+            Material::Index(segments) => writer.add_segments(segments),
+            Material::Batches { merged, batches } => {
+                let earlier = self.merged_batches(group, merged).await?;
+                writer = self.encode_batches(group, writer, earlier, batches).await?;
+            }
+        }
+
+        let Some((object, segment)) = writer.finish() else {
+            return Err(ArchiveError::Interrupted("retention has removed its records".to_owned()));
+        };
+        self.upload(ObjectKind::Segment, object).await?;
+        drop(memory);
+
+        let archived = Some(Archived { archive, segment: Some(segment) }.into());
+        let record = Control { archived, ..Default::default() };
+        self.host.control(group, name.term, record).await.map_err(ArchiveError::Interrupted)
+    }
+
+    /// Leaves room for a segment to reach the next checkpoint.
+    fn segment_bytes_max(&self) -> u64 {
+        self.settings.limits.object_bytes * 5 / 4
+    }
+
+    /// A damaged segment stays as it is, and does not stop later ones.
+    async fn merged_batches(
+        &self,
+        group: RaftGroupId,
+        merged: Option<Segment>,
+    ) -> Result<Vec<ArchivedBatch>, ArchiveError> {
+        let Some(segment) = merged else { return Ok(Vec::new()) };
+        match self.archive.batches(group, &segment).await {
+            Err(error) if error.is_damage() => {
+                self.host.report(Event::Failed("merge a small segment", error));
+                Ok(Vec::new())
+            }
+            read => read,
+        }
+    }
+
+    /// Leaves the writer empty if the log has no batch to add to the `earlier` ones.
+    async fn encode_batches(
+        &self,
+        group: RaftGroupId,
+        mut writer: SegmentWriter,
+        mut earlier: Vec<ArchivedBatch>,
+        mut batches: Batches,
+    ) -> Result<SegmentWriter, ArchiveError> {
+        let (block_bytes, bytes_max) = (self.settings.limits.block_bytes, self.segment_bytes_max());
+        let encode = move || {
+            while writer.bytes() < bytes_max {
+                let mut block = batches.read(block_bytes as usize)?;
+                if block.is_empty() {
+                    break;
+                }
+                earlier.append(&mut block);
+                writer.add_block(std::mem::take(&mut earlier));
+            }
+            Ok(writer)
+        };
+
+        self.host.blocking(encode).await?.map_err(|error| self.failed_read(group, error))
+    }
+
+    /// Lets the core repair what is damaged.
+    pub(super) fn failed_read(&self, group: RaftGroupId, error: StoreError) -> ArchiveError {
+        let text = format!("the log cannot be read: {error}");
+        if error.is_damage() {
+            let shard = self.host.shards().of(group);
+            self.host.call_shard(shard, Box::new(move |node| node.found_damage(group, error)));
+        }
+        ArchiveError::Interrupted(text)
+    }
+
+    /// Reads the root until it is the one that the cluster has claimed, so that uploads can begin.
+    pub(super) async fn follow_claim(&self) {
+        loop {
+            let claim = self.host.in_shard(FIRST_SHARD, |node| node.metadata().archive().cloned());
+            if let Ok(Some(claim)) = claim.await
+                && claim.url == self.settings.url
+            {
+                // The next order of the controller reports a failure.
+                let _ = self.check_archive(claim.archive).await;
+            }
+            self.host.sleep(RETRY_MS).await;
+        }
+    }
+
+    pub(super) async fn measure(&self) {
+        loop {
+            let mut total = ArchiveBytes::default();
+            for shard in 0..self.host.shards().count() {
+                let bytes = self.host.in_shard(shard, |node| node.archive_bytes()).await;
+                let ArchiveBytes { pending, stored } = bytes.unwrap_or_default();
+                total.pending += pending;
+                total.stored += stored;
+            }
+
+            self.host.report(Event::Measured(total));
+            self.host.sleep(MEASURE_MS).await;
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! The only deletions: those of objects that no recoverable point needs. A point records the new
+//! horizon before anything is deleted, and nothing is judged by its age or by the present state.
+
+use super::{Archiver, Event};
+use crate::ArchiveError;
+use crate::format::{JOURNALS, JournalName, Point, SEGMENTS, point_key, segment_of};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use std::collections::{BTreeMap, BTreeSet};
+use weir_core::archive::segments::SegmentName;
+use weir_core::ids::{METADATA_GROUP, RaftGroupId};
+
+/// Longest time between two sweeps. With a shorter history, it is that history.
+const SWEEP_MS_MAX: u64 = 86_400_000;
+/// A sweep that has failed is repeated after this part of the time between two sweeps.
+const RETRY_DIVISOR: u64 = 100;
+/// Limit of a sweep's requests at one time.
+const REQUESTS_MAX: usize = 8;
+
+impl Archiver {
+    pub(super) async fn sweep(&self) {
+        let mut swept = None;
+        loop {
+            self.host.sleep(self.settings.interval_ms).await;
+            let Some(newest) = self.shared.lock().newest.clone() else { continue };
+
+            // What an earlier controller has left is deleted with the next horizon.
+            let horizon = (newest.archive, newest.horizon);
+            let outcome = if *swept.get_or_insert(horizon) == horizon {
+                self.choose_horizon(&newest).await
+            } else {
+                self.delete_before_horizon(&newest).await.inspect(|()| swept = Some(horizon))
+            };
+
+            if let Err(error) = outcome {
+                // Damage would not go away, but a later horizon may not need that object.
+                if error.is_damage() {
+                    swept = Some(horizon);
+                }
+                self.host.report(Event::Failed("delete old objects", error));
+                self.host.sleep(self.sweep_ms() / RETRY_DIVISOR).await;
+            }
+        }
+    }
+
+    fn sweep_ms(&self) -> u64 {
+        self.settings.history_ms.min(SWEEP_MS_MAX)
+    }
+
+    /// Finds the oldest point within the history, if a sweep is due. The newest exact point stays.
+    async fn choose_horizon(&self, newest: &Point) -> Result<(), ArchiveError> {
+        let is_due = newest.time_ms.saturating_sub(newest.horizon_moved_ms) >= self.sweep_ms();
+        let exact = newest.newest_exact.filter(|exact| is_due && exact.number > newest.horizon);
+        let Some(exact) = exact else { return Ok(()) };
+
+        let mut numbers = self.archive.point_numbers().await?;
+        numbers.retain(|number| (newest.horizon..exact.number).contains(number));
+        let oldest_ms = newest.time_ms.saturating_sub(self.settings.history_ms);
+        let (mut low, mut high) = (0, numbers.len());
+        while low < high {
+            let middle = low.midpoint(high);
+            if self.archive.point(numbers[middle]).await?.time_ms < oldest_ms {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
+        }
+
+        let horizon = numbers.get(low).copied().unwrap_or(exact.number);
+        self.shared.lock().wanted_horizon = Some((newest.archive, horizon));
+        Ok(())
+    }
+
+    /// Lets a new point record the horizon that was chosen.
+    pub(super) fn move_horizon(&self, point: &mut Point) {
+        if let Some((archive, horizon)) = self.shared.lock().wanted_horizon.take()
+            && archive == point.archive
+            && horizon >= point.horizon
+        {
+            point.horizon = horizon;
+            point.horizon_moved_ms = point.time_ms;
+        }
+    }
+
+    /// The points go first, so that none is left without its objects.
+    async fn delete_before_horizon(&self, newest: &Point) -> Result<(), ArchiveError> {
+        let horizon = self.archive.point(newest.horizon).await?;
+
+        let mut points = self.archive.point_numbers().await?;
+        points.retain(|number| *number < horizon.number && !newest.generations.contains(number));
+        let mut deleted = self.delete(points.into_iter().map(point_key).collect()).await?;
+
+        // Each later point continues the horizon's pieces, or has bases of its own.
+        let bases = horizon.groups.values().map(|record| record.base.number);
+        let oldest = bases.fold(horizon.number, u64::min);
+        let journals = self.archive.list(JOURNALS).await?.into_iter().map(|(key, _)| key);
+        let is_old = |key: &String| JournalName::of(key).is_some_and(|name| name.point < oldest);
+        deleted += self.delete(journals.filter(is_old).collect()).await?;
+
+        deleted += self.delete(self.unlisted_segments(&horizon).await?).await?;
+        self.host.report(Event::Swept(deleted));
+        Ok(())
+    }
+
+    async fn delete(&self, keys: Vec<String>) -> Result<u64, ArchiveError> {
+        let count = keys.len() as u64;
+        let delete = |key: String| async move { self.archive.objects.delete(&key).await };
+        let deletions = stream::iter(keys).map(delete).buffer_unordered(REQUESTS_MAX);
+        deletions.try_collect::<()>().await.map_err(ArchiveError::Bucket)?;
+        Ok(count)
+    }
+
+    async fn unlisted_segments(&self, horizon: &Point) -> Result<Vec<String>, ArchiveError> {
+        let Some(record) = horizon.groups.get(&METADATA_GROUP.0) else { return Ok(Vec::new()) };
+        let machine = self.archive.group(METADATA_GROUP, record).await?.machine;
+        let Some(meta) = machine.metadata() else { return Ok(Vec::new()) };
+
+        let mut by_group: BTreeMap<RaftGroupId, Vec<(SegmentName, String)>> = BTreeMap::new();
+        for (key, _) in self.archive.list(SEGMENTS).await? {
+            if let Some((group, name)) = segment_of(&key) {
+                by_group.entry(group).or_default().push((name, key));
+            }
+        }
+
+        let judge = |(group, mut found): (RaftGroupId, Vec<(SegmentName, String)>)| async move {
+            if !meta.is_deleted(group) {
+                let (last, listed) = self.listed_names(horizon, group).await?;
+                found.retain(|(name, _)| *name <= last && !listed.contains(name));
+            }
+            Ok(Vec::from_iter(found.into_iter().map(|(_, key)| key)))
+        };
+        let mut verdicts = stream::iter(by_group).map(judge).buffer_unordered(REQUESTS_MAX);
+
+        let mut unlisted = Vec::new();
+        while let Some(verdict) = verdicts.next().await {
+            match verdict {
+                Ok(keys) => unlisted.extend(keys),
+                Err(error @ ArchiveError::Damaged { .. }) => {
+                    self.host
+                        .report(Event::Failed("delete the old segments of a partition", error));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(unlisted)
+    }
+
+    /// Returns the last name that a partition has recorded at the horizon, and those that it lists.
+    async fn listed_names(
+        &self,
+        horizon: &Point,
+        group: RaftGroupId,
+    ) -> Result<(SegmentName, BTreeSet<SegmentName>), ArchiveError> {
+        let Some(record) = horizon.groups.get(&group.0) else { return Ok(Default::default()) };
+        let machine = self.archive.group(group, record).await?.machine;
+        let state = machine.partition().filter(|state| state.segments.archive() == horizon.archive);
+        let Some(state) = state else { return Ok(Default::default()) };
+
+        let listed =
+            self.archive.expand(group, state.segments.segments(), state.cut.offset).await?;
+        Ok((state.segments.last_name(), listed.iter().map(|segment| segment.name).collect()))
+    }
+}

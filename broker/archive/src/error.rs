@@ -1,0 +1,52 @@
+//! Why the archive cannot be read or written.
+
+use thiserror::Error;
+
+/// See the module.
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
+pub enum ArchiveError {
+    /// A request to the bucket has failed.
+    #[error("{0}")]
+    Bucket(String),
+    /// The store does not do what an archive needs.
+    #[error("{0}")]
+    Unsuitable(String),
+    /// The archive belongs to another cluster.
+    #[error("the archive belongs to the cluster {0}; choose another url")]
+    InUse(String),
+    /// A copy of this cluster has created this point.
+    #[error(
+        "another copy of this cluster has created point {0}, so this one uploads nothing; \
+         stop one of them, and choose another url for this one if it remains"
+    )]
+    Fenced(u64),
+    /// An object is missing, or differs from what was written.
+    #[error("the object {key} {what}")]
+    Damaged {
+        /// Its key within the archive.
+        key: String,
+        /// The rest of the sentence.
+        what: String,
+    },
+    /// A newer version has written an object.
+    #[error("{0}; use a newer version of Weir")]
+    Unsupported(String),
+    /// A broker could not do its part, for example because it has lost a leadership.
+    #[error("{0}")]
+    Interrupted(String),
+}
+
+impl ArchiveError {
+    pub(crate) fn damaged(key: &str, what: impl std::fmt::Display) -> Self {
+        Self::Damaged { key: key.to_owned(), what: format!("is damaged: {what}") }
+    }
+
+    pub(crate) fn missing(key: &str) -> Self {
+        Self::Damaged { key: key.to_owned(), what: "is missing".to_owned() }
+    }
+
+    /// Returns true if a retry cannot help, because an object is damaged or missing.
+    pub fn is_damage(&self) -> bool {
+        matches!(self, Self::Damaged { .. })
+    }
+}

@@ -1,0 +1,210 @@
+//! Reads an archive. It needs no cluster, and checks all that it returns.
+
+use crate::format::{
+    Block, BlockPlace, Footer, GroupRecord, POINTS, Piece, Point, ROOT, Root, decode_frame,
+    decode_object, point_key, point_number, segment_key,
+};
+use crate::{ArchiveError, Objects};
+use bytes::Bytes;
+use prost::Message;
+use std::ops::Range;
+use std::sync::Arc;
+use weir_core::archive::segments::{Extent, Segment};
+use weir_core::archive::uploads::ArchivedBatch;
+use weir_core::eraftpb::{Entry, EntryType};
+use weir_core::features::LEVEL_MAX;
+use weir_core::ids::RaftGroupId;
+use weir_core::machine::Machine;
+use weir_core::storage::{Checkpoint, StoreError};
+
+/// The objects of one archive. Clones share the connection.
+#[derive(Clone)]
+pub struct Archive {
+    pub(crate) objects: Arc<dyn Objects>,
+}
+
+/// A group as a point has it.
+pub struct RecoveredGroup {
+    /// The checkpoint with which the journals begin. A partition's kept records before it are in
+    /// the segments that `machine` lists, which may also have later ones.
+    pub base: Checkpoint,
+    /// All entries after it.
+    pub entries: Vec<Entry>,
+    /// The state after them.
+    pub machine: Machine,
+}
+
+/// Points and journals.
+impl Archive {
+    /// Makes no request.
+    pub fn new(objects: Arc<dyn Objects>) -> Self {
+        Self { objects }
+    }
+
+    /// Returns the root; `None` if the folder is no archive.
+    pub async fn root(&self) -> Result<Option<Root>, ArchiveError> {
+        self.object(ROOT).await
+    }
+
+    /// Lists the numbers of all points, in ascending order. Those before the horizon of the newest
+    /// one cannot be recovered.
+    pub async fn point_numbers(&self) -> Result<Vec<u64>, ArchiveError> {
+        let listed = self.list(POINTS).await?;
+        Ok(listed.iter().filter_map(|(key, _)| point_number(key)).collect())
+    }
+
+    /// Reads a point that must exist.
+    pub async fn point(&self, number: u64) -> Result<Point, ArchiveError> {
+        let key = point_key(number);
+        self.object(&key).await?.ok_or_else(|| ArchiveError::missing(&key))
+    }
+
+    /// Reads the pieces of a group, and applies their entries.
+    pub async fn group(
+        &self,
+        group: RaftGroupId,
+        record: &GroupRecord,
+    ) -> Result<RecoveredGroup, ArchiveError> {
+        let mut place = record.last;
+        let mut pieces = Vec::new();
+        let base = loop {
+            let key = place.journal.key();
+            let piece: Piece = self.frame(&key, place.range()).await?;
+            pieces.push(piece.entries);
+
+            match (piece.base, piece.previous) {
+                (Some(base), _) if piece.group == group.0 => break base,
+                (None, Some(previous)) if piece.group == group.0 => place = previous,
+                _ => return Err(ArchiveError::damaged(&key, "a piece has no predecessor")),
+            }
+        };
+
+        let damaged = |what: &str| ArchiveError::damaged(&record.last.journal.key(), what);
+        let entries = pieces.into_iter().rev().flatten().map(|stored| stored.into_entry());
+        let entries: Vec<Entry> =
+            entries.collect::<Option<_>>().ok_or_else(|| damaged("an entry has no type"))?;
+        if !entries.iter().map(|entry| entry.index).eq(base.index + 1..=record.chain.index) {
+            return Err(damaged(&format!("the entries of group {group} have a gap")));
+        }
+
+        let machine = replay(group, &base, &entries).map_err(|error| match error {
+            StoreError::Unsupported(record) => {
+                ArchiveError::Unsupported(format!("group {group}: {}", record.reason))
+            }
+            error => damaged(&error.to_string()),
+        })?;
+        Ok(RecoveredGroup { base, entries, machine })
+    }
+}
+
+fn replay(group: RaftGroupId, base: &Checkpoint, entries: &[Entry]) -> Result<Machine, StoreError> {
+    let mut machine = Machine::decode(group, Some(base), LEVEL_MAX)?;
+    for entry in entries.iter().filter(|entry| entry.entry_type == EntryType::EntryNormal) {
+        let index = entry.index;
+        let unsupported = |reason| weir_core::features::Unsupported { group, index, reason };
+        machine.apply(entry, LEVEL_MAX).map_err(unsupported)?;
+    }
+    Ok(machine)
+}
+
+/// Segments.
+impl Archive {
+    /// Reads the footer of a segment.
+    pub async fn footer(
+        &self,
+        group: RaftGroupId,
+        segment: &Segment,
+    ) -> Result<Footer, ArchiveError> {
+        let range = segment.footer_position..segment.footer_position + segment.footer_bytes;
+        let read = self.frame(&segment_key(group, segment.name), range).await;
+        read.map_err(|error| with_offsets(error, &segment.extent))
+    }
+
+    /// Returns the `listed` segments and all below their indexes, except those that end at or before
+    /// `start`. Each index precedes its segments, which are in the order of their offsets.
+    pub async fn expand(
+        &self,
+        group: RaftGroupId,
+        listed: &[Segment],
+        start: u64,
+    ) -> Result<Vec<Segment>, ArchiveError> {
+        let mut expanded = Vec::new();
+        let mut waiting = Vec::from_iter(listed.iter().rev().copied());
+        while let Some(segment) = waiting.pop() {
+            if segment.extent.end <= start {
+                continue;
+            }
+            if segment.level > 0 {
+                waiting.extend(self.footer(group, &segment).await?.segments.into_iter().rev());
+            }
+            expanded.push(segment);
+        }
+        Ok(expanded)
+    }
+
+    /// Reads all batches of a segment. An index has none.
+    pub async fn batches(
+        &self,
+        group: RaftGroupId,
+        segment: &Segment,
+    ) -> Result<Vec<ArchivedBatch>, ArchiveError> {
+        let footer = self.footer(group, segment).await?;
+        let blocks = self.blocks(group, segment, &footer.blocks).await?;
+        Ok(blocks.into_iter().flatten().collect())
+    }
+
+    /// Reads adjacent blocks of a segment in one request.
+    pub(crate) async fn blocks(
+        &self,
+        group: RaftGroupId,
+        segment: &Segment,
+        places: &[BlockPlace],
+    ) -> Result<Vec<Vec<ArchivedBatch>>, ArchiveError> {
+        let (Some(first), Some(last)) = (places.first(), places.last()) else {
+            return Ok(Vec::new());
+        };
+        let key = segment_key(group, segment.name);
+        let read = self.range(&key, first.position..last.range().end).await;
+        let mut frames = read.map_err(|error| with_offsets(error, &segment.extent))?;
+
+        let decode = |place: &BlockPlace| {
+            let frame = frames.split_to(frames.len().min(place.extent.bytes as usize));
+            let block = decode_frame::<Block>(&key, frame);
+            Ok(block.map_err(|error| with_offsets(error, &place.extent))?.into_batches().collect())
+        };
+        places.iter().map(decode).collect()
+    }
+}
+
+fn with_offsets(mut error: ArchiveError, extent: &Extent) -> ArchiveError {
+    if let ArchiveError::Damaged { what, .. } = &mut error {
+        *what = format!("{what} (offsets {} to {})", extent.start, extent.end - 1);
+    }
+    error
+}
+
+/// Requests.
+impl Archive {
+    /// Returns the keys and sizes of all objects below a folder, such as [`POINTS`].
+    pub async fn list(&self, folder: &str) -> Result<Vec<(String, u64)>, ArchiveError> {
+        self.objects.list(folder).await.map_err(ArchiveError::Bucket)
+    }
+
+    async fn object<M: Message + Default>(&self, key: &str) -> Result<Option<M>, ArchiveError> {
+        let object = self.objects.get(key, None).await.map_err(ArchiveError::Bucket)?;
+        object.map(|object| decode_object(key, &object)).transpose()
+    }
+
+    async fn frame<M: Message + Default>(
+        &self,
+        key: &str,
+        range: Range<u64>,
+    ) -> Result<M, ArchiveError> {
+        decode_frame(key, self.range(key, range).await?)
+    }
+
+    async fn range(&self, key: &str, range: Range<u64>) -> Result<Bytes, ArchiveError> {
+        let bytes = self.objects.get(key, Some(range)).await.map_err(ArchiveError::Bucket)?;
+        bytes.ok_or_else(|| ArchiveError::missing(key))
+    }
+}

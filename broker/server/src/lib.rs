@@ -3,6 +3,7 @@
 
 #![deny(clippy::print_stdout, clippy::print_stderr)] // see `output`
 
+pub mod archive;
 pub mod config;
 pub mod data_dir;
 mod data_loss;

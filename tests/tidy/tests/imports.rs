@@ -49,8 +49,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("rocketmq", "engine gateway proto records rpc security"),
     (
         "broker",
-        "amqp amqp10 backup core engine gateway grpc http kafka net peer proto pubsub rocketmq rpc \
-         security stderr stomp store tls webhook zmtp",
+        "amqp amqp10 archive backup bucket core engine gateway grpc http kafka net peer proto pubsub \
+         rocketmq rpc security stderr stomp store tls webhook zmtp",
     ),
     ("embed", "client engine gateway grpc net proto security"),
     // the operator and clients know brokers only by their wire protocol

@@ -1,0 +1,92 @@
+//! The archive's objects in a real bucket or folder.
+
+use anyhow::Context as _;
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+use weir_archive::{Archive, Objects};
+use weir_bucket::{Client, Failure, Folder, Url, without_credentials};
+
+/// Time for which a request is repeated, and for which it waits for a response.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// Time for a request beside its transfer. The client's own error, which names the cause, is first.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// Slowest transfer that succeeds. The client alone would wait for most of an hour for a segment.
+const BYTES_PER_SECOND_MIN: u64 = 200 << 10;
+/// A response of unknown size has the time for this many bytes.
+const RESPONSE_BYTES_MAX: u64 = 128 << 20;
+
+struct BucketObjects<C> {
+    folder: Folder,
+    count: C,
+}
+
+/// Opens the archive at a URL, with the credentials in the process's variables. It makes no request.
+pub fn open(url: &str) -> anyhow::Result<Archive> {
+    open_counted(url, |_, _| {})
+}
+
+/// As [`open`]. `count` gets the operation of each request, and whether it has succeeded.
+pub(super) fn open_counted(
+    url: &str,
+    count: impl Fn(&'static str, bool) + Send + Sync + 'static,
+) -> anyhow::Result<Archive> {
+    let parsed: Url =
+        url.parse().with_context(|| format!("cannot use {}", without_credentials(url)))?;
+    let folder = Client::new(std::env::vars_os()).folder(&parsed)?.with_patience(PATIENCE);
+    Ok(Archive::new(Arc::new(BucketObjects { folder, count })))
+}
+
+impl<C: Fn(&'static str, bool)> BucketObjects<C> {
+    async fn request<T>(
+        &self,
+        operation: &'static str,
+        key: &str,
+        bytes: u64,
+        request: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, String> {
+        let limit = REQUEST_TIMEOUT + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN);
+        let outcome = match tokio::time::timeout(limit, request).await {
+            Ok(outcome) => outcome.map_err(|failure| failure.to_string()),
+            Err(_) => Err(format!(
+                "the request to {operation} {key} has not ended within {} s; check the store and \
+                 the network",
+                limit.as_secs()
+            )),
+        };
+
+        (self.count)(operation, outcome.is_ok());
+        outcome
+    }
+}
+
+impl<C: Fn(&'static str, bool) + Send + Sync> Objects for BucketObjects<C> {
+    fn create<'a>(
+        &'a self,
+        key: &'a str,
+        parts: Vec<Bytes>,
+    ) -> BoxFuture<'a, Result<bool, String>> {
+        let bytes = parts.iter().map(|part| part.len() as u64).sum();
+        Box::pin(self.request("create", key, bytes, self.folder.create(key, parts)))
+    }
+
+    fn get<'a>(
+        &'a self,
+        key: &'a str,
+        range: Option<Range<u64>>,
+    ) -> BoxFuture<'a, Result<Option<Bytes>, String>> {
+        let wanted = range.as_ref().map_or(u64::MAX, |range| range.end.saturating_sub(range.start));
+        let bytes = wanted.min(RESPONSE_BYTES_MAX);
+        Box::pin(self.request("get", key, bytes, self.folder.get(key, range)))
+    }
+
+    fn list<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Vec<(String, u64)>, String>> {
+        Box::pin(self.request("list", folder, RESPONSE_BYTES_MAX, self.folder.list(folder)))
+    }
+
+    fn delete<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(self.request("delete", key, 0, self.folder.delete(key)))
+    }
+}

@@ -1,0 +1,3 @@
+//! Runs the archiver of this broker.
+
+pub mod bucket;

@@ -45,6 +45,8 @@ pub mod levels {
     pub const QUEUES: u32 = 10;
     /// All brokers have at least version 0.3.0.
     pub const SAFEGUARDS: u32 = 11;
+    /// Brokers keep an archive, and topics have local limits.
+    pub const ARCHIVE: u32 = 11;
 }
 
 /// Metadata of a publish stream whose client accepts acknowledgements without an outcome. They

@@ -32,6 +32,14 @@ fn check_numbers(numbers: &[Number]) -> Result<(), OutOfBounds> {
 /// Checks all numbers of a topic's spec.
 pub fn check_topic(spec: &v1::TopicSpec) -> Result<(), OutOfBounds> {
     check_numbers(&of_topic(spec))?;
+    let local = [
+        (LOCAL_RETENTION, spec.local_retention_ms),
+        (LOCAL_RETENTION_BYTES, spec.local_retention_bytes),
+    ];
+    if let Some((limit, _)) = local.iter().find(|(_, value)| spec.memory && value.is_some()) {
+        return Err(limit.refuse("does not apply to a memory topic, which is not on disk; omit it"));
+    }
+
     let cleanup = spec.cleanup.unwrap_or_default();
     if v1::CleanupPolicy::try_from(cleanup.policy).is_err() {
         let policy = Limit { wire: "cleanup.policy", path: "spec.cleanup.policy", ..MIN_LAG };
@@ -209,6 +217,18 @@ mod tests {
         }
         let refusal = check_endpoint("http://user:s3cret@mail/").unwrap_err().message;
         assert!(refusal.contains("password") && !refusal.contains("s3cret"));
+    }
+
+    #[test]
+    fn a_memory_topic_has_no_local_limit() {
+        let stored = || v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() };
+        let by_time = v1::TopicSpec { local_retention_ms: Some(1_000), ..stored() };
+        let by_size = v1::TopicSpec { local_retention_bytes: Some(1), ..stored() };
+        for (spec, limit) in [(by_time, LOCAL_RETENTION), (by_size, LOCAL_RETENTION_BYTES)] {
+            assert_eq!(check_topic(&spec), Ok(()));
+            let refusal = check_topic(&v1::TopicSpec { memory: true, ..spec }).unwrap_err();
+            assert_eq!(refusal.limit, limit);
+        }
     }
 
     #[test]

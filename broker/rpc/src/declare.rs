@@ -51,6 +51,8 @@ pub fn topic(spec: Option<v1::TopicSpec>) -> Result<core::TopicSpec, Error> {
         replicas: spec.replicas,
         retention_ms: spec.retention_ms.unwrap_or(0),
         retention_bytes: spec.retention_bytes.unwrap_or(0),
+        local_retention_ms: spec.local_retention_ms.unwrap_or(0),
+        local_retention_bytes: spec.local_retention_bytes.unwrap_or(0),
         message_bytes_max: spec.message_bytes_max.unwrap_or(0),
         quorum_memory: spec.quorum_memory,
         log_append_time: spec.log_append_time,
@@ -180,6 +182,8 @@ pub fn topic_declared(spec: &core::TopicSpec) -> v1::TopicSpec {
         until_acknowledged: spec.until_acknowledged,
         retention_ms: set(spec.retention_ms),
         retention_bytes: set(spec.retention_bytes),
+        local_retention_ms: set(spec.local_retention_ms),
+        local_retention_bytes: set(spec.local_retention_bytes),
         message_bytes_max: set(spec.message_bytes_max),
         publish_bytes_per_second: set(spec.publish_bytes_per_second),
         cleanup: spec.cleanup.map(|cleanup| v1::Cleanup {
@@ -523,13 +527,15 @@ mod tests {
         fn push(spec: &mut v1::SubscriptionSpec) -> &mut v1::Push {
             spec.push.insert(v1::Push { endpoint: "http://mail/".into(), ..Default::default() })
         }
-        let of_topics: [Case<v1::TopicSpec>; 6] = [
+        let of_topics: [Case<v1::TopicSpec>; 8] = [
             (
                 |s| s.retention_ms = Some(u64::MAX),
                 "retention_ms must be 1s to 36500d, not 18446744073709551615ms",
             ),
             (|s| s.retention_ms = Some(0), "retention_ms must be 1s to 36500d"),
             (|s| s.retention_bytes = Some(u64::MAX), "retention_bytes must be 1 to 1024Ti"),
+            (|s| s.local_retention_ms = Some(999), "local_retention_ms must be 1s to 36500d"),
+            (|s| s.local_retention_bytes = Some(0), "local_retention_bytes must be 1 to 1024Ti"),
             (|s| s.message_bytes_max = Some(0), "message_bytes_max must be 64 to 32Mi"),
             (|s| s.partitions = 0, "partitions must be 1 to 10000"),
             (|s| s.replicas = u32::MAX, "replicas must be 1 to 7"),
@@ -674,6 +680,8 @@ mod tests {
             made(&|s| s.replicas = u32::MAX),
             made(&|s| s.retention_ms = u64::MAX),
             made(&|s| s.retention_bytes = u64::MAX),
+            made(&|s| s.local_retention_ms = u64::MAX),
+            made(&|s| s.local_retention_bytes = u64::MAX),
             made(&|s| s.message_bytes_max = u32::MAX),
             schedule(largest + 1),
             CommandKind::ApplyTopic(owned),

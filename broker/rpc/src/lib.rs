@@ -26,3 +26,4 @@ const _: () = assert!(levels::PAUSE == LEVEL_PAUSE.number());
 const _: () = assert!(levels::TRANSACTIONS == weir_core::features::LEVEL_TRANSACTIONS.number());
 const _: () = assert!(levels::QUEUES == weir_core::features::LEVEL_QUEUES.number());
 const _: () = assert!(levels::SAFEGUARDS == weir_core::features::LEVEL_SAFEGUARDS.number());
+const _: () = assert!(levels::ARCHIVE == weir_core::features::LEVEL_ARCHIVE.number());

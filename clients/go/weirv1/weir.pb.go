@@ -7105,8 +7105,14 @@ type PartitionStatus struct {
 	HeldBack uint64 `protobuf:"varint,11,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`
 	// Damaged entries of the leader that could not be repaired so far. Readers stop at them.
 	UnrepairedEntries uint64 `protobuf:"varint,12,opt,name=unrepaired_entries,json=unrepairedEntries,proto3" json:"unrepaired_entries,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Offset of the oldest retained record on the leader's disk. Older ones are read from the archive.
+	LocalStartOffset uint64 `protobuf:"varint,13,opt,name=local_start_offset,json=localStartOffset,proto3" json:"local_start_offset,omitempty"`
+	// Offset after the last record in a segment of the archive; 0 without segments.
+	ArchivedOffset uint64 `protobuf:"varint,14,opt,name=archived_offset,json=archivedOffset,proto3" json:"archived_offset,omitempty"`
+	// Size of the batches in those segments in bytes.
+	ArchivedBytes uint64 `protobuf:"varint,15,opt,name=archived_bytes,json=archivedBytes,proto3" json:"archived_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PartitionStatus) Reset() {
@@ -7219,6 +7225,27 @@ func (x *PartitionStatus) GetHeldBack() uint64 {
 func (x *PartitionStatus) GetUnrepairedEntries() uint64 {
 	if x != nil {
 		return x.UnrepairedEntries
+	}
+	return 0
+}
+
+func (x *PartitionStatus) GetLocalStartOffset() uint64 {
+	if x != nil {
+		return x.LocalStartOffset
+	}
+	return 0
+}
+
+func (x *PartitionStatus) GetArchivedOffset() uint64 {
+	if x != nil {
+		return x.ArchivedOffset
+	}
+	return 0
+}
+
+func (x *PartitionStatus) GetArchivedBytes() uint64 {
+	if x != nil {
+		return x.ArchivedBytes
 	}
 	return 0
 }
@@ -8297,8 +8324,14 @@ type TopicSpec struct {
 	Memory bool `protobuf:"varint,10,opt,name=memory,proto3" json:"memory,omitempty"`
 	// Removes records once all subscriptions have acknowledged them. Requires feature level 10.
 	UntilAcknowledged bool `protobuf:"varint,11,opt,name=until_acknowledged,json=untilAcknowledged,proto3" json:"until_acknowledged,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Age at which records that are in the archive leave the brokers' disks, 1 s to 36500 days.
+	// Default: they stay until a disk is 70% full. It has no effect without an archive or with
+	// compaction, and a memory topic refuses it. This and the next field require feature level 11.
+	LocalRetentionMs *uint64 `protobuf:"varint,12,opt,name=local_retention_ms,json=localRetentionMs,proto3,oneof" json:"local_retention_ms,omitempty"`
+	// As local_retention_ms, for the size of each partition on disk, 1 byte to 1024 TiB.
+	LocalRetentionBytes *uint64 `protobuf:"varint,13,opt,name=local_retention_bytes,json=localRetentionBytes,proto3,oneof" json:"local_retention_bytes,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *TopicSpec) Reset() {
@@ -8406,6 +8439,20 @@ func (x *TopicSpec) GetUntilAcknowledged() bool {
 		return x.UntilAcknowledged
 	}
 	return false
+}
+
+func (x *TopicSpec) GetLocalRetentionMs() uint64 {
+	if x != nil && x.LocalRetentionMs != nil {
+		return *x.LocalRetentionMs
+	}
+	return 0
+}
+
+func (x *TopicSpec) GetLocalRetentionBytes() uint64 {
+	if x != nil && x.LocalRetentionBytes != nil {
+		return *x.LocalRetentionBytes
+	}
+	return 0
 }
 
 // Cleanup policy of a topic, and the settings of its compaction.
@@ -12470,6 +12517,103 @@ func (x *ListQueuePoliciesResponse) GetNextPageToken() string {
 	return ""
 }
 
+type ArchiveRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Hello *PeerHello             `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
+	// In an encoding that is private to brokers, like the answer.
+	Question      []byte `protobuf:"bytes,2,opt,name=question,proto3" json:"question,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ArchiveRequest) Reset() {
+	*x = ArchiveRequest{}
+	mi := &file_weir_v1_weir_proto_msgTypes[162]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ArchiveRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ArchiveRequest) ProtoMessage() {}
+
+func (x *ArchiveRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[162]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ArchiveRequest.ProtoReflect.Descriptor instead.
+func (*ArchiveRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{162}
+}
+
+func (x *ArchiveRequest) GetHello() *PeerHello {
+	if x != nil {
+		return x.Hello
+	}
+	return nil
+}
+
+func (x *ArchiveRequest) GetQuestion() []byte {
+	if x != nil {
+		return x.Question
+	}
+	return nil
+}
+
+type ArchiveResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Answer        []byte                 `protobuf:"bytes,1,opt,name=answer,proto3" json:"answer,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ArchiveResponse) Reset() {
+	*x = ArchiveResponse{}
+	mi := &file_weir_v1_weir_proto_msgTypes[163]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ArchiveResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ArchiveResponse) ProtoMessage() {}
+
+func (x *ArchiveResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[163]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ArchiveResponse.ProtoReflect.Descriptor instead.
+func (*ArchiveResponse) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{163}
+}
+
+func (x *ArchiveResponse) GetAnswer() []byte {
+	if x != nil {
+		return x.Answer
+	}
+	return nil
+}
+
 type SurveyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Hello *PeerHello             `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`
@@ -12481,7 +12625,7 @@ type SurveyRequest struct {
 
 func (x *SurveyRequest) Reset() {
 	*x = SurveyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[162]
+	mi := &file_weir_v1_weir_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12493,7 +12637,7 @@ func (x *SurveyRequest) String() string {
 func (*SurveyRequest) ProtoMessage() {}
 
 func (x *SurveyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[162]
+	mi := &file_weir_v1_weir_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12506,7 +12650,7 @@ func (x *SurveyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SurveyRequest.ProtoReflect.Descriptor instead.
 func (*SurveyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{162}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *SurveyRequest) GetHello() *PeerHello {
@@ -12532,7 +12676,7 @@ type SurveyResponse struct {
 
 func (x *SurveyResponse) Reset() {
 	*x = SurveyResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[163]
+	mi := &file_weir_v1_weir_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12544,7 +12688,7 @@ func (x *SurveyResponse) String() string {
 func (*SurveyResponse) ProtoMessage() {}
 
 func (x *SurveyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[163]
+	mi := &file_weir_v1_weir_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12557,7 +12701,7 @@ func (x *SurveyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SurveyResponse.ProtoReflect.Descriptor instead.
 func (*SurveyResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{163}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *SurveyResponse) GetAnswer() []byte {
@@ -12596,7 +12740,7 @@ type ForwardedSession struct {
 
 func (x *ForwardedSession) Reset() {
 	*x = ForwardedSession{}
-	mi := &file_weir_v1_weir_proto_msgTypes[164]
+	mi := &file_weir_v1_weir_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12608,7 +12752,7 @@ func (x *ForwardedSession) String() string {
 func (*ForwardedSession) ProtoMessage() {}
 
 func (x *ForwardedSession) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[164]
+	mi := &file_weir_v1_weir_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12621,7 +12765,7 @@ func (x *ForwardedSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardedSession.ProtoReflect.Descriptor instead.
 func (*ForwardedSession) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{164}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *ForwardedSession) GetHello() *PeerHello {
@@ -12719,7 +12863,7 @@ type PassReplyRequest struct {
 
 func (x *PassReplyRequest) Reset() {
 	*x = PassReplyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[165]
+	mi := &file_weir_v1_weir_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12731,7 +12875,7 @@ func (x *PassReplyRequest) String() string {
 func (*PassReplyRequest) ProtoMessage() {}
 
 func (x *PassReplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[165]
+	mi := &file_weir_v1_weir_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12744,7 +12888,7 @@ func (x *PassReplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PassReplyRequest.ProtoReflect.Descriptor instead.
 func (*PassReplyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{165}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *PassReplyRequest) GetHello() *PeerHello {
@@ -12777,7 +12921,7 @@ type CommittedRequest struct {
 
 func (x *CommittedRequest) Reset() {
 	*x = CommittedRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[166]
+	mi := &file_weir_v1_weir_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12789,7 +12933,7 @@ func (x *CommittedRequest) String() string {
 func (*CommittedRequest) ProtoMessage() {}
 
 func (x *CommittedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[166]
+	mi := &file_weir_v1_weir_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12802,7 +12946,7 @@ func (x *CommittedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedRequest.ProtoReflect.Descriptor instead.
 func (*CommittedRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{166}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *CommittedRequest) GetHello() *PeerHello {
@@ -12821,7 +12965,7 @@ type CommittedResponse struct {
 
 func (x *CommittedResponse) Reset() {
 	*x = CommittedResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[167]
+	mi := &file_weir_v1_weir_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12833,7 +12977,7 @@ func (x *CommittedResponse) String() string {
 func (*CommittedResponse) ProtoMessage() {}
 
 func (x *CommittedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[167]
+	mi := &file_weir_v1_weir_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12846,7 +12990,7 @@ func (x *CommittedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedResponse.ProtoReflect.Descriptor instead.
 func (*CommittedResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{167}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *CommittedResponse) GetGroups() []*CommittedGroup {
@@ -12868,7 +13012,7 @@ type CommittedGroup struct {
 
 func (x *CommittedGroup) Reset() {
 	*x = CommittedGroup{}
-	mi := &file_weir_v1_weir_proto_msgTypes[168]
+	mi := &file_weir_v1_weir_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12880,7 +13024,7 @@ func (x *CommittedGroup) String() string {
 func (*CommittedGroup) ProtoMessage() {}
 
 func (x *CommittedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[168]
+	mi := &file_weir_v1_weir_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12893,7 +13037,7 @@ func (x *CommittedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedGroup.ProtoReflect.Descriptor instead.
 func (*CommittedGroup) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{168}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *CommittedGroup) GetGroup() uint64 {
@@ -12920,7 +13064,7 @@ type ReportDemandRequest struct {
 
 func (x *ReportDemandRequest) Reset() {
 	*x = ReportDemandRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[169]
+	mi := &file_weir_v1_weir_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12932,7 +13076,7 @@ func (x *ReportDemandRequest) String() string {
 func (*ReportDemandRequest) ProtoMessage() {}
 
 func (x *ReportDemandRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[169]
+	mi := &file_weir_v1_weir_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12945,7 +13089,7 @@ func (x *ReportDemandRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDemandRequest.ProtoReflect.Descriptor instead.
 func (*ReportDemandRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{169}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *ReportDemandRequest) GetHello() *PeerHello {
@@ -12975,7 +13119,7 @@ type QuotaDemand struct {
 
 func (x *QuotaDemand) Reset() {
 	*x = QuotaDemand{}
-	mi := &file_weir_v1_weir_proto_msgTypes[170]
+	mi := &file_weir_v1_weir_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12987,7 +13131,7 @@ func (x *QuotaDemand) String() string {
 func (*QuotaDemand) ProtoMessage() {}
 
 func (x *QuotaDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[170]
+	mi := &file_weir_v1_weir_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13000,7 +13144,7 @@ func (x *QuotaDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaDemand.ProtoReflect.Descriptor instead.
 func (*QuotaDemand) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{170}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *QuotaDemand) GetQuota() uint64 {
@@ -13025,7 +13169,7 @@ type ReportDemandResponse struct {
 
 func (x *ReportDemandResponse) Reset() {
 	*x = ReportDemandResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[171]
+	mi := &file_weir_v1_weir_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13037,7 +13181,7 @@ func (x *ReportDemandResponse) String() string {
 func (*ReportDemandResponse) ProtoMessage() {}
 
 func (x *ReportDemandResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[171]
+	mi := &file_weir_v1_weir_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13050,7 +13194,7 @@ func (x *ReportDemandResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDemandResponse.ProtoReflect.Descriptor instead.
 func (*ReportDemandResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{171}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{173}
 }
 
 type PositionedRequest struct {
@@ -13064,7 +13208,7 @@ type PositionedRequest struct {
 
 func (x *PositionedRequest) Reset() {
 	*x = PositionedRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[172]
+	mi := &file_weir_v1_weir_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13076,7 +13220,7 @@ func (x *PositionedRequest) String() string {
 func (*PositionedRequest) ProtoMessage() {}
 
 func (x *PositionedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[172]
+	mi := &file_weir_v1_weir_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13089,7 +13233,7 @@ func (x *PositionedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PositionedRequest.ProtoReflect.Descriptor instead.
 func (*PositionedRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{172}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *PositionedRequest) GetHello() *PeerHello {
@@ -13116,7 +13260,7 @@ type PositionedResponse struct {
 
 func (x *PositionedResponse) Reset() {
 	*x = PositionedResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[173]
+	mi := &file_weir_v1_weir_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13128,7 +13272,7 @@ func (x *PositionedResponse) String() string {
 func (*PositionedResponse) ProtoMessage() {}
 
 func (x *PositionedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[173]
+	mi := &file_weir_v1_weir_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13141,7 +13285,7 @@ func (x *PositionedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PositionedResponse.ProtoReflect.Descriptor instead.
 func (*PositionedResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{173}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *PositionedResponse) GetGroups() []uint64 {
@@ -13162,7 +13306,7 @@ type AwaitVersionRequest struct {
 
 func (x *AwaitVersionRequest) Reset() {
 	*x = AwaitVersionRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[174]
+	mi := &file_weir_v1_weir_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13174,7 +13318,7 @@ func (x *AwaitVersionRequest) String() string {
 func (*AwaitVersionRequest) ProtoMessage() {}
 
 func (x *AwaitVersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[174]
+	mi := &file_weir_v1_weir_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13187,7 +13331,7 @@ func (x *AwaitVersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitVersionRequest.ProtoReflect.Descriptor instead.
 func (*AwaitVersionRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{174}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *AwaitVersionRequest) GetHello() *PeerHello {
@@ -13215,7 +13359,7 @@ type AwaitVersionResponse struct {
 
 func (x *AwaitVersionResponse) Reset() {
 	*x = AwaitVersionResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[175]
+	mi := &file_weir_v1_weir_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13227,7 +13371,7 @@ func (x *AwaitVersionResponse) String() string {
 func (*AwaitVersionResponse) ProtoMessage() {}
 
 func (x *AwaitVersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[175]
+	mi := &file_weir_v1_weir_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13240,7 +13384,7 @@ func (x *AwaitVersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitVersionResponse.ProtoReflect.Descriptor instead.
 func (*AwaitVersionResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{175}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *AwaitVersionResponse) GetVersion() uint64 {
@@ -13261,7 +13405,7 @@ type GroupPositionsRequest struct {
 
 func (x *GroupPositionsRequest) Reset() {
 	*x = GroupPositionsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[176]
+	mi := &file_weir_v1_weir_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13273,7 +13417,7 @@ func (x *GroupPositionsRequest) String() string {
 func (*GroupPositionsRequest) ProtoMessage() {}
 
 func (x *GroupPositionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[176]
+	mi := &file_weir_v1_weir_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13286,7 +13430,7 @@ func (x *GroupPositionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPositionsRequest.ProtoReflect.Descriptor instead.
 func (*GroupPositionsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{176}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *GroupPositionsRequest) GetHello() *PeerHello {
@@ -13312,7 +13456,7 @@ type GroupPositionsResponse struct {
 
 func (x *GroupPositionsResponse) Reset() {
 	*x = GroupPositionsResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[177]
+	mi := &file_weir_v1_weir_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13324,7 +13468,7 @@ func (x *GroupPositionsResponse) String() string {
 func (*GroupPositionsResponse) ProtoMessage() {}
 
 func (x *GroupPositionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[177]
+	mi := &file_weir_v1_weir_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13337,7 +13481,7 @@ func (x *GroupPositionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPositionsResponse.ProtoReflect.Descriptor instead.
 func (*GroupPositionsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{177}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *GroupPositionsResponse) GetGroups() []*GroupPositions {
@@ -13361,7 +13505,7 @@ type GroupPositions struct {
 
 func (x *GroupPositions) Reset() {
 	*x = GroupPositions{}
-	mi := &file_weir_v1_weir_proto_msgTypes[178]
+	mi := &file_weir_v1_weir_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13373,7 +13517,7 @@ func (x *GroupPositions) String() string {
 func (*GroupPositions) ProtoMessage() {}
 
 func (x *GroupPositions) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[178]
+	mi := &file_weir_v1_weir_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13386,7 +13530,7 @@ func (x *GroupPositions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPositions.ProtoReflect.Descriptor instead.
 func (*GroupPositions) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{178}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *GroupPositions) GetName() string {
@@ -13421,7 +13565,7 @@ type TransactRequest struct {
 
 func (x *TransactRequest) Reset() {
 	*x = TransactRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[179]
+	mi := &file_weir_v1_weir_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13433,7 +13577,7 @@ func (x *TransactRequest) String() string {
 func (*TransactRequest) ProtoMessage() {}
 
 func (x *TransactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[179]
+	mi := &file_weir_v1_weir_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13446,7 +13590,7 @@ func (x *TransactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactRequest.ProtoReflect.Descriptor instead.
 func (*TransactRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{179}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *TransactRequest) GetHello() *PeerHello {
@@ -13473,7 +13617,7 @@ type TransactResponse struct {
 
 func (x *TransactResponse) Reset() {
 	*x = TransactResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[180]
+	mi := &file_weir_v1_weir_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13485,7 +13629,7 @@ func (x *TransactResponse) String() string {
 func (*TransactResponse) ProtoMessage() {}
 
 func (x *TransactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[180]
+	mi := &file_weir_v1_weir_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13498,7 +13642,7 @@ func (x *TransactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactResponse.ProtoReflect.Descriptor instead.
 func (*TransactResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{180}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *TransactResponse) GetAnswer() []byte {
@@ -13523,7 +13667,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[181]
+	mi := &file_weir_v1_weir_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13535,7 +13679,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[181]
+	mi := &file_weir_v1_weir_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13548,7 +13692,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{181}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *ForwardRequest) GetHello() *PeerHello {
@@ -13595,7 +13739,7 @@ type ForwardResponse struct {
 
 func (x *ForwardResponse) Reset() {
 	*x = ForwardResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[182]
+	mi := &file_weir_v1_weir_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13607,7 +13751,7 @@ func (x *ForwardResponse) String() string {
 func (*ForwardResponse) ProtoMessage() {}
 
 func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[182]
+	mi := &file_weir_v1_weir_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13620,7 +13764,7 @@ func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardResponse.ProtoReflect.Descriptor instead.
 func (*ForwardResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{182}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *ForwardResponse) GetBaseOffset() uint64 {
@@ -13640,7 +13784,7 @@ type HelloRequest struct {
 
 func (x *HelloRequest) Reset() {
 	*x = HelloRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[183]
+	mi := &file_weir_v1_weir_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13652,7 +13796,7 @@ func (x *HelloRequest) String() string {
 func (*HelloRequest) ProtoMessage() {}
 
 func (x *HelloRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[183]
+	mi := &file_weir_v1_weir_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13665,7 +13809,7 @@ func (x *HelloRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloRequest.ProtoReflect.Descriptor instead.
 func (*HelloRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{183}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *HelloRequest) GetName() string {
@@ -13705,7 +13849,7 @@ type HelloResponse struct {
 
 func (x *HelloResponse) Reset() {
 	*x = HelloResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[184]
+	mi := &file_weir_v1_weir_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13717,7 +13861,7 @@ func (x *HelloResponse) String() string {
 func (*HelloResponse) ProtoMessage() {}
 
 func (x *HelloResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[184]
+	mi := &file_weir_v1_weir_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13730,7 +13874,7 @@ func (x *HelloResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloResponse.ProtoReflect.Descriptor instead.
 func (*HelloResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{184}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *HelloResponse) GetName() string {
@@ -13799,7 +13943,7 @@ type PeerMember struct {
 
 func (x *PeerMember) Reset() {
 	*x = PeerMember{}
-	mi := &file_weir_v1_weir_proto_msgTypes[185]
+	mi := &file_weir_v1_weir_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13811,7 +13955,7 @@ func (x *PeerMember) String() string {
 func (*PeerMember) ProtoMessage() {}
 
 func (x *PeerMember) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[185]
+	mi := &file_weir_v1_weir_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13824,7 +13968,7 @@ func (x *PeerMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerMember.ProtoReflect.Descriptor instead.
 func (*PeerMember) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{185}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *PeerMember) GetBrokerId() uint64 {
@@ -13852,7 +13996,7 @@ type FormRequest struct {
 
 func (x *FormRequest) Reset() {
 	*x = FormRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[186]
+	mi := &file_weir_v1_weir_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13864,7 +14008,7 @@ func (x *FormRequest) String() string {
 func (*FormRequest) ProtoMessage() {}
 
 func (x *FormRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[186]
+	mi := &file_weir_v1_weir_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13877,7 +14021,7 @@ func (x *FormRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormRequest.ProtoReflect.Descriptor instead.
 func (*FormRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{186}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *FormRequest) GetClusterId() string {
@@ -13902,7 +14046,7 @@ type FormResponse struct {
 
 func (x *FormResponse) Reset() {
 	*x = FormResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[187]
+	mi := &file_weir_v1_weir_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13914,7 +14058,7 @@ func (x *FormResponse) String() string {
 func (*FormResponse) ProtoMessage() {}
 
 func (x *FormResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[187]
+	mi := &file_weir_v1_weir_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13927,7 +14071,7 @@ func (x *FormResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormResponse.ProtoReflect.Descriptor instead.
 func (*FormResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{187}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{189}
 }
 
 type JoinRequest struct {
@@ -13954,7 +14098,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[188]
+	mi := &file_weir_v1_weir_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13966,7 +14110,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[188]
+	mi := &file_weir_v1_weir_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13979,7 +14123,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{188}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{190}
 }
 
 func (x *JoinRequest) GetName() string {
@@ -14062,7 +14206,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[189]
+	mi := &file_weir_v1_weir_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14074,7 +14218,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[189]
+	mi := &file_weir_v1_weir_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14087,7 +14231,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{189}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{191}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -14115,7 +14259,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[190]
+	mi := &file_weir_v1_weir_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14127,7 +14271,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[190]
+	mi := &file_weir_v1_weir_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14140,7 +14284,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{190}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *ProposeRequest) GetCommand() []byte {
@@ -14169,7 +14313,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[191]
+	mi := &file_weir_v1_weir_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14181,7 +14325,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[191]
+	mi := &file_weir_v1_weir_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14194,7 +14338,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{191}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *ProposeResponse) GetNumber() uint64 {
@@ -14260,7 +14404,7 @@ type PeerFrame struct {
 
 func (x *PeerFrame) Reset() {
 	*x = PeerFrame{}
-	mi := &file_weir_v1_weir_proto_msgTypes[192]
+	mi := &file_weir_v1_weir_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14272,7 +14416,7 @@ func (x *PeerFrame) String() string {
 func (*PeerFrame) ProtoMessage() {}
 
 func (x *PeerFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[192]
+	mi := &file_weir_v1_weir_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14285,7 +14429,7 @@ func (x *PeerFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerFrame.ProtoReflect.Descriptor instead.
 func (*PeerFrame) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{192}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *PeerFrame) GetHello() *PeerHello {
@@ -14446,7 +14590,7 @@ type PacedPulse struct {
 
 func (x *PacedPulse) Reset() {
 	*x = PacedPulse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[193]
+	mi := &file_weir_v1_weir_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14458,7 +14602,7 @@ func (x *PacedPulse) String() string {
 func (*PacedPulse) ProtoMessage() {}
 
 func (x *PacedPulse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[193]
+	mi := &file_weir_v1_weir_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14471,7 +14615,7 @@ func (x *PacedPulse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PacedPulse.ProtoReflect.Descriptor instead.
 func (*PacedPulse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{193}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *PacedPulse) GetPulse() *BrokerPulse {
@@ -14521,7 +14665,7 @@ type CleanedReplica struct {
 
 func (x *CleanedReplica) Reset() {
 	*x = CleanedReplica{}
-	mi := &file_weir_v1_weir_proto_msgTypes[194]
+	mi := &file_weir_v1_weir_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14533,7 +14677,7 @@ func (x *CleanedReplica) String() string {
 func (*CleanedReplica) ProtoMessage() {}
 
 func (x *CleanedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[194]
+	mi := &file_weir_v1_weir_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14546,7 +14690,7 @@ func (x *CleanedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanedReplica.ProtoReflect.Descriptor instead.
 func (*CleanedReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{194}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *CleanedReplica) GetGroup() uint64 {
@@ -14589,7 +14733,7 @@ type BrokerPulse struct {
 
 func (x *BrokerPulse) Reset() {
 	*x = BrokerPulse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[195]
+	mi := &file_weir_v1_weir_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14601,7 +14745,7 @@ func (x *BrokerPulse) String() string {
 func (*BrokerPulse) ProtoMessage() {}
 
 func (x *BrokerPulse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[195]
+	mi := &file_weir_v1_weir_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14614,7 +14758,7 @@ func (x *BrokerPulse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerPulse.ProtoReflect.Descriptor instead.
 func (*BrokerPulse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{195}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{197}
 }
 
 func (x *BrokerPulse) GetIncarnation() uint64 {
@@ -14666,7 +14810,7 @@ type IncarnationQuery struct {
 
 func (x *IncarnationQuery) Reset() {
 	*x = IncarnationQuery{}
-	mi := &file_weir_v1_weir_proto_msgTypes[196]
+	mi := &file_weir_v1_weir_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14678,7 +14822,7 @@ func (x *IncarnationQuery) String() string {
 func (*IncarnationQuery) ProtoMessage() {}
 
 func (x *IncarnationQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[196]
+	mi := &file_weir_v1_weir_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14691,7 +14835,7 @@ func (x *IncarnationQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncarnationQuery.ProtoReflect.Descriptor instead.
 func (*IncarnationQuery) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{196}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *IncarnationQuery) GetIncarnation() uint64 {
@@ -14734,7 +14878,7 @@ type IncarnationAnswer struct {
 
 func (x *IncarnationAnswer) Reset() {
 	*x = IncarnationAnswer{}
-	mi := &file_weir_v1_weir_proto_msgTypes[197]
+	mi := &file_weir_v1_weir_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14746,7 +14890,7 @@ func (x *IncarnationAnswer) String() string {
 func (*IncarnationAnswer) ProtoMessage() {}
 
 func (x *IncarnationAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[197]
+	mi := &file_weir_v1_weir_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14759,7 +14903,7 @@ func (x *IncarnationAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncarnationAnswer.ProtoReflect.Descriptor instead.
 func (*IncarnationAnswer) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{197}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *IncarnationAnswer) GetNonce() uint64 {
@@ -14840,7 +14984,7 @@ type Asleep struct {
 
 func (x *Asleep) Reset() {
 	*x = Asleep{}
-	mi := &file_weir_v1_weir_proto_msgTypes[198]
+	mi := &file_weir_v1_weir_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14852,7 +14996,7 @@ func (x *Asleep) String() string {
 func (*Asleep) ProtoMessage() {}
 
 func (x *Asleep) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[198]
+	mi := &file_weir_v1_weir_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14865,7 +15009,7 @@ func (x *Asleep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Asleep.ProtoReflect.Descriptor instead.
 func (*Asleep) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{198}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *Asleep) GetGroup() uint64 {
@@ -14905,7 +15049,7 @@ type PeerHello struct {
 
 func (x *PeerHello) Reset() {
 	*x = PeerHello{}
-	mi := &file_weir_v1_weir_proto_msgTypes[199]
+	mi := &file_weir_v1_weir_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14917,7 +15061,7 @@ func (x *PeerHello) String() string {
 func (*PeerHello) ProtoMessage() {}
 
 func (x *PeerHello) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[199]
+	mi := &file_weir_v1_weir_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14930,7 +15074,7 @@ func (x *PeerHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerHello.ProtoReflect.Descriptor instead.
 func (*PeerHello) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{199}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *PeerHello) GetClusterId() string {
@@ -14978,7 +15122,7 @@ type LeaderAnnouncement struct {
 
 func (x *LeaderAnnouncement) Reset() {
 	*x = LeaderAnnouncement{}
-	mi := &file_weir_v1_weir_proto_msgTypes[200]
+	mi := &file_weir_v1_weir_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14990,7 +15134,7 @@ func (x *LeaderAnnouncement) String() string {
 func (*LeaderAnnouncement) ProtoMessage() {}
 
 func (x *LeaderAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[200]
+	mi := &file_weir_v1_weir_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15003,7 +15147,7 @@ func (x *LeaderAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderAnnouncement.ProtoReflect.Descriptor instead.
 func (*LeaderAnnouncement) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{200}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{202}
 }
 
 func (x *LeaderAnnouncement) GetGroup() uint64 {
@@ -15051,7 +15195,7 @@ type LeaderList struct {
 
 func (x *LeaderList) Reset() {
 	*x = LeaderList{}
-	mi := &file_weir_v1_weir_proto_msgTypes[201]
+	mi := &file_weir_v1_weir_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15063,7 +15207,7 @@ func (x *LeaderList) String() string {
 func (*LeaderList) ProtoMessage() {}
 
 func (x *LeaderList) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[201]
+	mi := &file_weir_v1_weir_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15076,7 +15220,7 @@ func (x *LeaderList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderList.ProtoReflect.Descriptor instead.
 func (*LeaderList) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{201}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{203}
 }
 
 func (x *LeaderList) GetLeaders() []*LeaderAnnouncement {
@@ -15099,7 +15243,7 @@ type DamagedReplica struct {
 
 func (x *DamagedReplica) Reset() {
 	*x = DamagedReplica{}
-	mi := &file_weir_v1_weir_proto_msgTypes[202]
+	mi := &file_weir_v1_weir_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15111,7 +15255,7 @@ func (x *DamagedReplica) String() string {
 func (*DamagedReplica) ProtoMessage() {}
 
 func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[202]
+	mi := &file_weir_v1_weir_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15124,7 +15268,7 @@ func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedReplica.ProtoReflect.Descriptor instead.
 func (*DamagedReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{202}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{204}
 }
 
 func (x *DamagedReplica) GetGroup() uint64 {
@@ -15167,7 +15311,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_weir_v1_weir_proto_msgTypes[203]
+	mi := &file_weir_v1_weir_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15179,7 +15323,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[203]
+	mi := &file_weir_v1_weir_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15192,7 +15336,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{203}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{205}
 }
 
 func (x *RaftMessage) GetGroup() uint64 {
@@ -15320,7 +15464,7 @@ type RaftEntry struct {
 
 func (x *RaftEntry) Reset() {
 	*x = RaftEntry{}
-	mi := &file_weir_v1_weir_proto_msgTypes[204]
+	mi := &file_weir_v1_weir_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15332,7 +15476,7 @@ func (x *RaftEntry) String() string {
 func (*RaftEntry) ProtoMessage() {}
 
 func (x *RaftEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[204]
+	mi := &file_weir_v1_weir_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15345,7 +15489,7 @@ func (x *RaftEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftEntry.ProtoReflect.Descriptor instead.
 func (*RaftEntry) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{204}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{206}
 }
 
 func (x *RaftEntry) GetKind() uint32 {
@@ -15391,7 +15535,7 @@ type PeerDone struct {
 
 func (x *PeerDone) Reset() {
 	*x = PeerDone{}
-	mi := &file_weir_v1_weir_proto_msgTypes[205]
+	mi := &file_weir_v1_weir_proto_msgTypes[207]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15403,7 +15547,7 @@ func (x *PeerDone) String() string {
 func (*PeerDone) ProtoMessage() {}
 
 func (x *PeerDone) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[205]
+	mi := &file_weir_v1_weir_proto_msgTypes[207]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15416,7 +15560,7 @@ func (x *PeerDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerDone.ProtoReflect.Descriptor instead.
 func (*PeerDone) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{205}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{207}
 }
 
 var File_weir_v1_weir_proto protoreflect.FileDescriptor
@@ -15982,7 +16126,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\x12*\n" +
 	"\x0ehealthy_digest\x18\x04 \x01(\x06H\x00R\rhealthyDigest\x88\x01\x01\x12!\n" +
 	"\freload_error\x18\x05 \x01(\tR\vreloadErrorB\x11\n" +
-	"\x0f_healthy_digest\"\xc0\x03\n" +
+	"\x0f_healthy_digest\"\xbe\x04\n" +
 	"\x0fPartitionStatus\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x14\n" +
@@ -15996,7 +16140,10 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x0eslowed_percent\x18\n" +
 	" \x01(\x04R\rslowedPercent\x12\x1b\n" +
 	"\theld_back\x18\v \x01(\x04R\bheldBack\x12-\n" +
-	"\x12unrepaired_entries\x18\f \x01(\x04R\x11unrepairedEntries\"\xa0\x01\n" +
+	"\x12unrepaired_entries\x18\f \x01(\x04R\x11unrepairedEntries\x12,\n" +
+	"\x12local_start_offset\x18\r \x01(\x04R\x10localStartOffset\x12'\n" +
+	"\x0farchived_offset\x18\x0e \x01(\x04R\x0earchivedOffset\x12%\n" +
+	"\x0earchived_bytes\x18\x0f \x01(\x04R\rarchivedBytes\"\xa0\x01\n" +
 	"\rReplicaStatus\x12\x16\n" +
 	"\x06broker\x18\x01 \x01(\x04R\x06broker\x12\x17\n" +
 	"\ain_sync\x18\x02 \x01(\bR\x06inSync\x12\x14\n" +
@@ -16106,7 +16253,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\breplicas\x18\x04 \x03(\x04R\breplicas\x12\x18\n" +
 	"\asettled\x18\x05 \x01(\bR\asettled\x12!\n" +
 	"\fleader_epoch\x18\x06 \x01(\x04R\vleaderEpoch\x12\x18\n" +
-	"\aleaving\x18\a \x03(\x04R\aleaving\"\xa4\x04\n" +
+	"\aleaving\x18\a \x03(\x04R\aleaving\"\xc1\x05\n" +
 	"\tTopicSpec\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x01 \x01(\rR\n" +
@@ -16121,11 +16268,15 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x0flog_append_time\x18\t \x01(\bR\rlogAppendTime\x12\x16\n" +
 	"\x06memory\x18\n" +
 	" \x01(\bR\x06memory\x12-\n" +
-	"\x12until_acknowledged\x18\v \x01(\bR\x11untilAcknowledgedB\x0f\n" +
+	"\x12until_acknowledged\x18\v \x01(\bR\x11untilAcknowledged\x121\n" +
+	"\x12local_retention_ms\x18\f \x01(\x04H\x04R\x10localRetentionMs\x88\x01\x01\x127\n" +
+	"\x15local_retention_bytes\x18\r \x01(\x04H\x05R\x13localRetentionBytes\x88\x01\x01B\x0f\n" +
 	"\r_retention_msB\x12\n" +
 	"\x10_retention_bytesB\x14\n" +
 	"\x12_message_bytes_maxB\x1b\n" +
-	"\x19_publish_bytes_per_second\"\xa6\x02\n" +
+	"\x19_publish_bytes_per_secondB\x15\n" +
+	"\x13_local_retention_msB\x18\n" +
+	"\x16_local_retention_bytes\"\xa6\x02\n" +
 	"\aCleanup\x12.\n" +
 	"\x06policy\x18\x01 \x01(\x0e2\x16.weir.v1.CleanupPolicyR\x06policy\x12!\n" +
 	"\n" +
@@ -16469,7 +16620,12 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"page_token\x18\x01 \x01(\tR\tpageToken\"u\n" +
 	"\x19ListQueuePoliciesResponse\x120\n" +
 	"\bpolicies\x18\x01 \x03(\v2\x14.weir.v1.QueuePolicyR\bpolicies\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"U\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"V\n" +
+	"\x0eArchiveRequest\x12(\n" +
+	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.PeerHelloR\x05hello\x12\x1a\n" +
+	"\bquestion\x18\x02 \x01(\fR\bquestion\")\n" +
+	"\x0fArchiveResponse\x12\x16\n" +
+	"\x06answer\x18\x01 \x01(\fR\x06answer\"U\n" +
 	"\rSurveyRequest\x12(\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.PeerHelloR\x05hello\x12\x1a\n" +
 	"\bquestion\x18\x02 \x01(\fR\bquestion\"(\n" +
@@ -16825,7 +16981,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x10ApplyQueuePolicy\x12 .weir.v1.ApplyQueuePolicyRequest\x1a\x16.weir.v1.ApplyResponse\x12C\n" +
 	"\x11DeleteQueuePolicy\x12\x16.weir.v1.DeleteRequest\x1a\x16.weir.v1.ApplyResponse\x12F\n" +
 	"\x0eGetQueuePolicy\x12\x1e.weir.v1.GetQueuePolicyRequest\x1a\x14.weir.v1.QueuePolicy\x12Z\n" +
-	"\x11ListQueuePolicies\x12!.weir.v1.ListQueuePoliciesRequest\x1a\".weir.v1.ListQueuePoliciesResponse2\xc9\a\n" +
+	"\x11ListQueuePolicies\x12!.weir.v1.ListQueuePoliciesRequest\x1a\".weir.v1.ListQueuePoliciesResponse2\x87\b\n" +
 	"\x04Peer\x126\n" +
 	"\x05Hello\x12\x15.weir.v1.HelloRequest\x1a\x16.weir.v1.HelloResponse\x126\n" +
 	"\aPrepare\x12\x14.weir.v1.FormRequest\x1a\x15.weir.v1.FormResponse\x127\n" +
@@ -16842,7 +16998,8 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\fReportDemand\x12\x1c.weir.v1.ReportDemandRequest\x1a\x1d.weir.v1.ReportDemandResponse\x12?\n" +
 	"\bTransact\x12\x18.weir.v1.TransactRequest\x1a\x19.weir.v1.TransactResponse\x12K\n" +
 	"\fAwaitVersion\x12\x1c.weir.v1.AwaitVersionRequest\x1a\x1d.weir.v1.AwaitVersionResponse\x129\n" +
-	"\x06Survey\x12\x16.weir.v1.SurveyRequest\x1a\x17.weir.v1.SurveyResponseb\x06proto3"
+	"\x06Survey\x12\x16.weir.v1.SurveyRequest\x1a\x17.weir.v1.SurveyResponse\x12<\n" +
+	"\aArchive\x12\x17.weir.v1.ArchiveRequest\x1a\x18.weir.v1.ArchiveResponseb\x06proto3"
 
 var (
 	file_weir_v1_weir_proto_rawDescOnce sync.Once
@@ -16857,7 +17014,7 @@ func file_weir_v1_weir_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_weir_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_weir_v1_weir_proto_msgTypes = make([]protoimpl.MessageInfo, 210)
+var file_weir_v1_weir_proto_msgTypes = make([]protoimpl.MessageInfo, 212)
 var file_weir_v1_weir_proto_goTypes = []any{
 	(MessageState)(0),                      // 0: weir.v1.MessageState
 	(ArchiveState)(0),                      // 1: weir.v1.ArchiveState
@@ -17027,54 +17184,56 @@ var file_weir_v1_weir_proto_goTypes = []any{
 	(*GetQueuePolicyRequest)(nil),          // 165: weir.v1.GetQueuePolicyRequest
 	(*ListQueuePoliciesRequest)(nil),       // 166: weir.v1.ListQueuePoliciesRequest
 	(*ListQueuePoliciesResponse)(nil),      // 167: weir.v1.ListQueuePoliciesResponse
-	(*SurveyRequest)(nil),                  // 168: weir.v1.SurveyRequest
-	(*SurveyResponse)(nil),                 // 169: weir.v1.SurveyResponse
-	(*ForwardedSession)(nil),               // 170: weir.v1.ForwardedSession
-	(*PassReplyRequest)(nil),               // 171: weir.v1.PassReplyRequest
-	(*CommittedRequest)(nil),               // 172: weir.v1.CommittedRequest
-	(*CommittedResponse)(nil),              // 173: weir.v1.CommittedResponse
-	(*CommittedGroup)(nil),                 // 174: weir.v1.CommittedGroup
-	(*ReportDemandRequest)(nil),            // 175: weir.v1.ReportDemandRequest
-	(*QuotaDemand)(nil),                    // 176: weir.v1.QuotaDemand
-	(*ReportDemandResponse)(nil),           // 177: weir.v1.ReportDemandResponse
-	(*PositionedRequest)(nil),              // 178: weir.v1.PositionedRequest
-	(*PositionedResponse)(nil),             // 179: weir.v1.PositionedResponse
-	(*AwaitVersionRequest)(nil),            // 180: weir.v1.AwaitVersionRequest
-	(*AwaitVersionResponse)(nil),           // 181: weir.v1.AwaitVersionResponse
-	(*GroupPositionsRequest)(nil),          // 182: weir.v1.GroupPositionsRequest
-	(*GroupPositionsResponse)(nil),         // 183: weir.v1.GroupPositionsResponse
-	(*GroupPositions)(nil),                 // 184: weir.v1.GroupPositions
-	(*TransactRequest)(nil),                // 185: weir.v1.TransactRequest
-	(*TransactResponse)(nil),               // 186: weir.v1.TransactResponse
-	(*ForwardRequest)(nil),                 // 187: weir.v1.ForwardRequest
-	(*ForwardResponse)(nil),                // 188: weir.v1.ForwardResponse
-	(*HelloRequest)(nil),                   // 189: weir.v1.HelloRequest
-	(*HelloResponse)(nil),                  // 190: weir.v1.HelloResponse
-	(*PeerMember)(nil),                     // 191: weir.v1.PeerMember
-	(*FormRequest)(nil),                    // 192: weir.v1.FormRequest
-	(*FormResponse)(nil),                   // 193: weir.v1.FormResponse
-	(*JoinRequest)(nil),                    // 194: weir.v1.JoinRequest
-	(*JoinResponse)(nil),                   // 195: weir.v1.JoinResponse
-	(*ProposeRequest)(nil),                 // 196: weir.v1.ProposeRequest
-	(*ProposeResponse)(nil),                // 197: weir.v1.ProposeResponse
-	(*PeerFrame)(nil),                      // 198: weir.v1.PeerFrame
-	(*PacedPulse)(nil),                     // 199: weir.v1.PacedPulse
-	(*CleanedReplica)(nil),                 // 200: weir.v1.CleanedReplica
-	(*BrokerPulse)(nil),                    // 201: weir.v1.BrokerPulse
-	(*IncarnationQuery)(nil),               // 202: weir.v1.IncarnationQuery
-	(*IncarnationAnswer)(nil),              // 203: weir.v1.IncarnationAnswer
-	(*Asleep)(nil),                         // 204: weir.v1.Asleep
-	(*PeerHello)(nil),                      // 205: weir.v1.PeerHello
-	(*LeaderAnnouncement)(nil),             // 206: weir.v1.LeaderAnnouncement
-	(*LeaderList)(nil),                     // 207: weir.v1.LeaderList
-	(*DamagedReplica)(nil),                 // 208: weir.v1.DamagedReplica
-	(*RaftMessage)(nil),                    // 209: weir.v1.RaftMessage
-	(*RaftEntry)(nil),                      // 210: weir.v1.RaftEntry
-	(*PeerDone)(nil),                       // 211: weir.v1.PeerDone
-	nil,                                    // 212: weir.v1.Queue.ArgumentsEntry
-	nil,                                    // 213: weir.v1.QueueDefinition.ArgumentsEntry
-	nil,                                    // 214: weir.v1.QueuePolicySpec.DefinitionEntry
-	nil,                                    // 215: weir.v1.GroupPositions.OffsetsEntry
+	(*ArchiveRequest)(nil),                 // 168: weir.v1.ArchiveRequest
+	(*ArchiveResponse)(nil),                // 169: weir.v1.ArchiveResponse
+	(*SurveyRequest)(nil),                  // 170: weir.v1.SurveyRequest
+	(*SurveyResponse)(nil),                 // 171: weir.v1.SurveyResponse
+	(*ForwardedSession)(nil),               // 172: weir.v1.ForwardedSession
+	(*PassReplyRequest)(nil),               // 173: weir.v1.PassReplyRequest
+	(*CommittedRequest)(nil),               // 174: weir.v1.CommittedRequest
+	(*CommittedResponse)(nil),              // 175: weir.v1.CommittedResponse
+	(*CommittedGroup)(nil),                 // 176: weir.v1.CommittedGroup
+	(*ReportDemandRequest)(nil),            // 177: weir.v1.ReportDemandRequest
+	(*QuotaDemand)(nil),                    // 178: weir.v1.QuotaDemand
+	(*ReportDemandResponse)(nil),           // 179: weir.v1.ReportDemandResponse
+	(*PositionedRequest)(nil),              // 180: weir.v1.PositionedRequest
+	(*PositionedResponse)(nil),             // 181: weir.v1.PositionedResponse
+	(*AwaitVersionRequest)(nil),            // 182: weir.v1.AwaitVersionRequest
+	(*AwaitVersionResponse)(nil),           // 183: weir.v1.AwaitVersionResponse
+	(*GroupPositionsRequest)(nil),          // 184: weir.v1.GroupPositionsRequest
+	(*GroupPositionsResponse)(nil),         // 185: weir.v1.GroupPositionsResponse
+	(*GroupPositions)(nil),                 // 186: weir.v1.GroupPositions
+	(*TransactRequest)(nil),                // 187: weir.v1.TransactRequest
+	(*TransactResponse)(nil),               // 188: weir.v1.TransactResponse
+	(*ForwardRequest)(nil),                 // 189: weir.v1.ForwardRequest
+	(*ForwardResponse)(nil),                // 190: weir.v1.ForwardResponse
+	(*HelloRequest)(nil),                   // 191: weir.v1.HelloRequest
+	(*HelloResponse)(nil),                  // 192: weir.v1.HelloResponse
+	(*PeerMember)(nil),                     // 193: weir.v1.PeerMember
+	(*FormRequest)(nil),                    // 194: weir.v1.FormRequest
+	(*FormResponse)(nil),                   // 195: weir.v1.FormResponse
+	(*JoinRequest)(nil),                    // 196: weir.v1.JoinRequest
+	(*JoinResponse)(nil),                   // 197: weir.v1.JoinResponse
+	(*ProposeRequest)(nil),                 // 198: weir.v1.ProposeRequest
+	(*ProposeResponse)(nil),                // 199: weir.v1.ProposeResponse
+	(*PeerFrame)(nil),                      // 200: weir.v1.PeerFrame
+	(*PacedPulse)(nil),                     // 201: weir.v1.PacedPulse
+	(*CleanedReplica)(nil),                 // 202: weir.v1.CleanedReplica
+	(*BrokerPulse)(nil),                    // 203: weir.v1.BrokerPulse
+	(*IncarnationQuery)(nil),               // 204: weir.v1.IncarnationQuery
+	(*IncarnationAnswer)(nil),              // 205: weir.v1.IncarnationAnswer
+	(*Asleep)(nil),                         // 206: weir.v1.Asleep
+	(*PeerHello)(nil),                      // 207: weir.v1.PeerHello
+	(*LeaderAnnouncement)(nil),             // 208: weir.v1.LeaderAnnouncement
+	(*LeaderList)(nil),                     // 209: weir.v1.LeaderList
+	(*DamagedReplica)(nil),                 // 210: weir.v1.DamagedReplica
+	(*RaftMessage)(nil),                    // 211: weir.v1.RaftMessage
+	(*RaftEntry)(nil),                      // 212: weir.v1.RaftEntry
+	(*PeerDone)(nil),                       // 213: weir.v1.PeerDone
+	nil,                                    // 214: weir.v1.Queue.ArgumentsEntry
+	nil,                                    // 215: weir.v1.QueueDefinition.ArgumentsEntry
+	nil,                                    // 216: weir.v1.QueuePolicySpec.DefinitionEntry
+	nil,                                    // 217: weir.v1.GroupPositions.OffsetsEntry
 }
 var file_weir_v1_weir_proto_depIdxs = []int32{
 	7,   // 0: weir.v1.Message.headers:type_name -> weir.v1.Header
@@ -17153,7 +17312,7 @@ var file_weir_v1_weir_proto_depIdxs = []int32{
 	107, // 73: weir.v1.Subscription.policy:type_name -> weir.v1.PolicyEffect
 	111, // 74: weir.v1.PolicyEffect.spec:type_name -> weir.v1.SubscriptionSpec
 	108, // 75: weir.v1.PolicyEffect.queue:type_name -> weir.v1.Queue
-	212, // 76: weir.v1.Queue.arguments:type_name -> weir.v1.Queue.ArgumentsEntry
+	214, // 76: weir.v1.Queue.arguments:type_name -> weir.v1.Queue.ArgumentsEntry
 	110, // 77: weir.v1.Queue.dead_letters:type_name -> weir.v1.DeadLetterExchange
 	109, // 78: weir.v1.Queue.earlier_lifetimes:type_name -> weir.v1.EarlierLifetime
 	3,   // 79: weir.v1.SubscriptionSpec.mode:type_name -> weir.v1.SubscriptionMode
@@ -17190,210 +17349,213 @@ var file_weir_v1_weir_proto_depIdxs = []int32{
 	161, // 110: weir.v1.DeclareDefinitionsRequest.queues:type_name -> weir.v1.QueueDefinition
 	151, // 111: weir.v1.DeclareDefinitionsRequest.bindings:type_name -> weir.v1.Binding
 	149, // 112: weir.v1.ExchangeDefinition.spec:type_name -> weir.v1.ExchangeSpec
-	213, // 113: weir.v1.QueueDefinition.arguments:type_name -> weir.v1.QueueDefinition.ArgumentsEntry
+	215, // 113: weir.v1.QueueDefinition.arguments:type_name -> weir.v1.QueueDefinition.ArgumentsEntry
 	163, // 114: weir.v1.QueuePolicy.spec:type_name -> weir.v1.QueuePolicySpec
-	214, // 115: weir.v1.QueuePolicySpec.definition:type_name -> weir.v1.QueuePolicySpec.DefinitionEntry
+	216, // 115: weir.v1.QueuePolicySpec.definition:type_name -> weir.v1.QueuePolicySpec.DefinitionEntry
 	162, // 116: weir.v1.ApplyQueuePolicyRequest.policy:type_name -> weir.v1.QueuePolicy
 	162, // 117: weir.v1.ApplyQueuePolicyRequest.preceding:type_name -> weir.v1.QueuePolicy
 	162, // 118: weir.v1.ListQueuePoliciesResponse.policies:type_name -> weir.v1.QueuePolicy
-	205, // 119: weir.v1.SurveyRequest.hello:type_name -> weir.v1.PeerHello
-	205, // 120: weir.v1.ForwardedSession.hello:type_name -> weir.v1.PeerHello
-	205, // 121: weir.v1.PassReplyRequest.hello:type_name -> weir.v1.PeerHello
-	6,   // 122: weir.v1.PassReplyRequest.message:type_name -> weir.v1.Message
-	205, // 123: weir.v1.CommittedRequest.hello:type_name -> weir.v1.PeerHello
-	174, // 124: weir.v1.CommittedResponse.groups:type_name -> weir.v1.CommittedGroup
-	205, // 125: weir.v1.ReportDemandRequest.hello:type_name -> weir.v1.PeerHello
-	176, // 126: weir.v1.ReportDemandRequest.demands:type_name -> weir.v1.QuotaDemand
-	205, // 127: weir.v1.PositionedRequest.hello:type_name -> weir.v1.PeerHello
-	205, // 128: weir.v1.AwaitVersionRequest.hello:type_name -> weir.v1.PeerHello
-	205, // 129: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
-	184, // 130: weir.v1.GroupPositionsResponse.groups:type_name -> weir.v1.GroupPositions
-	215, // 131: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
-	205, // 132: weir.v1.TransactRequest.hello:type_name -> weir.v1.PeerHello
-	205, // 133: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
-	191, // 134: weir.v1.HelloResponse.members:type_name -> weir.v1.PeerMember
-	205, // 135: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
-	205, // 136: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
-	205, // 137: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
-	209, // 138: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
-	206, // 139: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
-	5,   // 140: weir.v1.PeerFrame.disk:type_name -> weir.v1.DiskState
-	204, // 141: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
-	201, // 142: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
-	202, // 143: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
-	203, // 144: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
-	208, // 145: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
-	200, // 146: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
-	207, // 147: weir.v1.PeerFrame.leader_list:type_name -> weir.v1.LeaderList
-	199, // 148: weir.v1.PeerFrame.paced_pulse:type_name -> weir.v1.PacedPulse
-	201, // 149: weir.v1.PacedPulse.pulse:type_name -> weir.v1.BrokerPulse
-	206, // 150: weir.v1.LeaderList.leaders:type_name -> weir.v1.LeaderAnnouncement
-	210, // 151: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
-	8,   // 152: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
-	22,  // 153: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
-	10,  // 154: weir.v1.Publisher.PublishMessages:input_type -> weir.v1.PublishMessagesRequest
-	18,  // 155: weir.v1.Publisher.PublishToExchange:input_type -> weir.v1.PublishToExchangeRequest
-	20,  // 156: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
-	25,  // 157: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
-	33,  // 158: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
-	33,  // 159: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
-	27,  // 160: weir.v1.Log.Read:input_type -> weir.v1.ReadRequest
-	36,  // 161: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
-	38,  // 162: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
-	29,  // 163: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
-	31,  // 164: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
-	76,  // 165: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
-	50,  // 166: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
-	53,  // 167: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
-	56,  // 168: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
-	57,  // 169: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
-	58,  // 170: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
-	61,  // 171: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
-	65,  // 172: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
-	62,  // 173: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
-	67,  // 174: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
-	69,  // 175: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
-	90,  // 176: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
-	88,  // 177: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
-	40,  // 178: weir.v1.Subscriber.ListConsumers:input_type -> weir.v1.ListConsumersRequest
-	43,  // 179: weir.v1.Subscriber.DescribeMessage:input_type -> weir.v1.MessageRequest
-	45,  // 180: weir.v1.Subscriber.Skip:input_type -> weir.v1.SkipRequest
-	43,  // 181: weir.v1.Subscriber.Redrive:input_type -> weir.v1.MessageRequest
-	47,  // 182: weir.v1.Connections.ListConnections:input_type -> weir.v1.ListConnectionsRequest
-	97,  // 183: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
-	92,  // 184: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
-	121, // 185: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
-	123, // 186: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
-	125, // 187: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
-	127, // 188: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
-	129, // 189: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
-	131, // 190: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
-	133, // 191: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
-	135, // 192: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
-	140, // 193: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
-	134, // 194: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
-	136, // 195: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
-	140, // 196: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
-	137, // 197: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
-	137, // 198: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
-	138, // 199: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
-	141, // 200: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
-	143, // 201: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
-	144, // 202: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
-	145, // 203: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
-	147, // 204: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
-	152, // 205: weir.v1.Exchanges.ApplyExchange:input_type -> weir.v1.ApplyExchangeRequest
-	140, // 206: weir.v1.Exchanges.DeleteExchange:input_type -> weir.v1.DeleteRequest
-	151, // 207: weir.v1.Exchanges.Bind:input_type -> weir.v1.Binding
-	151, // 208: weir.v1.Exchanges.Unbind:input_type -> weir.v1.Binding
-	153, // 209: weir.v1.Exchanges.GetExchange:input_type -> weir.v1.GetExchangeRequest
-	154, // 210: weir.v1.Exchanges.ListExchanges:input_type -> weir.v1.ListExchangesRequest
-	156, // 211: weir.v1.Exchanges.ListBindings:input_type -> weir.v1.ListBindingsRequest
-	159, // 212: weir.v1.Queues.DeclareDefinitions:input_type -> weir.v1.DeclareDefinitionsRequest
-	164, // 213: weir.v1.Queues.ApplyQueuePolicy:input_type -> weir.v1.ApplyQueuePolicyRequest
-	140, // 214: weir.v1.Queues.DeleteQueuePolicy:input_type -> weir.v1.DeleteRequest
-	165, // 215: weir.v1.Queues.GetQueuePolicy:input_type -> weir.v1.GetQueuePolicyRequest
-	166, // 216: weir.v1.Queues.ListQueuePolicies:input_type -> weir.v1.ListQueuePoliciesRequest
-	189, // 217: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
-	192, // 218: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
-	192, // 219: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
-	194, // 220: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
-	196, // 221: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
-	198, // 222: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
-	187, // 223: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
-	171, // 224: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
-	172, // 225: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
-	178, // 226: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
-	182, // 227: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
-	175, // 228: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
-	185, // 229: weir.v1.Peer.Transact:input_type -> weir.v1.TransactRequest
-	180, // 230: weir.v1.Peer.AwaitVersion:input_type -> weir.v1.AwaitVersionRequest
-	168, // 231: weir.v1.Peer.Survey:input_type -> weir.v1.SurveyRequest
-	16,  // 232: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
-	23,  // 233: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
-	13,  // 234: weir.v1.Publisher.PublishMessages:output_type -> weir.v1.PublishMessagesResponse
-	19,  // 235: weir.v1.Publisher.PublishToExchange:output_type -> weir.v1.PublishToExchangeResponse
-	21,  // 236: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
-	26,  // 237: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
-	34,  // 238: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
-	34,  // 239: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
-	28,  // 240: weir.v1.Log.Read:output_type -> weir.v1.ReadResponse
-	37,  // 241: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
-	39,  // 242: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
-	30,  // 243: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
-	32,  // 244: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
-	82,  // 245: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
-	51,  // 246: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
-	54,  // 247: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
-	59,  // 248: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
-	59,  // 249: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
-	59,  // 250: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
-	64,  // 251: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
-	66,  // 252: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
-	63,  // 253: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
-	68,  // 254: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
-	72,  // 255: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
-	91,  // 256: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
-	89,  // 257: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
-	41,  // 258: weir.v1.Subscriber.ListConsumers:output_type -> weir.v1.ListConsumersResponse
-	44,  // 259: weir.v1.Subscriber.DescribeMessage:output_type -> weir.v1.DescribeMessageResponse
-	46,  // 260: weir.v1.Subscriber.Skip:output_type -> weir.v1.SkipResponse
-	63,  // 261: weir.v1.Subscriber.Redrive:output_type -> weir.v1.AcknowledgeWithPublishResponse
-	48,  // 262: weir.v1.Connections.ListConnections:output_type -> weir.v1.ListConnectionsResponse
-	98,  // 263: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
-	93,  // 264: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
-	122, // 265: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
-	124, // 266: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
-	126, // 267: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
-	128, // 268: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
-	130, // 269: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
-	132, // 270: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
-	148, // 271: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
-	148, // 272: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
-	148, // 273: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
-	148, // 274: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
-	148, // 275: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
-	148, // 276: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
-	148, // 277: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
-	148, // 278: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
-	139, // 279: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
-	142, // 280: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
-	148, // 281: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
-	148, // 282: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
-	146, // 283: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
-	148, // 284: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
-	148, // 285: weir.v1.Exchanges.ApplyExchange:output_type -> weir.v1.ApplyResponse
-	148, // 286: weir.v1.Exchanges.DeleteExchange:output_type -> weir.v1.ApplyResponse
-	148, // 287: weir.v1.Exchanges.Bind:output_type -> weir.v1.ApplyResponse
-	148, // 288: weir.v1.Exchanges.Unbind:output_type -> weir.v1.ApplyResponse
-	150, // 289: weir.v1.Exchanges.GetExchange:output_type -> weir.v1.Exchange
-	155, // 290: weir.v1.Exchanges.ListExchanges:output_type -> weir.v1.ListExchangesResponse
-	157, // 291: weir.v1.Exchanges.ListBindings:output_type -> weir.v1.ListBindingsResponse
-	148, // 292: weir.v1.Queues.DeclareDefinitions:output_type -> weir.v1.ApplyResponse
-	148, // 293: weir.v1.Queues.ApplyQueuePolicy:output_type -> weir.v1.ApplyResponse
-	148, // 294: weir.v1.Queues.DeleteQueuePolicy:output_type -> weir.v1.ApplyResponse
-	162, // 295: weir.v1.Queues.GetQueuePolicy:output_type -> weir.v1.QueuePolicy
-	167, // 296: weir.v1.Queues.ListQueuePolicies:output_type -> weir.v1.ListQueuePoliciesResponse
-	190, // 297: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
-	193, // 298: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
-	193, // 299: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
-	195, // 300: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
-	197, // 301: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
-	211, // 302: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
-	188, // 303: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
-	132, // 304: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
-	173, // 305: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
-	179, // 306: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
-	183, // 307: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
-	177, // 308: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
-	186, // 309: weir.v1.Peer.Transact:output_type -> weir.v1.TransactResponse
-	181, // 310: weir.v1.Peer.AwaitVersion:output_type -> weir.v1.AwaitVersionResponse
-	169, // 311: weir.v1.Peer.Survey:output_type -> weir.v1.SurveyResponse
-	232, // [232:312] is the sub-list for method output_type
-	152, // [152:232] is the sub-list for method input_type
-	152, // [152:152] is the sub-list for extension type_name
-	152, // [152:152] is the sub-list for extension extendee
-	0,   // [0:152] is the sub-list for field type_name
+	207, // 119: weir.v1.ArchiveRequest.hello:type_name -> weir.v1.PeerHello
+	207, // 120: weir.v1.SurveyRequest.hello:type_name -> weir.v1.PeerHello
+	207, // 121: weir.v1.ForwardedSession.hello:type_name -> weir.v1.PeerHello
+	207, // 122: weir.v1.PassReplyRequest.hello:type_name -> weir.v1.PeerHello
+	6,   // 123: weir.v1.PassReplyRequest.message:type_name -> weir.v1.Message
+	207, // 124: weir.v1.CommittedRequest.hello:type_name -> weir.v1.PeerHello
+	176, // 125: weir.v1.CommittedResponse.groups:type_name -> weir.v1.CommittedGroup
+	207, // 126: weir.v1.ReportDemandRequest.hello:type_name -> weir.v1.PeerHello
+	178, // 127: weir.v1.ReportDemandRequest.demands:type_name -> weir.v1.QuotaDemand
+	207, // 128: weir.v1.PositionedRequest.hello:type_name -> weir.v1.PeerHello
+	207, // 129: weir.v1.AwaitVersionRequest.hello:type_name -> weir.v1.PeerHello
+	207, // 130: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
+	186, // 131: weir.v1.GroupPositionsResponse.groups:type_name -> weir.v1.GroupPositions
+	217, // 132: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
+	207, // 133: weir.v1.TransactRequest.hello:type_name -> weir.v1.PeerHello
+	207, // 134: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
+	193, // 135: weir.v1.HelloResponse.members:type_name -> weir.v1.PeerMember
+	207, // 136: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
+	207, // 137: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
+	207, // 138: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
+	211, // 139: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
+	208, // 140: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
+	5,   // 141: weir.v1.PeerFrame.disk:type_name -> weir.v1.DiskState
+	206, // 142: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
+	203, // 143: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
+	204, // 144: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
+	205, // 145: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
+	210, // 146: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
+	202, // 147: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
+	209, // 148: weir.v1.PeerFrame.leader_list:type_name -> weir.v1.LeaderList
+	201, // 149: weir.v1.PeerFrame.paced_pulse:type_name -> weir.v1.PacedPulse
+	203, // 150: weir.v1.PacedPulse.pulse:type_name -> weir.v1.BrokerPulse
+	208, // 151: weir.v1.LeaderList.leaders:type_name -> weir.v1.LeaderAnnouncement
+	212, // 152: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
+	8,   // 153: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
+	22,  // 154: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
+	10,  // 155: weir.v1.Publisher.PublishMessages:input_type -> weir.v1.PublishMessagesRequest
+	18,  // 156: weir.v1.Publisher.PublishToExchange:input_type -> weir.v1.PublishToExchangeRequest
+	20,  // 157: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
+	25,  // 158: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
+	33,  // 159: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
+	33,  // 160: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
+	27,  // 161: weir.v1.Log.Read:input_type -> weir.v1.ReadRequest
+	36,  // 162: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
+	38,  // 163: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
+	29,  // 164: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
+	31,  // 165: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
+	76,  // 166: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
+	50,  // 167: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
+	53,  // 168: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
+	56,  // 169: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
+	57,  // 170: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
+	58,  // 171: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
+	61,  // 172: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
+	65,  // 173: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
+	62,  // 174: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
+	67,  // 175: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
+	69,  // 176: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
+	90,  // 177: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
+	88,  // 178: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
+	40,  // 179: weir.v1.Subscriber.ListConsumers:input_type -> weir.v1.ListConsumersRequest
+	43,  // 180: weir.v1.Subscriber.DescribeMessage:input_type -> weir.v1.MessageRequest
+	45,  // 181: weir.v1.Subscriber.Skip:input_type -> weir.v1.SkipRequest
+	43,  // 182: weir.v1.Subscriber.Redrive:input_type -> weir.v1.MessageRequest
+	47,  // 183: weir.v1.Connections.ListConnections:input_type -> weir.v1.ListConnectionsRequest
+	97,  // 184: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
+	92,  // 185: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
+	121, // 186: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
+	123, // 187: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
+	125, // 188: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
+	127, // 189: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
+	129, // 190: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
+	131, // 191: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
+	133, // 192: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
+	135, // 193: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
+	140, // 194: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
+	134, // 195: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
+	136, // 196: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
+	140, // 197: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
+	137, // 198: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
+	137, // 199: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
+	138, // 200: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
+	141, // 201: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
+	143, // 202: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
+	144, // 203: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
+	145, // 204: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
+	147, // 205: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
+	152, // 206: weir.v1.Exchanges.ApplyExchange:input_type -> weir.v1.ApplyExchangeRequest
+	140, // 207: weir.v1.Exchanges.DeleteExchange:input_type -> weir.v1.DeleteRequest
+	151, // 208: weir.v1.Exchanges.Bind:input_type -> weir.v1.Binding
+	151, // 209: weir.v1.Exchanges.Unbind:input_type -> weir.v1.Binding
+	153, // 210: weir.v1.Exchanges.GetExchange:input_type -> weir.v1.GetExchangeRequest
+	154, // 211: weir.v1.Exchanges.ListExchanges:input_type -> weir.v1.ListExchangesRequest
+	156, // 212: weir.v1.Exchanges.ListBindings:input_type -> weir.v1.ListBindingsRequest
+	159, // 213: weir.v1.Queues.DeclareDefinitions:input_type -> weir.v1.DeclareDefinitionsRequest
+	164, // 214: weir.v1.Queues.ApplyQueuePolicy:input_type -> weir.v1.ApplyQueuePolicyRequest
+	140, // 215: weir.v1.Queues.DeleteQueuePolicy:input_type -> weir.v1.DeleteRequest
+	165, // 216: weir.v1.Queues.GetQueuePolicy:input_type -> weir.v1.GetQueuePolicyRequest
+	166, // 217: weir.v1.Queues.ListQueuePolicies:input_type -> weir.v1.ListQueuePoliciesRequest
+	191, // 218: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
+	194, // 219: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
+	194, // 220: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
+	196, // 221: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
+	198, // 222: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
+	200, // 223: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
+	189, // 224: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
+	173, // 225: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
+	174, // 226: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
+	180, // 227: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
+	184, // 228: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
+	177, // 229: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
+	187, // 230: weir.v1.Peer.Transact:input_type -> weir.v1.TransactRequest
+	182, // 231: weir.v1.Peer.AwaitVersion:input_type -> weir.v1.AwaitVersionRequest
+	170, // 232: weir.v1.Peer.Survey:input_type -> weir.v1.SurveyRequest
+	168, // 233: weir.v1.Peer.Archive:input_type -> weir.v1.ArchiveRequest
+	16,  // 234: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
+	23,  // 235: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
+	13,  // 236: weir.v1.Publisher.PublishMessages:output_type -> weir.v1.PublishMessagesResponse
+	19,  // 237: weir.v1.Publisher.PublishToExchange:output_type -> weir.v1.PublishToExchangeResponse
+	21,  // 238: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
+	26,  // 239: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
+	34,  // 240: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
+	34,  // 241: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
+	28,  // 242: weir.v1.Log.Read:output_type -> weir.v1.ReadResponse
+	37,  // 243: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
+	39,  // 244: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
+	30,  // 245: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
+	32,  // 246: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
+	82,  // 247: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
+	51,  // 248: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
+	54,  // 249: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
+	59,  // 250: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
+	59,  // 251: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
+	59,  // 252: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
+	64,  // 253: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
+	66,  // 254: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
+	63,  // 255: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
+	68,  // 256: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
+	72,  // 257: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
+	91,  // 258: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
+	89,  // 259: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
+	41,  // 260: weir.v1.Subscriber.ListConsumers:output_type -> weir.v1.ListConsumersResponse
+	44,  // 261: weir.v1.Subscriber.DescribeMessage:output_type -> weir.v1.DescribeMessageResponse
+	46,  // 262: weir.v1.Subscriber.Skip:output_type -> weir.v1.SkipResponse
+	63,  // 263: weir.v1.Subscriber.Redrive:output_type -> weir.v1.AcknowledgeWithPublishResponse
+	48,  // 264: weir.v1.Connections.ListConnections:output_type -> weir.v1.ListConnectionsResponse
+	98,  // 265: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
+	93,  // 266: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
+	122, // 267: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
+	124, // 268: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
+	126, // 269: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
+	128, // 270: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
+	130, // 271: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
+	132, // 272: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
+	148, // 273: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
+	148, // 274: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
+	148, // 275: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
+	148, // 276: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
+	148, // 277: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
+	148, // 278: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
+	148, // 279: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
+	148, // 280: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
+	139, // 281: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
+	142, // 282: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
+	148, // 283: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
+	148, // 284: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
+	146, // 285: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
+	148, // 286: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
+	148, // 287: weir.v1.Exchanges.ApplyExchange:output_type -> weir.v1.ApplyResponse
+	148, // 288: weir.v1.Exchanges.DeleteExchange:output_type -> weir.v1.ApplyResponse
+	148, // 289: weir.v1.Exchanges.Bind:output_type -> weir.v1.ApplyResponse
+	148, // 290: weir.v1.Exchanges.Unbind:output_type -> weir.v1.ApplyResponse
+	150, // 291: weir.v1.Exchanges.GetExchange:output_type -> weir.v1.Exchange
+	155, // 292: weir.v1.Exchanges.ListExchanges:output_type -> weir.v1.ListExchangesResponse
+	157, // 293: weir.v1.Exchanges.ListBindings:output_type -> weir.v1.ListBindingsResponse
+	148, // 294: weir.v1.Queues.DeclareDefinitions:output_type -> weir.v1.ApplyResponse
+	148, // 295: weir.v1.Queues.ApplyQueuePolicy:output_type -> weir.v1.ApplyResponse
+	148, // 296: weir.v1.Queues.DeleteQueuePolicy:output_type -> weir.v1.ApplyResponse
+	162, // 297: weir.v1.Queues.GetQueuePolicy:output_type -> weir.v1.QueuePolicy
+	167, // 298: weir.v1.Queues.ListQueuePolicies:output_type -> weir.v1.ListQueuePoliciesResponse
+	192, // 299: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
+	195, // 300: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
+	195, // 301: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
+	197, // 302: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
+	199, // 303: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
+	213, // 304: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
+	190, // 305: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
+	132, // 306: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
+	175, // 307: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
+	181, // 308: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
+	185, // 309: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
+	179, // 310: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
+	188, // 311: weir.v1.Peer.Transact:output_type -> weir.v1.TransactResponse
+	183, // 312: weir.v1.Peer.AwaitVersion:output_type -> weir.v1.AwaitVersionResponse
+	171, // 313: weir.v1.Peer.Survey:output_type -> weir.v1.SurveyResponse
+	169, // 314: weir.v1.Peer.Archive:output_type -> weir.v1.ArchiveResponse
+	234, // [234:315] is the sub-list for method output_type
+	153, // [153:234] is the sub-list for method input_type
+	153, // [153:153] is the sub-list for extension type_name
+	153, // [153:153] is the sub-list for extension extendee
+	0,   // [0:153] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_weir_proto_init() }
@@ -17477,16 +17639,16 @@ func file_weir_v1_weir_proto_init() {
 	file_weir_v1_weir_proto_msgTypes[113].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[129].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[130].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[192].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[193].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[200].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[194].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[195].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[202].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_weir_proto_rawDesc), len(file_weir_v1_weir_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   210,
+			NumMessages:   212,
 			NumExtensions: 0,
 			NumServices:   11,
 		},

@@ -3432,6 +3432,7 @@ const (
 	Peer_Transact_FullMethodName       = "/weir.v1.Peer/Transact"
 	Peer_AwaitVersion_FullMethodName   = "/weir.v1.Peer/AwaitVersion"
 	Peer_Survey_FullMethodName         = "/weir.v1.Peer/Survey"
+	Peer_Archive_FullMethodName        = "/weir.v1.Peer/Archive"
 )
 
 // PeerClient is the client API for Peer service.
@@ -3481,6 +3482,8 @@ type PeerClient interface {
 	// Returns the counts of queues that the called broker leads, or its connections. The metadata
 	// leader also reports the balance of the cluster, and begins manual moves.
 	Survey(ctx context.Context, in *SurveyRequest, opts ...grpc.CallOption) (*SurveyResponse, error)
+	// Asks the called broker for its part in a point of the archive. Requires feature level 11.
+	Archive(ctx context.Context, in *ArchiveRequest, opts ...grpc.CallOption) (*ArchiveResponse, error)
 }
 
 type peerClient struct {
@@ -3644,6 +3647,16 @@ func (c *peerClient) Survey(ctx context.Context, in *SurveyRequest, opts ...grpc
 	return out, nil
 }
 
+func (c *peerClient) Archive(ctx context.Context, in *ArchiveRequest, opts ...grpc.CallOption) (*ArchiveResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ArchiveResponse)
+	err := c.cc.Invoke(ctx, Peer_Archive_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // PeerServer is the server API for Peer service.
 // All implementations must embed UnimplementedPeerServer
 // for forward compatibility.
@@ -3691,6 +3704,8 @@ type PeerServer interface {
 	// Returns the counts of queues that the called broker leads, or its connections. The metadata
 	// leader also reports the balance of the cluster, and begins manual moves.
 	Survey(context.Context, *SurveyRequest) (*SurveyResponse, error)
+	// Asks the called broker for its part in a point of the archive. Requires feature level 11.
+	Archive(context.Context, *ArchiveRequest) (*ArchiveResponse, error)
 	mustEmbedUnimplementedPeerServer()
 }
 
@@ -3745,6 +3760,9 @@ func (UnimplementedPeerServer) AwaitVersion(context.Context, *AwaitVersionReques
 }
 func (UnimplementedPeerServer) Survey(context.Context, *SurveyRequest) (*SurveyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Survey not implemented")
+}
+func (UnimplementedPeerServer) Archive(context.Context, *ArchiveRequest) (*ArchiveResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Archive not implemented")
 }
 func (UnimplementedPeerServer) mustEmbedUnimplementedPeerServer() {}
 func (UnimplementedPeerServer) testEmbeddedByValue()              {}
@@ -4026,6 +4044,24 @@ func _Peer_Survey_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_Archive_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ArchiveRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).Archive(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_Archive_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).Archive(ctx, req.(*ArchiveRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Peer_ServiceDesc is the grpc.ServiceDesc for Peer service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -4088,6 +4124,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Survey",
 			Handler:    _Peer_Survey_Handler,
+		},
+		{
+			MethodName: "Archive",
+			Handler:    _Peer_Archive_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -84,6 +84,12 @@ TOPIC {
     /// Size up to which the records of a partition are retained.
     RETENTION_BYTES = "retention_bytes", "spec.retention.bytes", "RETENTION", 1, 1_024 * TIB, Bytes,
         json = "retentionBytes";
+    /// Age up to which archived records stay on the brokers' disks.
+    LOCAL_RETENTION = "local_retention_ms", "spec.retention.localTime", "RETENTION", RETENTION.min,
+        RETENTION.max, Millis, json = "localRetentionMs";
+    /// Size up to which the archived records of a partition stay on the brokers' disks.
+    LOCAL_RETENTION_BYTES = "local_retention_bytes", "spec.retention.localBytes", "RETENTION",
+        RETENTION_BYTES.min, RETENTION_BYTES.max, Bytes, json = "localRetentionBytes";
     /// Age below which a record is not compacted.
     MIN_LAG = "cleanup.min_lag_ms", "spec.cleanup.minLag", "RETENTION", 0, 36_500 * DAY_MS, Millis,
         json = "minLagMs";

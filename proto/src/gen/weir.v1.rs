@@ -1446,6 +1446,15 @@ pub struct PartitionStatus {
     /// Damaged entries of the leader that could not be repaired so far. Readers stop at them.
     #[prost(uint64, tag = "12")]
     pub unrepaired_entries: u64,
+    /// Offset of the oldest retained record on the leader's disk. Older ones are read from the archive.
+    #[prost(uint64, tag = "13")]
+    pub local_start_offset: u64,
+    /// Offset after the last record in a segment of the archive; 0 without segments.
+    #[prost(uint64, tag = "14")]
+    pub archived_offset: u64,
+    /// Size of the batches in those segments in bytes.
+    #[prost(uint64, tag = "15")]
+    pub archived_bytes: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplicaStatus {
@@ -1755,6 +1764,14 @@ pub struct TopicSpec {
     /// Removes records once all subscriptions have acknowledged them. Requires feature level 10.
     #[prost(bool, tag = "11")]
     pub until_acknowledged: bool,
+    /// Age at which records that are in the archive leave the brokers' disks, 1 s to 36500 days.
+    /// Default: they stay until a disk is 70% full. It has no effect without an archive or with
+    /// compaction, and a memory topic refuses it. This and the next field require feature level 11.
+    #[prost(uint64, optional, tag = "12")]
+    pub local_retention_ms: ::core::option::Option<u64>,
+    /// As local_retention_ms, for the size of each partition on disk, 1 byte to 1024 TiB.
+    #[prost(uint64, optional, tag = "13")]
+    pub local_retention_bytes: ::core::option::Option<u64>,
 }
 /// Cleanup policy of a topic, and the settings of its compaction.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1836,10 +1853,8 @@ pub struct PolicyEffect {
 pub struct Queue {
     /// The known flags and arguments as text. Later declarations must have the same.
     #[prost(map = "string, string", tag = "1")]
-    pub arguments: ::std::collections::HashMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
+    pub arguments:
+        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
     /// The queue is deleted when its last consumer leaves.
     #[prost(bool, tag = "2")]
     pub auto_delete: bool,
@@ -2474,10 +2489,8 @@ pub struct QueueDefinition {
     /// `x-message-ttl`. An unknown one is refused. If `default_type` is `true`, clients may declare the
     /// queue without its type.
     #[prost(map = "string, string", tag = "2")]
-    pub arguments: ::std::collections::HashMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
+    pub arguments:
+        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
 }
 /// Settings for the queues and exchanges of a namespace whose names match a pattern, as in RabbitMQ.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2509,10 +2522,8 @@ pub struct QueuePolicySpec {
     /// RabbitMQ's keys, such as `message-ttl`, with their values as text. Exchanges are named without
     /// namespace and escapes. An unknown key is refused.
     #[prost(map = "string, string", tag = "4")]
-    pub definition: ::std::collections::HashMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
+    pub definition:
+        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ApplyQueuePolicyRequest {
@@ -2543,6 +2554,19 @@ pub struct ListQueuePoliciesResponse {
     /// Empty on the last page.
     #[prost(string, tag = "2")]
     pub next_page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ArchiveRequest {
+    #[prost(message, optional, tag = "1")]
+    pub hello: ::core::option::Option<PeerHello>,
+    /// In an encoding that is private to brokers, like the answer.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub question: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ArchiveResponse {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub answer: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SurveyRequest {
@@ -3355,10 +3379,10 @@ pub mod publisher_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
-    use tonic::codegen::*;
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     /// Publishes messages to topics.
     #[derive(Debug, Clone)]
     pub struct PublisherClient<T> {
@@ -3398,14 +3422,13 @@ pub mod publisher_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<
+                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    >,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             PublisherClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -3445,22 +3468,12 @@ pub mod publisher_client {
         pub async fn publish(
             &mut self,
             request: impl tonic::IntoRequest<super::PublishRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PublishResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::PublishResponse>, tonic::Status> {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Publisher/Publish",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Publisher/Publish");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Publisher", "Publish"));
             self.inner.unary(req, path, codec).await
@@ -3474,21 +3487,13 @@ pub mod publisher_client {
             tonic::Response<tonic::codec::Streaming<super::PublishAck>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Publisher/PublishStream",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Publisher/PublishStream");
             let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Publisher", "PublishStream"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Publisher", "PublishStream"));
             self.inner.streaming(req, path, codec).await
         }
         /// Publishes plain messages to one topic, at any broker, with several requests in flight. Each
@@ -3498,28 +3503,18 @@ pub mod publisher_client {
         /// Requires feature level 11.
         pub async fn publish_messages(
             &mut self,
-            request: impl tonic::IntoStreamingRequest<
-                Message = super::PublishMessagesRequest,
-            >,
+            request: impl tonic::IntoStreamingRequest<Message = super::PublishMessagesRequest>,
         ) -> std::result::Result<
             tonic::Response<tonic::codec::Streaming<super::PublishMessagesResponse>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Publisher/PublishMessages",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Publisher/PublishMessages");
             let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Publisher", "PublishMessages"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Publisher", "PublishMessages"));
             self.inner.streaming(req, path, codec).await
         }
         /// Publishes a copy of a message to each topic that an exchange selects, at any broker. Returns once
@@ -3528,25 +3523,15 @@ pub mod publisher_client {
         pub async fn publish_to_exchange(
             &mut self,
             request: impl tonic::IntoRequest<super::PublishToExchangeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PublishToExchangeResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::PublishToExchangeResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Publisher/PublishToExchange",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Publisher/PublishToExchange");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Publisher", "PublishToExchange"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Publisher", "PublishToExchange"));
             self.inner.unary(req, path, codec).await
         }
         /// Cancels a scheduled message. Fails with NOT_FOUND and the reason NOT_SCHEDULED if the message
@@ -3555,47 +3540,29 @@ pub mod publisher_client {
         pub async fn cancel_scheduled(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelScheduledRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CancelScheduledResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::CancelScheduledResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Publisher/CancelScheduled",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Publisher/CancelScheduled");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Publisher", "CancelScheduled"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Publisher", "CancelScheduled"));
             self.inner.unary(req, path, codec).await
         }
         /// Allocates producer ids for idempotent publishing.
         pub async fn allocate_producer_ids(
             &mut self,
             request: impl tonic::IntoRequest<super::AllocateProducerIdsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AllocateProducerIdsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::AllocateProducerIdsResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Publisher/AllocateProducerIds",
-            );
+            let path =
+                http::uri::PathAndQuery::from_static("/weir.v1.Publisher/AllocateProducerIds");
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("weir.v1.Publisher", "AllocateProducerIds"));
@@ -3610,7 +3577,7 @@ pub mod publisher_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PublisherServer.
@@ -3625,23 +3592,18 @@ pub mod publisher_server {
         /// Server streaming response type for the PublishStream method.
         type PublishStreamStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::PublishAck, tonic::Status>,
-            >
-            + std::marker::Send
+            > + std::marker::Send
             + 'static;
         /// Publishes record batches, of which many may be in flight. Acknowledgements may arrive in any
         /// order and carry the id of their batch.
         async fn publish_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::PublishBatch>>,
-        ) -> std::result::Result<
-            tonic::Response<Self::PublishStreamStream>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<Self::PublishStreamStream>, tonic::Status>;
         /// Server streaming response type for the PublishMessages method.
         type PublishMessagesStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::PublishMessagesResponse, tonic::Status>,
-            >
-            + std::marker::Send
+            > + std::marker::Send
             + 'static;
         /// Publishes plain messages to one topic, at any broker, with several requests in flight. Each
         /// partition stores its messages in the order of their numbers. When the stream ends, repeat all
@@ -3651,38 +3613,26 @@ pub mod publisher_server {
         async fn publish_messages(
             &self,
             request: tonic::Request<tonic::Streaming<super::PublishMessagesRequest>>,
-        ) -> std::result::Result<
-            tonic::Response<Self::PublishMessagesStream>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<Self::PublishMessagesStream>, tonic::Status>;
         /// Publishes a copy of a message to each topic that an exchange selects, at any broker. Returns once
         /// all copies are committed. If the call fails, some may be stored; `message_id` makes a repetition
         /// safe.
         async fn publish_to_exchange(
             &self,
             request: tonic::Request<super::PublishToExchangeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PublishToExchangeResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::PublishToExchangeResponse>, tonic::Status>;
         /// Cancels a scheduled message. Fails with NOT_FOUND and the reason NOT_SCHEDULED if the message
         /// was already published or cancelled, and with the reason NEVER_SCHEDULED if no message was ever
         /// scheduled at this offset.
         async fn cancel_scheduled(
             &self,
             request: tonic::Request<super::CancelScheduledRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CancelScheduledResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::CancelScheduledResponse>, tonic::Status>;
         /// Allocates producer ids for idempotent publishing.
         async fn allocate_producer_ids(
             &self,
             request: tonic::Request<super::AllocateProducerIdsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AllocateProducerIdsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::AllocateProducerIdsResponse>, tonic::Status>;
     }
     /// Publishes messages to topics.
     #[derive(Debug)]
@@ -3706,10 +3656,7 @@ pub mod publisher_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -3764,21 +3711,16 @@ pub mod publisher_server {
                 "/weir.v1.Publisher/Publish" => {
                     #[allow(non_camel_case_types)]
                     struct PublishSvc<T: Publisher>(pub Arc<T>);
-                    impl<T: Publisher> tonic::server::UnaryService<super::PublishRequest>
-                    for PublishSvc<T> {
+                    impl<T: Publisher> tonic::server::UnaryService<super::PublishRequest> for PublishSvc<T> {
                         type Response = super::PublishResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::PublishRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Publisher>::publish(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Publisher>::publish(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -3807,21 +3749,14 @@ pub mod publisher_server {
                 "/weir.v1.Publisher/PublishStream" => {
                     #[allow(non_camel_case_types)]
                     struct PublishStreamSvc<T: Publisher>(pub Arc<T>);
-                    impl<
-                        T: Publisher,
-                    > tonic::server::StreamingService<super::PublishBatch>
-                    for PublishStreamSvc<T> {
+                    impl<T: Publisher> tonic::server::StreamingService<super::PublishBatch> for PublishStreamSvc<T> {
                         type Response = super::PublishAck;
                         type ResponseStream = T::PublishStreamStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
+                        type Future =
+                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
                         fn call(
                             &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::PublishBatch>,
-                            >,
+                            request: tonic::Request<tonic::Streaming<super::PublishBatch>>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -3855,16 +3790,14 @@ pub mod publisher_server {
                 "/weir.v1.Publisher/PublishMessages" => {
                     #[allow(non_camel_case_types)]
                     struct PublishMessagesSvc<T: Publisher>(pub Arc<T>);
-                    impl<
-                        T: Publisher,
-                    > tonic::server::StreamingService<super::PublishMessagesRequest>
-                    for PublishMessagesSvc<T> {
+                    impl<T: Publisher>
+                        tonic::server::StreamingService<super::PublishMessagesRequest>
+                        for PublishMessagesSvc<T>
+                    {
                         type Response = super::PublishMessagesResponse;
                         type ResponseStream = T::PublishMessagesStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
+                        type Future =
+                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<
@@ -3903,15 +3836,11 @@ pub mod publisher_server {
                 "/weir.v1.Publisher/PublishToExchange" => {
                     #[allow(non_camel_case_types)]
                     struct PublishToExchangeSvc<T: Publisher>(pub Arc<T>);
-                    impl<
-                        T: Publisher,
-                    > tonic::server::UnaryService<super::PublishToExchangeRequest>
-                    for PublishToExchangeSvc<T> {
+                    impl<T: Publisher> tonic::server::UnaryService<super::PublishToExchangeRequest>
+                        for PublishToExchangeSvc<T>
+                    {
                         type Response = super::PublishToExchangeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::PublishToExchangeRequest>,
@@ -3948,15 +3877,11 @@ pub mod publisher_server {
                 "/weir.v1.Publisher/CancelScheduled" => {
                     #[allow(non_camel_case_types)]
                     struct CancelScheduledSvc<T: Publisher>(pub Arc<T>);
-                    impl<
-                        T: Publisher,
-                    > tonic::server::UnaryService<super::CancelScheduledRequest>
-                    for CancelScheduledSvc<T> {
+                    impl<T: Publisher> tonic::server::UnaryService<super::CancelScheduledRequest>
+                        for CancelScheduledSvc<T>
+                    {
                         type Response = super::CancelScheduledResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::CancelScheduledRequest>,
@@ -3993,23 +3918,19 @@ pub mod publisher_server {
                 "/weir.v1.Publisher/AllocateProducerIds" => {
                     #[allow(non_camel_case_types)]
                     struct AllocateProducerIdsSvc<T: Publisher>(pub Arc<T>);
-                    impl<
-                        T: Publisher,
-                    > tonic::server::UnaryService<super::AllocateProducerIdsRequest>
-                    for AllocateProducerIdsSvc<T> {
+                    impl<T: Publisher>
+                        tonic::server::UnaryService<super::AllocateProducerIdsRequest>
+                        for AllocateProducerIdsSvc<T>
+                    {
                         type Response = super::AllocateProducerIdsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AllocateProducerIdsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Publisher>::allocate_producer_ids(&inner, request)
-                                    .await
+                                <T as Publisher>::allocate_producer_ids(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -4036,25 +3957,16 @@ pub mod publisher_server {
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(
+                        tonic::Status::GRPC_STATUS,
+                        (tonic::Code::Unimplemented as i32).into(),
+                    );
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -4083,10 +3995,10 @@ pub mod log_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
-    use tonic::codegen::*;
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     /// Reads the log of a partition by offset, for replay and for tools.
     #[derive(Debug, Clone)]
     pub struct LogClient<T> {
@@ -4118,22 +4030,18 @@ pub mod log_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> LogClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> LogClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<
+                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    >,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             LogClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -4173,14 +4081,9 @@ pub mod log_client {
             &mut self,
             request: impl tonic::IntoRequest<super::FetchRequest>,
         ) -> std::result::Result<tonic::Response<super::FetchResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Log/Fetch");
             let mut req = request.into_request();
@@ -4195,14 +4098,9 @@ pub mod log_client {
             tonic::Response<tonic::codec::Streaming<super::FetchResponse>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Log/FetchStream");
             let mut req = request.into_request();
@@ -4217,14 +4115,9 @@ pub mod log_client {
             tonic::Response<tonic::codec::Streaming<super::ReadResponse>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Log/Read");
             let mut req = request.into_request();
@@ -4235,18 +4128,11 @@ pub mod log_client {
         pub async fn list_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::ListOffsetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListOffsetsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::ListOffsetsResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Log/ListOffsets");
             let mut req = request.into_request();
@@ -4259,18 +4145,10 @@ pub mod log_client {
         pub async fn get_latest(
             &mut self,
             request: impl tonic::IntoRequest<super::GetLatestRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetLatestResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::GetLatestResponse>, tonic::Status> {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Log/GetLatest");
             let mut req = request.into_request();
@@ -4281,18 +4159,11 @@ pub mod log_client {
         pub async fn list_pending(
             &mut self,
             request: impl tonic::IntoRequest<super::ListPendingRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListPendingResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::ListPendingResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Log/ListPending");
             let mut req = request.into_request();
@@ -4304,22 +4175,13 @@ pub mod log_client {
         pub async fn delete_records(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRecordsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteRecordsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::DeleteRecordsResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Log/DeleteRecords",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Log/DeleteRecords");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Log", "DeleteRecords"));
             self.inner.unary(req, path, codec).await
@@ -4333,7 +4195,7 @@ pub mod log_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with LogServer.
@@ -4347,22 +4209,17 @@ pub mod log_server {
         /// Server streaming response type for the FetchStream method.
         type FetchStreamStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::FetchResponse, tonic::Status>,
-            >
-            + std::marker::Send
+            > + std::marker::Send
             + 'static;
         /// Returns batches from an offset on, and new ones until the caller ends the stream.
         async fn fetch_stream(
             &self,
             request: tonic::Request<super::FetchRequest>,
-        ) -> std::result::Result<
-            tonic::Response<Self::FetchStreamStream>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<Self::FetchStreamStream>, tonic::Status>;
         /// Server streaming response type for the Read method.
         type ReadStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ReadResponse, tonic::Status>,
-            >
-            + std::marker::Send
+            > + std::marker::Send
             + 'static;
         /// Returns the plain messages of a topic or of one partition, at any broker and through failovers.
         async fn read(
@@ -4373,37 +4230,25 @@ pub mod log_server {
         async fn list_offsets(
             &self,
             request: tonic::Request<super::ListOffsetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListOffsetsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListOffsetsResponse>, tonic::Status>;
         /// Returns the latest message with a key in a compacted topic. Other topics are refused with the
         /// reason NOT_COMPACTED. The first call at a leader reads its partition; if that takes too long
         /// and fails with UNAVAILABLE, a repetition continues it.
         async fn get_latest(
             &self,
             request: tonic::Request<super::GetLatestRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetLatestResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::GetLatestResponse>, tonic::Status>;
         /// Returns the offsets that a subscription has not acknowledged. It leases nothing.
         async fn list_pending(
             &self,
             request: tonic::Request<super::ListPendingRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListPendingResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListPendingResponse>, tonic::Status>;
         /// Deletes the records before an offset. Fails with the reason CONFLICT if a subscription or a
         /// snapshot still needs one of them, or if the cleanup policy is COMPACT.
         async fn delete_records(
             &self,
             request: tonic::Request<super::DeleteRecordsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteRecordsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::DeleteRecordsResponse>, tonic::Status>;
     }
     /// Reads the log of a partition by offset, for replay and for tools.
     #[derive(Debug)]
@@ -4427,10 +4272,7 @@ pub mod log_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -4485,21 +4327,15 @@ pub mod log_server {
                 "/weir.v1.Log/Fetch" => {
                     #[allow(non_camel_case_types)]
                     struct FetchSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::FetchRequest>
-                    for FetchSvc<T> {
+                    impl<T: Log> tonic::server::UnaryService<super::FetchRequest> for FetchSvc<T> {
                         type Response = super::FetchResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::FetchRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::fetch(&inner, request).await
-                            };
+                            let fut = async move { <T as Log>::fetch(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -4528,24 +4364,18 @@ pub mod log_server {
                 "/weir.v1.Log/FetchStream" => {
                     #[allow(non_camel_case_types)]
                     struct FetchStreamSvc<T: Log>(pub Arc<T>);
-                    impl<
-                        T: Log,
-                    > tonic::server::ServerStreamingService<super::FetchRequest>
-                    for FetchStreamSvc<T> {
+                    impl<T: Log> tonic::server::ServerStreamingService<super::FetchRequest> for FetchStreamSvc<T> {
                         type Response = super::FetchResponse;
                         type ResponseStream = T::FetchStreamStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
+                        type Future =
+                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::FetchRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::fetch_stream(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Log>::fetch_stream(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -4574,24 +4404,17 @@ pub mod log_server {
                 "/weir.v1.Log/Read" => {
                     #[allow(non_camel_case_types)]
                     struct ReadSvc<T: Log>(pub Arc<T>);
-                    impl<
-                        T: Log,
-                    > tonic::server::ServerStreamingService<super::ReadRequest>
-                    for ReadSvc<T> {
+                    impl<T: Log> tonic::server::ServerStreamingService<super::ReadRequest> for ReadSvc<T> {
                         type Response = super::ReadResponse;
                         type ResponseStream = T::ReadStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
+                        type Future =
+                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ReadRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::read(&inner, request).await
-                            };
+                            let fut = async move { <T as Log>::read(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -4620,21 +4443,16 @@ pub mod log_server {
                 "/weir.v1.Log/ListOffsets" => {
                     #[allow(non_camel_case_types)]
                     struct ListOffsetsSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::ListOffsetsRequest>
-                    for ListOffsetsSvc<T> {
+                    impl<T: Log> tonic::server::UnaryService<super::ListOffsetsRequest> for ListOffsetsSvc<T> {
                         type Response = super::ListOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListOffsetsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::list_offsets(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Log>::list_offsets(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -4663,21 +4481,15 @@ pub mod log_server {
                 "/weir.v1.Log/GetLatest" => {
                     #[allow(non_camel_case_types)]
                     struct GetLatestSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::GetLatestRequest>
-                    for GetLatestSvc<T> {
+                    impl<T: Log> tonic::server::UnaryService<super::GetLatestRequest> for GetLatestSvc<T> {
                         type Response = super::GetLatestResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::GetLatestRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::get_latest(&inner, request).await
-                            };
+                            let fut = async move { <T as Log>::get_latest(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -4706,21 +4518,16 @@ pub mod log_server {
                 "/weir.v1.Log/ListPending" => {
                     #[allow(non_camel_case_types)]
                     struct ListPendingSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::ListPendingRequest>
-                    for ListPendingSvc<T> {
+                    impl<T: Log> tonic::server::UnaryService<super::ListPendingRequest> for ListPendingSvc<T> {
                         type Response = super::ListPendingResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListPendingRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::list_pending(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Log>::list_pending(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -4749,21 +4556,16 @@ pub mod log_server {
                 "/weir.v1.Log/DeleteRecords" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteRecordsSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::DeleteRecordsRequest>
-                    for DeleteRecordsSvc<T> {
+                    impl<T: Log> tonic::server::UnaryService<super::DeleteRecordsRequest> for DeleteRecordsSvc<T> {
                         type Response = super::DeleteRecordsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeleteRecordsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Log>::delete_records(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Log>::delete_records(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -4789,25 +4591,16 @@ pub mod log_server {
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(
+                        tonic::Status::GRPC_STATUS,
+                        (tonic::Code::Unimplemented as i32).into(),
+                    );
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -4836,10 +4629,10 @@ pub mod subscriber_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
-    use tonic::codegen::*;
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     /// Delivers the messages of subscriptions. The leader of a partition delivers its messages.
     #[derive(Debug, Clone)]
     pub struct SubscriberClient<T> {
@@ -4879,14 +4672,13 @@ pub mod subscriber_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<
+                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    >,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             SubscriberClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -4930,21 +4722,13 @@ pub mod subscriber_client {
             tonic::Response<tonic::codec::Streaming<super::PullResponse>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Subscriber/StreamingPull",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/StreamingPull");
             let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Subscriber", "StreamingPull"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "StreamingPull"));
             self.inner.streaming(req, path, codec).await
         }
         /// Returns messages in one call, for small clients and for grpcurl. The messages are leased until
@@ -4953,18 +4737,11 @@ pub mod subscriber_client {
         pub async fn pull(
             &mut self,
             request: impl tonic::IntoRequest<super::PullMessagesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PullMessagesResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::PullMessagesResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/Pull");
             let mut req = request.into_request();
@@ -4980,121 +4757,70 @@ pub mod subscriber_client {
             tonic::Response<tonic::codec::Streaming<super::ReceiveResponse>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Subscriber/Receive",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/Receive");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Subscriber", "Receive"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "Receive"));
             self.inner.server_streaming(req, path, codec).await
         }
         /// Acknowledges messages by their ack ids. They are never redelivered after the response.
         pub async fn acknowledge_ids(
             &mut self,
             request: impl tonic::IntoRequest<super::AcknowledgeIdsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SettleIdsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::SettleIdsResponse>, tonic::Status> {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Subscriber/AcknowledgeIds",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/AcknowledgeIds");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Subscriber", "AcknowledgeIds"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "AcknowledgeIds"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns or rejects messages by their ack ids.
         pub async fn nack_ids(
             &mut self,
             request: impl tonic::IntoRequest<super::NackIdsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SettleIdsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::SettleIdsResponse>, tonic::Status> {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Subscriber/NackIds",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/NackIds");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Subscriber", "NackIds"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "NackIds"));
             self.inner.unary(req, path, codec).await
         }
         /// Extends the acknowledgement deadline of messages by their ack ids.
         pub async fn extend_ids(
             &mut self,
             request: impl tonic::IntoRequest<super::ExtendIdsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SettleIdsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::SettleIdsResponse>, tonic::Status> {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Subscriber/ExtendIds",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/ExtendIds");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Subscriber", "ExtendIds"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "ExtendIds"));
             self.inner.unary(req, path, codec).await
         }
         /// Acknowledges messages. They are never redelivered after the response.
         pub async fn acknowledge(
             &mut self,
             request: impl tonic::IntoRequest<super::AcknowledgeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AcknowledgeResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::AcknowledgeResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Subscriber/Acknowledge",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/Acknowledge");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Subscriber", "Acknowledge"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "Acknowledge"));
             self.inner.unary(req, path, codec).await
         }
         /// Negatively acknowledges messages, so that they are redelivered.
@@ -5102,14 +4828,9 @@ pub mod subscriber_client {
             &mut self,
             request: impl tonic::IntoRequest<super::NackRequest>,
         ) -> std::result::Result<tonic::Response<super::NackResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/Nack");
             let mut req = request.into_request();
@@ -5125,18 +4846,12 @@ pub mod subscriber_client {
             tonic::Response<super::AcknowledgeWithPublishResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Subscriber/AcknowledgeWithPublish",
-            );
+            let path =
+                http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/AcknowledgeWithPublish");
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("weir.v1.Subscriber", "AcknowledgeWithPublish"));
@@ -5146,25 +4861,15 @@ pub mod subscriber_client {
         pub async fn extend_deadline(
             &mut self,
             request: impl tonic::IntoRequest<super::ExtendDeadlineRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ExtendDeadlineResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::ExtendDeadlineResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Subscriber/ExtendDeadline",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/ExtendDeadline");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Subscriber", "ExtendDeadline"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "ExtendDeadline"));
             self.inner.unary(req, path, codec).await
         }
         /// Ends or extends leases in one partition, at its leader and from any connection. Each item is
@@ -5173,18 +4878,11 @@ pub mod subscriber_client {
             &mut self,
             request: impl tonic::IntoRequest<super::SettleRequest>,
         ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Subscriber/Settle",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/Settle");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "Settle"));
             self.inner.unary(req, path, codec).await
@@ -5194,14 +4892,9 @@ pub mod subscriber_client {
             &mut self,
             request: impl tonic::IntoRequest<super::SeekRequest>,
         ) -> std::result::Result<tonic::Response<super::SeekResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/Seek");
             let mut req = request.into_request();
@@ -5212,25 +4905,15 @@ pub mod subscriber_client {
         pub async fn get_position(
             &mut self,
             request: impl tonic::IntoRequest<super::GetPositionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetPositionResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::GetPositionResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Subscriber/GetPosition",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/GetPosition");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Subscriber", "GetPosition"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "GetPosition"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists the consumers in the partitions that the called broker leads. To list all, call all
@@ -5239,50 +4922,30 @@ pub mod subscriber_client {
         pub async fn list_consumers(
             &mut self,
             request: impl tonic::IntoRequest<super::ListConsumersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListConsumersResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::ListConsumersResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Subscriber/ListConsumers",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/ListConsumers");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Subscriber", "ListConsumers"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "ListConsumers"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns the state of one message, and the consumer that holds it. It leases nothing.
         pub async fn describe_message(
             &mut self,
             request: impl tonic::IntoRequest<super::MessageRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeMessageResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::DescribeMessageResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Subscriber/DescribeMessage",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/DescribeMessage");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Subscriber", "DescribeMessage"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "DescribeMessage"));
             self.inner.unary(req, path, codec).await
         }
         /// Acknowledges messages whether they are leased, waiting or not yet delivered, and writes no dead
@@ -5292,14 +4955,9 @@ pub mod subscriber_client {
             &mut self,
             request: impl tonic::IntoRequest<super::SkipRequest>,
         ) -> std::result::Result<tonic::Response<super::SkipResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/Skip");
             let mut req = request.into_request();
@@ -5315,21 +4973,13 @@ pub mod subscriber_client {
             tonic::Response<super::AcknowledgeWithPublishResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Subscriber/Redrive",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/Redrive");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Subscriber", "Redrive"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "Redrive"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -5341,7 +4991,7 @@ pub mod subscriber_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with SubscriberServer.
@@ -5350,33 +5000,25 @@ pub mod subscriber_server {
         /// Server streaming response type for the StreamingPull method.
         type StreamingPullStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::PullResponse, tonic::Status>,
-            >
-            + std::marker::Send
+            > + std::marker::Send
             + 'static;
         /// Delivers one partition of a subscription. The first request opens the partition; later requests
         /// grant credit and acknowledge messages.
         async fn streaming_pull(
             &self,
             request: tonic::Request<tonic::Streaming<super::PullRequest>>,
-        ) -> std::result::Result<
-            tonic::Response<Self::StreamingPullStream>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<Self::StreamingPullStream>, tonic::Status>;
         /// Returns messages in one call, for small clients and for grpcurl. The messages are leased until
         /// the acknowledgement deadline. An answer has at most 3 MiB, or a single message that is larger.
         /// The same limit applies to each response of a stream.
         async fn pull(
             &self,
             request: tonic::Request<super::PullMessagesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PullMessagesResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::PullMessagesResponse>, tonic::Status>;
         /// Server streaming response type for the Receive method.
         type ReceiveStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ReceiveResponse, tonic::Status>,
-            >
-            + std::marker::Send
+            > + std::marker::Send
             + 'static;
         /// Delivers all partitions of a subscription on one stream. The messages are settled by their ack
         /// ids. The stream ends with its session.
@@ -5388,34 +5030,22 @@ pub mod subscriber_server {
         async fn acknowledge_ids(
             &self,
             request: tonic::Request<super::AcknowledgeIdsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SettleIdsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::SettleIdsResponse>, tonic::Status>;
         /// Returns or rejects messages by their ack ids.
         async fn nack_ids(
             &self,
             request: tonic::Request<super::NackIdsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SettleIdsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::SettleIdsResponse>, tonic::Status>;
         /// Extends the acknowledgement deadline of messages by their ack ids.
         async fn extend_ids(
             &self,
             request: tonic::Request<super::ExtendIdsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SettleIdsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::SettleIdsResponse>, tonic::Status>;
         /// Acknowledges messages. They are never redelivered after the response.
         async fn acknowledge(
             &self,
             request: tonic::Request<super::AcknowledgeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AcknowledgeResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::AcknowledgeResponse>, tonic::Status>;
         /// Negatively acknowledges messages, so that they are redelivered.
         async fn nack(
             &self,
@@ -5434,10 +5064,7 @@ pub mod subscriber_server {
         async fn extend_deadline(
             &self,
             request: tonic::Request<super::ExtendDeadlineRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ExtendDeadlineResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ExtendDeadlineResponse>, tonic::Status>;
         /// Ends or extends leases in one partition, at its leader and from any connection. Each item is
         /// accepted only while exactly that lease lasts. The response follows once the log has the outcome.
         async fn settle(
@@ -5453,28 +5080,19 @@ pub mod subscriber_server {
         async fn get_position(
             &self,
             request: tonic::Request<super::GetPositionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetPositionResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::GetPositionResponse>, tonic::Status>;
         /// Lists the consumers in the partitions that the called broker leads. To list all, call all
         /// brokers. Those of other principals require the grant Manage, or Read on the topic if they belong
         /// to the subscription's namespace.
         async fn list_consumers(
             &self,
             request: tonic::Request<super::ListConsumersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListConsumersResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListConsumersResponse>, tonic::Status>;
         /// Returns the state of one message, and the consumer that holds it. It leases nothing.
         async fn describe_message(
             &self,
             request: tonic::Request<super::MessageRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeMessageResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::DescribeMessageResponse>, tonic::Status>;
         /// Acknowledges messages whether they are leased, waiting or not yet delivered, and writes no dead
         /// letters. Requires the grant Seek. If a transaction has reserved one of them, or its result is
         /// being published, the call fails with the reason CONFLICT and skips none.
@@ -5514,10 +5132,7 @@ pub mod subscriber_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -5572,16 +5187,11 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/StreamingPull" => {
                     #[allow(non_camel_case_types)]
                     struct StreamingPullSvc<T: Subscriber>(pub Arc<T>);
-                    impl<
-                        T: Subscriber,
-                    > tonic::server::StreamingService<super::PullRequest>
-                    for StreamingPullSvc<T> {
+                    impl<T: Subscriber> tonic::server::StreamingService<super::PullRequest> for StreamingPullSvc<T> {
                         type Response = super::PullResponse;
                         type ResponseStream = T::StreamingPullStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
+                        type Future =
+                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<tonic::Streaming<super::PullRequest>>,
@@ -5618,23 +5228,15 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/Pull" => {
                     #[allow(non_camel_case_types)]
                     struct PullSvc<T: Subscriber>(pub Arc<T>);
-                    impl<
-                        T: Subscriber,
-                    > tonic::server::UnaryService<super::PullMessagesRequest>
-                    for PullSvc<T> {
+                    impl<T: Subscriber> tonic::server::UnaryService<super::PullMessagesRequest> for PullSvc<T> {
                         type Response = super::PullMessagesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::PullMessagesRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Subscriber>::pull(&inner, request).await
-                            };
+                            let fut = async move { <T as Subscriber>::pull(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -5663,24 +5265,18 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/Receive" => {
                     #[allow(non_camel_case_types)]
                     struct ReceiveSvc<T: Subscriber>(pub Arc<T>);
-                    impl<
-                        T: Subscriber,
-                    > tonic::server::ServerStreamingService<super::ReceiveRequest>
-                    for ReceiveSvc<T> {
+                    impl<T: Subscriber> tonic::server::ServerStreamingService<super::ReceiveRequest> for ReceiveSvc<T> {
                         type Response = super::ReceiveResponse;
                         type ResponseStream = T::ReceiveStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
+                        type Future =
+                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ReceiveRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Subscriber>::receive(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Subscriber>::receive(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -5709,15 +5305,11 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/AcknowledgeIds" => {
                     #[allow(non_camel_case_types)]
                     struct AcknowledgeIdsSvc<T: Subscriber>(pub Arc<T>);
-                    impl<
-                        T: Subscriber,
-                    > tonic::server::UnaryService<super::AcknowledgeIdsRequest>
-                    for AcknowledgeIdsSvc<T> {
+                    impl<T: Subscriber> tonic::server::UnaryService<super::AcknowledgeIdsRequest>
+                        for AcknowledgeIdsSvc<T>
+                    {
                         type Response = super::SettleIdsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AcknowledgeIdsRequest>,
@@ -5754,23 +5346,16 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/NackIds" => {
                     #[allow(non_camel_case_types)]
                     struct NackIdsSvc<T: Subscriber>(pub Arc<T>);
-                    impl<
-                        T: Subscriber,
-                    > tonic::server::UnaryService<super::NackIdsRequest>
-                    for NackIdsSvc<T> {
+                    impl<T: Subscriber> tonic::server::UnaryService<super::NackIdsRequest> for NackIdsSvc<T> {
                         type Response = super::SettleIdsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::NackIdsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Subscriber>::nack_ids(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Subscriber>::nack_ids(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -5799,23 +5384,16 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/ExtendIds" => {
                     #[allow(non_camel_case_types)]
                     struct ExtendIdsSvc<T: Subscriber>(pub Arc<T>);
-                    impl<
-                        T: Subscriber,
-                    > tonic::server::UnaryService<super::ExtendIdsRequest>
-                    for ExtendIdsSvc<T> {
+                    impl<T: Subscriber> tonic::server::UnaryService<super::ExtendIdsRequest> for ExtendIdsSvc<T> {
                         type Response = super::SettleIdsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ExtendIdsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Subscriber>::extend_ids(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Subscriber>::extend_ids(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -5844,15 +5422,9 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/Acknowledge" => {
                     #[allow(non_camel_case_types)]
                     struct AcknowledgeSvc<T: Subscriber>(pub Arc<T>);
-                    impl<
-                        T: Subscriber,
-                    > tonic::server::UnaryService<super::AcknowledgeRequest>
-                    for AcknowledgeSvc<T> {
+                    impl<T: Subscriber> tonic::server::UnaryService<super::AcknowledgeRequest> for AcknowledgeSvc<T> {
                         type Response = super::AcknowledgeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AcknowledgeRequest>,
@@ -5889,21 +5461,15 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/Nack" => {
                     #[allow(non_camel_case_types)]
                     struct NackSvc<T: Subscriber>(pub Arc<T>);
-                    impl<T: Subscriber> tonic::server::UnaryService<super::NackRequest>
-                    for NackSvc<T> {
+                    impl<T: Subscriber> tonic::server::UnaryService<super::NackRequest> for NackSvc<T> {
                         type Response = super::NackResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::NackRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Subscriber>::nack(&inner, request).await
-                            };
+                            let fut = async move { <T as Subscriber>::nack(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -5932,23 +5498,19 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/AcknowledgeWithPublish" => {
                     #[allow(non_camel_case_types)]
                     struct AcknowledgeWithPublishSvc<T: Subscriber>(pub Arc<T>);
-                    impl<
-                        T: Subscriber,
-                    > tonic::server::UnaryService<super::AcknowledgeWithPublishRequest>
-                    for AcknowledgeWithPublishSvc<T> {
+                    impl<T: Subscriber>
+                        tonic::server::UnaryService<super::AcknowledgeWithPublishRequest>
+                        for AcknowledgeWithPublishSvc<T>
+                    {
                         type Response = super::AcknowledgeWithPublishResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AcknowledgeWithPublishRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Subscriber>::acknowledge_with_publish(&inner, request)
-                                    .await
+                                <T as Subscriber>::acknowledge_with_publish(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -5978,15 +5540,11 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/ExtendDeadline" => {
                     #[allow(non_camel_case_types)]
                     struct ExtendDeadlineSvc<T: Subscriber>(pub Arc<T>);
-                    impl<
-                        T: Subscriber,
-                    > tonic::server::UnaryService<super::ExtendDeadlineRequest>
-                    for ExtendDeadlineSvc<T> {
+                    impl<T: Subscriber> tonic::server::UnaryService<super::ExtendDeadlineRequest>
+                        for ExtendDeadlineSvc<T>
+                    {
                         type Response = super::ExtendDeadlineResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ExtendDeadlineRequest>,
@@ -6023,21 +5581,16 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/Settle" => {
                     #[allow(non_camel_case_types)]
                     struct SettleSvc<T: Subscriber>(pub Arc<T>);
-                    impl<T: Subscriber> tonic::server::UnaryService<super::SettleRequest>
-                    for SettleSvc<T> {
+                    impl<T: Subscriber> tonic::server::UnaryService<super::SettleRequest> for SettleSvc<T> {
                         type Response = super::SettleResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::SettleRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Subscriber>::settle(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Subscriber>::settle(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -6066,21 +5619,15 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/Seek" => {
                     #[allow(non_camel_case_types)]
                     struct SeekSvc<T: Subscriber>(pub Arc<T>);
-                    impl<T: Subscriber> tonic::server::UnaryService<super::SeekRequest>
-                    for SeekSvc<T> {
+                    impl<T: Subscriber> tonic::server::UnaryService<super::SeekRequest> for SeekSvc<T> {
                         type Response = super::SeekResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::SeekRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Subscriber>::seek(&inner, request).await
-                            };
+                            let fut = async move { <T as Subscriber>::seek(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -6109,15 +5656,9 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/GetPosition" => {
                     #[allow(non_camel_case_types)]
                     struct GetPositionSvc<T: Subscriber>(pub Arc<T>);
-                    impl<
-                        T: Subscriber,
-                    > tonic::server::UnaryService<super::GetPositionRequest>
-                    for GetPositionSvc<T> {
+                    impl<T: Subscriber> tonic::server::UnaryService<super::GetPositionRequest> for GetPositionSvc<T> {
                         type Response = super::GetPositionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::GetPositionRequest>,
@@ -6154,15 +5695,11 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/ListConsumers" => {
                     #[allow(non_camel_case_types)]
                     struct ListConsumersSvc<T: Subscriber>(pub Arc<T>);
-                    impl<
-                        T: Subscriber,
-                    > tonic::server::UnaryService<super::ListConsumersRequest>
-                    for ListConsumersSvc<T> {
+                    impl<T: Subscriber> tonic::server::UnaryService<super::ListConsumersRequest>
+                        for ListConsumersSvc<T>
+                    {
                         type Response = super::ListConsumersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListConsumersRequest>,
@@ -6199,15 +5736,9 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/DescribeMessage" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeMessageSvc<T: Subscriber>(pub Arc<T>);
-                    impl<
-                        T: Subscriber,
-                    > tonic::server::UnaryService<super::MessageRequest>
-                    for DescribeMessageSvc<T> {
+                    impl<T: Subscriber> tonic::server::UnaryService<super::MessageRequest> for DescribeMessageSvc<T> {
                         type Response = super::DescribeMessageResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::MessageRequest>,
@@ -6244,21 +5775,15 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/Skip" => {
                     #[allow(non_camel_case_types)]
                     struct SkipSvc<T: Subscriber>(pub Arc<T>);
-                    impl<T: Subscriber> tonic::server::UnaryService<super::SkipRequest>
-                    for SkipSvc<T> {
+                    impl<T: Subscriber> tonic::server::UnaryService<super::SkipRequest> for SkipSvc<T> {
                         type Response = super::SkipResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::SkipRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Subscriber>::skip(&inner, request).await
-                            };
+                            let fut = async move { <T as Subscriber>::skip(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -6287,23 +5812,16 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/Redrive" => {
                     #[allow(non_camel_case_types)]
                     struct RedriveSvc<T: Subscriber>(pub Arc<T>);
-                    impl<
-                        T: Subscriber,
-                    > tonic::server::UnaryService<super::MessageRequest>
-                    for RedriveSvc<T> {
+                    impl<T: Subscriber> tonic::server::UnaryService<super::MessageRequest> for RedriveSvc<T> {
                         type Response = super::AcknowledgeWithPublishResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::MessageRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Subscriber>::redrive(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Subscriber>::redrive(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -6329,25 +5847,16 @@ pub mod subscriber_server {
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(
+                        tonic::Status::GRPC_STATUS,
+                        (tonic::Code::Unimplemented as i32).into(),
+                    );
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -6376,10 +5885,10 @@ pub mod connections_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
-    use tonic::codegen::*;
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     /// The connections of clients, in all protocols.
     #[derive(Debug, Clone)]
     pub struct ConnectionsClient<T> {
@@ -6419,14 +5928,13 @@ pub mod connections_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<
+                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    >,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             ConnectionsClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -6465,25 +5973,15 @@ pub mod connections_client {
         pub async fn list_connections(
             &mut self,
             request: impl tonic::IntoRequest<super::ListConnectionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListConnectionsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::ListConnectionsResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Connections/ListConnections",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Connections/ListConnections");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Connections", "ListConnections"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Connections", "ListConnections"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -6495,7 +5993,7 @@ pub mod connections_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ConnectionsServer.
@@ -6505,10 +6003,7 @@ pub mod connections_server {
         async fn list_connections(
             &self,
             request: tonic::Request<super::ListConnectionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListConnectionsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListConnectionsResponse>, tonic::Status>;
     }
     /// The connections of clients, in all protocols.
     #[derive(Debug)]
@@ -6532,10 +6027,7 @@ pub mod connections_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -6590,15 +6082,11 @@ pub mod connections_server {
                 "/weir.v1.Connections/ListConnections" => {
                     #[allow(non_camel_case_types)]
                     struct ListConnectionsSvc<T: Connections>(pub Arc<T>);
-                    impl<
-                        T: Connections,
-                    > tonic::server::UnaryService<super::ListConnectionsRequest>
-                    for ListConnectionsSvc<T> {
+                    impl<T: Connections> tonic::server::UnaryService<super::ListConnectionsRequest>
+                        for ListConnectionsSvc<T>
+                    {
                         type Response = super::ListConnectionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListConnectionsRequest>,
@@ -6632,25 +6120,16 @@ pub mod connections_server {
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(
+                        tonic::Status::GRPC_STATUS,
+                        (tonic::Code::Unimplemented as i32).into(),
+                    );
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -6679,10 +6158,10 @@ pub mod metadata_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
-    use tonic::codegen::*;
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     /// Cluster metadata. Answers are pages of at most 3 MiB. If `next_page_token` is not empty, the same
     /// request with this token returns the next page; Describe requires the same broker for it. Each
     /// page reflects the time of its request. Objects that exist from the first page to the last are
@@ -6725,14 +6204,13 @@ pub mod metadata_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<
+                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    >,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             MetadataClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -6771,18 +6249,11 @@ pub mod metadata_client {
         pub async fn get(
             &mut self,
             request: impl tonic::IntoRequest<super::GetMetadataRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetMetadataResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::GetMetadataResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Metadata/Get");
             let mut req = request.into_request();
@@ -6794,22 +6265,12 @@ pub mod metadata_client {
         pub async fn describe(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::DescribeResponse>, tonic::Status> {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Metadata/Describe",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Metadata/Describe");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Metadata", "Describe"));
             self.inner.unary(req, path, codec).await
@@ -6823,7 +6284,7 @@ pub mod metadata_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with MetadataServer.
@@ -6833,19 +6294,13 @@ pub mod metadata_server {
         async fn get(
             &self,
             request: tonic::Request<super::GetMetadataRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GetMetadataResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::GetMetadataResponse>, tonic::Status>;
         /// Returns the status of the partitions that the called broker leads: replicas in sync, sizes and
         /// backlogs. To describe all partitions, call all brokers.
         async fn describe(
             &self,
             request: tonic::Request<super::DescribeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::DescribeResponse>, tonic::Status>;
     }
     /// Cluster metadata. Answers are pages of at most 3 MiB. If `next_page_token` is not empty, the same
     /// request with this token returns the next page; Describe requires the same broker for it. Each
@@ -6872,10 +6327,7 @@ pub mod metadata_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -6930,23 +6382,15 @@ pub mod metadata_server {
                 "/weir.v1.Metadata/Get" => {
                     #[allow(non_camel_case_types)]
                     struct GetSvc<T: Metadata>(pub Arc<T>);
-                    impl<
-                        T: Metadata,
-                    > tonic::server::UnaryService<super::GetMetadataRequest>
-                    for GetSvc<T> {
+                    impl<T: Metadata> tonic::server::UnaryService<super::GetMetadataRequest> for GetSvc<T> {
                         type Response = super::GetMetadataResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::GetMetadataRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Metadata>::get(&inner, request).await
-                            };
+                            let fut = async move { <T as Metadata>::get(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -6975,21 +6419,16 @@ pub mod metadata_server {
                 "/weir.v1.Metadata/Describe" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeSvc<T: Metadata>(pub Arc<T>);
-                    impl<T: Metadata> tonic::server::UnaryService<super::DescribeRequest>
-                    for DescribeSvc<T> {
+                    impl<T: Metadata> tonic::server::UnaryService<super::DescribeRequest> for DescribeSvc<T> {
                         type Response = super::DescribeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DescribeRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Metadata>::describe(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Metadata>::describe(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -7015,25 +6454,16 @@ pub mod metadata_server {
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(
+                        tonic::Status::GRPC_STATUS,
+                        (tonic::Code::Unimplemented as i32).into(),
+                    );
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -7062,10 +6492,10 @@ pub mod groups_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
-    use tonic::codegen::*;
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     /// Shows and moves the consumer groups of Kafka's clients. Their names follow the rules for
     /// subscriptions, and so do their grants. A broker that does not lead the coordinator of a group
     /// answers with the reason NOT_LEADER.
@@ -7107,14 +6537,13 @@ pub mod groups_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<
+                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    >,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             GroupsClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -7153,22 +6582,13 @@ pub mod groups_client {
         pub async fn list_groups(
             &mut self,
             request: impl tonic::IntoRequest<super::ListGroupsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListGroupsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::ListGroupsResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Groups/ListGroups",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Groups/ListGroups");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Groups", "ListGroups"));
             self.inner.unary(req, path, codec).await
@@ -7177,25 +6597,15 @@ pub mod groups_client {
         pub async fn describe_group(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeGroupResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::DescribeGroupResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Groups/DescribeGroup",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Groups/DescribeGroup");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Groups", "DescribeGroup"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Groups", "DescribeGroup"));
             self.inner.unary(req, path, codec).await
         }
         /// Sets offsets of a group, and creates it if necessary. Fails with the reason CONFLICT while the
@@ -7203,22 +6613,13 @@ pub mod groups_client {
         pub async fn reset_group(
             &mut self,
             request: impl tonic::IntoRequest<super::ResetGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ResetGroupResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::ResetGroupResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Groups/ResetGroup",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Groups/ResetGroup");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Groups", "ResetGroup"));
             self.inner.unary(req, path, codec).await
@@ -7227,25 +6628,15 @@ pub mod groups_client {
         pub async fn delete_group(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteGroupResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::DeleteGroupResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Groups/DeleteGroup",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Groups/DeleteGroup");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Groups", "DeleteGroup"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Groups", "DeleteGroup"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -7257,7 +6648,7 @@ pub mod groups_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with GroupsServer.
@@ -7267,35 +6658,23 @@ pub mod groups_server {
         async fn list_groups(
             &self,
             request: tonic::Request<super::ListGroupsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListGroupsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListGroupsResponse>, tonic::Status>;
         /// Returns the members and the offsets of a group.
         async fn describe_group(
             &self,
             request: tonic::Request<super::DescribeGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeGroupResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::DescribeGroupResponse>, tonic::Status>;
         /// Sets offsets of a group, and creates it if necessary. Fails with the reason CONFLICT while the
         /// group has members. Requires feature level 5.
         async fn reset_group(
             &self,
             request: tonic::Request<super::ResetGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ResetGroupResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ResetGroupResponse>, tonic::Status>;
         /// Deletes a group with its offsets. Fails with the reason CONFLICT while the group has members.
         async fn delete_group(
             &self,
             request: tonic::Request<super::DeleteGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteGroupResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::DeleteGroupResponse>, tonic::Status>;
     }
     /// Shows and moves the consumer groups of Kafka's clients. Their names follow the rules for
     /// subscriptions, and so do their grants. A broker that does not lead the coordinator of a group
@@ -7321,10 +6700,7 @@ pub mod groups_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -7379,21 +6755,16 @@ pub mod groups_server {
                 "/weir.v1.Groups/ListGroups" => {
                     #[allow(non_camel_case_types)]
                     struct ListGroupsSvc<T: Groups>(pub Arc<T>);
-                    impl<T: Groups> tonic::server::UnaryService<super::ListGroupsRequest>
-                    for ListGroupsSvc<T> {
+                    impl<T: Groups> tonic::server::UnaryService<super::ListGroupsRequest> for ListGroupsSvc<T> {
                         type Response = super::ListGroupsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListGroupsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::list_groups(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Groups>::list_groups(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -7422,23 +6793,16 @@ pub mod groups_server {
                 "/weir.v1.Groups/DescribeGroup" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeGroupSvc<T: Groups>(pub Arc<T>);
-                    impl<
-                        T: Groups,
-                    > tonic::server::UnaryService<super::DescribeGroupRequest>
-                    for DescribeGroupSvc<T> {
+                    impl<T: Groups> tonic::server::UnaryService<super::DescribeGroupRequest> for DescribeGroupSvc<T> {
                         type Response = super::DescribeGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DescribeGroupRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::describe_group(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Groups>::describe_group(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -7467,21 +6831,16 @@ pub mod groups_server {
                 "/weir.v1.Groups/ResetGroup" => {
                     #[allow(non_camel_case_types)]
                     struct ResetGroupSvc<T: Groups>(pub Arc<T>);
-                    impl<T: Groups> tonic::server::UnaryService<super::ResetGroupRequest>
-                    for ResetGroupSvc<T> {
+                    impl<T: Groups> tonic::server::UnaryService<super::ResetGroupRequest> for ResetGroupSvc<T> {
                         type Response = super::ResetGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ResetGroupRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::reset_group(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Groups>::reset_group(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -7510,23 +6869,16 @@ pub mod groups_server {
                 "/weir.v1.Groups/DeleteGroup" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteGroupSvc<T: Groups>(pub Arc<T>);
-                    impl<
-                        T: Groups,
-                    > tonic::server::UnaryService<super::DeleteGroupRequest>
-                    for DeleteGroupSvc<T> {
+                    impl<T: Groups> tonic::server::UnaryService<super::DeleteGroupRequest> for DeleteGroupSvc<T> {
                         type Response = super::DeleteGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeleteGroupRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Groups>::delete_group(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Groups>::delete_group(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -7552,25 +6904,16 @@ pub mod groups_server {
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(
+                        tonic::Status::GRPC_STATUS,
+                        (tonic::Code::Unimplemented as i32).into(),
+                    );
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -7599,10 +6942,10 @@ pub mod requester_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
-    use tonic::codegen::*;
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     /// Request and reply without a topic for each requester. A request is an ordinary message with two
     /// headers: `weir-reply-to` is the address of the requester's inbox, and the reply repeats
     /// `weir-correlation-id`. Inboxes are not stored. A requester that may restart before the reply
@@ -7645,14 +6988,13 @@ pub mod requester_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<
+                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    >,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             RequesterClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -7695,14 +7037,9 @@ pub mod requester_client {
             tonic::Response<tonic::codec::Streaming<super::InboxMessage>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Requester/Inbox");
             let mut req = request.into_request();
@@ -7714,14 +7051,9 @@ pub mod requester_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ReplyRequest>,
         ) -> std::result::Result<tonic::Response<super::ReplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Requester/Reply");
             let mut req = request.into_request();
@@ -7737,7 +7069,7 @@ pub mod requester_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with RequesterServer.
@@ -7746,8 +7078,7 @@ pub mod requester_server {
         /// Server streaming response type for the Inbox method.
         type InboxStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::InboxMessage, tonic::Status>,
-            >
-            + std::marker::Send
+            > + std::marker::Send
             + 'static;
         /// Opens an inbox at the called broker. It exists as long as the stream.
         async fn inbox(
@@ -7785,10 +7116,7 @@ pub mod requester_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -7843,24 +7171,17 @@ pub mod requester_server {
                 "/weir.v1.Requester/Inbox" => {
                     #[allow(non_camel_case_types)]
                     struct InboxSvc<T: Requester>(pub Arc<T>);
-                    impl<
-                        T: Requester,
-                    > tonic::server::ServerStreamingService<super::InboxRequest>
-                    for InboxSvc<T> {
+                    impl<T: Requester> tonic::server::ServerStreamingService<super::InboxRequest> for InboxSvc<T> {
                         type Response = super::InboxMessage;
                         type ResponseStream = T::InboxStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
+                        type Future =
+                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::InboxRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Requester>::inbox(&inner, request).await
-                            };
+                            let fut = async move { <T as Requester>::inbox(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -7889,21 +7210,15 @@ pub mod requester_server {
                 "/weir.v1.Requester/Reply" => {
                     #[allow(non_camel_case_types)]
                     struct ReplySvc<T: Requester>(pub Arc<T>);
-                    impl<T: Requester> tonic::server::UnaryService<super::ReplyRequest>
-                    for ReplySvc<T> {
+                    impl<T: Requester> tonic::server::UnaryService<super::ReplyRequest> for ReplySvc<T> {
                         type Response = super::ReplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ReplyRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Requester>::reply(&inner, request).await
-                            };
+                            let fut = async move { <T as Requester>::reply(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -7929,25 +7244,16 @@ pub mod requester_server {
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(
+                        tonic::Status::GRPC_STATUS,
+                        (tonic::Code::Unimplemented as i32).into(),
+                    );
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -7976,10 +7282,10 @@ pub mod admin_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
-    use tonic::codegen::*;
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     /// Administration. All calls are idempotent. Any broker accepts them and forwards them to the
     /// metadata leader.
     #[derive(Debug, Clone)]
@@ -8020,14 +7326,13 @@ pub mod admin_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<
+                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    >,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             AdminClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -8067,14 +7372,9 @@ pub mod admin_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ApplyTopicRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/ApplyTopic");
             let mut req = request.into_request();
@@ -8088,18 +7388,11 @@ pub mod admin_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ChangeTopicRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Admin/ChangeTopic",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/ChangeTopic");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "ChangeTopic"));
             self.inner.unary(req, path, codec).await
@@ -8108,18 +7401,11 @@ pub mod admin_client {
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Admin/DeleteTopic",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/DeleteTopic");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "DeleteTopic"));
             self.inner.unary(req, path, codec).await
@@ -8130,21 +7416,13 @@ pub mod admin_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ApplySubscriptionRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Admin/ApplySubscription",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/ApplySubscription");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Admin", "ApplySubscription"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "ApplySubscription"));
             self.inner.unary(req, path, codec).await
         }
         /// As ApplySubscription, with the conditions of ChangeTopic. A secret header without a value keeps
@@ -8153,42 +7431,26 @@ pub mod admin_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ChangeSubscriptionRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Admin/ChangeSubscription",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/ChangeSubscription");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Admin", "ChangeSubscription"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "ChangeSubscription"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn delete_subscription(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Admin/DeleteSubscription",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/DeleteSubscription");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Admin", "DeleteSubscription"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "DeleteSubscription"));
             self.inner.unary(req, path, codec).await
         }
         /// Stores the current position and acknowledgements of a subscription under a name, for
@@ -8198,42 +7460,26 @@ pub mod admin_client {
             &mut self,
             request: impl tonic::IntoRequest<super::SnapshotRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Admin/TakeSnapshot",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/TakeSnapshot");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Admin", "TakeSnapshot"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "TakeSnapshot"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn delete_snapshot(
             &mut self,
             request: impl tonic::IntoRequest<super::SnapshotRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Admin/DeleteSnapshot",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/DeleteSnapshot");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Admin", "DeleteSnapshot"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "DeleteSnapshot"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns the positions that record which dead letters of a subscription were redriven, and
@@ -8242,22 +7488,13 @@ pub mod admin_client {
         pub async fn open_redrive(
             &mut self,
             request: impl tonic::IntoRequest<super::OpenRedriveRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::OpenRedriveResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::OpenRedriveResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Admin/OpenRedrive",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/OpenRedrive");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "OpenRedrive"));
             self.inner.unary(req, path, codec).await
@@ -8266,18 +7503,10 @@ pub mod admin_client {
         pub async fn add_broker(
             &mut self,
             request: impl tonic::IntoRequest<super::AddBrokerRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AddBrokerResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::AddBrokerResponse>, tonic::Status> {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/AddBroker");
             let mut req = request.into_request();
@@ -8290,18 +7519,11 @@ pub mod admin_client {
             &mut self,
             request: impl tonic::IntoRequest<super::DrainBrokerRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Admin/DrainBroker",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/DrainBroker");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "DrainBroker"));
             self.inner.unary(req, path, codec).await
@@ -8311,21 +7533,13 @@ pub mod admin_client {
             &mut self,
             request: impl tonic::IntoRequest<super::SetBrokerRackRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Admin/SetBrokerRack",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/SetBrokerRack");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Admin", "SetBrokerRack"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "SetBrokerRack"));
             self.inner.unary(req, path, codec).await
         }
         /// Raises the feature level of the cluster to the highest one that all its brokers support. From
@@ -8333,25 +7547,15 @@ pub mod admin_client {
         pub async fn finalize_upgrade(
             &mut self,
             request: impl tonic::IntoRequest<super::FinalizeUpgradeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::FinalizeUpgradeResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::FinalizeUpgradeResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Admin/FinalizeUpgrade",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/FinalizeUpgrade");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Admin", "FinalizeUpgrade"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "FinalizeUpgrade"));
             self.inner.unary(req, path, codec).await
         }
         /// Changes the log level of the called broker.
@@ -8359,18 +7563,11 @@ pub mod admin_client {
             &mut self,
             request: impl tonic::IntoRequest<super::SetLogLevelRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Admin/SetLogLevel",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/SetLogLevel");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "SetLogLevel"));
             self.inner.unary(req, path, codec).await
@@ -8384,7 +7581,7 @@ pub mod admin_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with AdminServer.
@@ -8439,18 +7636,12 @@ pub mod admin_server {
         async fn open_redrive(
             &self,
             request: tonic::Request<super::OpenRedriveRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::OpenRedriveResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::OpenRedriveResponse>, tonic::Status>;
         /// Registers the name of a broker, which may then join the cluster.
         async fn add_broker(
             &self,
             request: tonic::Request<super::AddBrokerRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AddBrokerResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::AddBrokerResponse>, tonic::Status>;
         /// Moves all replicas off a broker, then removes it. Metadata.Get shows the progress. Fails with
         /// the reason TOO_FEW_BROKERS if a topic has more replicas than there are other active brokers.
         async fn drain_broker(
@@ -8467,10 +7658,7 @@ pub mod admin_server {
         async fn finalize_upgrade(
             &self,
             request: tonic::Request<super::FinalizeUpgradeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::FinalizeUpgradeResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::FinalizeUpgradeResponse>, tonic::Status>;
         /// Changes the log level of the called broker.
         async fn set_log_level(
             &self,
@@ -8500,10 +7688,7 @@ pub mod admin_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -8558,21 +7743,16 @@ pub mod admin_server {
                 "/weir.v1.Admin/ApplyTopic" => {
                     #[allow(non_camel_case_types)]
                     struct ApplyTopicSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::ApplyTopicRequest>
-                    for ApplyTopicSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::ApplyTopicRequest> for ApplyTopicSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ApplyTopicRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::apply_topic(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Admin>::apply_topic(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -8601,21 +7781,16 @@ pub mod admin_server {
                 "/weir.v1.Admin/ChangeTopic" => {
                     #[allow(non_camel_case_types)]
                     struct ChangeTopicSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::ChangeTopicRequest>
-                    for ChangeTopicSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::ChangeTopicRequest> for ChangeTopicSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ChangeTopicRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::change_topic(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Admin>::change_topic(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -8644,21 +7819,16 @@ pub mod admin_server {
                 "/weir.v1.Admin/DeleteTopic" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteTopicSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::DeleteRequest>
-                    for DeleteTopicSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::DeleteRequest> for DeleteTopicSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeleteRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::delete_topic(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Admin>::delete_topic(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -8687,15 +7857,11 @@ pub mod admin_server {
                 "/weir.v1.Admin/ApplySubscription" => {
                     #[allow(non_camel_case_types)]
                     struct ApplySubscriptionSvc<T: Admin>(pub Arc<T>);
-                    impl<
-                        T: Admin,
-                    > tonic::server::UnaryService<super::ApplySubscriptionRequest>
-                    for ApplySubscriptionSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::ApplySubscriptionRequest>
+                        for ApplySubscriptionSvc<T>
+                    {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ApplySubscriptionRequest>,
@@ -8732,15 +7898,11 @@ pub mod admin_server {
                 "/weir.v1.Admin/ChangeSubscription" => {
                     #[allow(non_camel_case_types)]
                     struct ChangeSubscriptionSvc<T: Admin>(pub Arc<T>);
-                    impl<
-                        T: Admin,
-                    > tonic::server::UnaryService<super::ChangeSubscriptionRequest>
-                    for ChangeSubscriptionSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::ChangeSubscriptionRequest>
+                        for ChangeSubscriptionSvc<T>
+                    {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ChangeSubscriptionRequest>,
@@ -8777,13 +7939,9 @@ pub mod admin_server {
                 "/weir.v1.Admin/DeleteSubscription" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteSubscriptionSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::DeleteRequest>
-                    for DeleteSubscriptionSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::DeleteRequest> for DeleteSubscriptionSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeleteRequest>,
@@ -8820,21 +7978,16 @@ pub mod admin_server {
                 "/weir.v1.Admin/TakeSnapshot" => {
                     #[allow(non_camel_case_types)]
                     struct TakeSnapshotSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::SnapshotRequest>
-                    for TakeSnapshotSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::SnapshotRequest> for TakeSnapshotSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::SnapshotRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::take_snapshot(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Admin>::take_snapshot(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -8863,21 +8016,16 @@ pub mod admin_server {
                 "/weir.v1.Admin/DeleteSnapshot" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteSnapshotSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::SnapshotRequest>
-                    for DeleteSnapshotSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::SnapshotRequest> for DeleteSnapshotSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::SnapshotRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::delete_snapshot(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Admin>::delete_snapshot(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -8906,21 +8054,16 @@ pub mod admin_server {
                 "/weir.v1.Admin/OpenRedrive" => {
                     #[allow(non_camel_case_types)]
                     struct OpenRedriveSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::OpenRedriveRequest>
-                    for OpenRedriveSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::OpenRedriveRequest> for OpenRedriveSvc<T> {
                         type Response = super::OpenRedriveResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::OpenRedriveRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::open_redrive(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Admin>::open_redrive(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -8949,21 +8092,16 @@ pub mod admin_server {
                 "/weir.v1.Admin/AddBroker" => {
                     #[allow(non_camel_case_types)]
                     struct AddBrokerSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::AddBrokerRequest>
-                    for AddBrokerSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::AddBrokerRequest> for AddBrokerSvc<T> {
                         type Response = super::AddBrokerResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AddBrokerRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::add_broker(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Admin>::add_broker(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -8992,21 +8130,16 @@ pub mod admin_server {
                 "/weir.v1.Admin/DrainBroker" => {
                     #[allow(non_camel_case_types)]
                     struct DrainBrokerSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::DrainBrokerRequest>
-                    for DrainBrokerSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::DrainBrokerRequest> for DrainBrokerSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DrainBrokerRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::drain_broker(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Admin>::drain_broker(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -9035,23 +8168,16 @@ pub mod admin_server {
                 "/weir.v1.Admin/SetBrokerRack" => {
                     #[allow(non_camel_case_types)]
                     struct SetBrokerRackSvc<T: Admin>(pub Arc<T>);
-                    impl<
-                        T: Admin,
-                    > tonic::server::UnaryService<super::SetBrokerRackRequest>
-                    for SetBrokerRackSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::SetBrokerRackRequest> for SetBrokerRackSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::SetBrokerRackRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::set_broker_rack(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Admin>::set_broker_rack(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -9080,15 +8206,11 @@ pub mod admin_server {
                 "/weir.v1.Admin/FinalizeUpgrade" => {
                     #[allow(non_camel_case_types)]
                     struct FinalizeUpgradeSvc<T: Admin>(pub Arc<T>);
-                    impl<
-                        T: Admin,
-                    > tonic::server::UnaryService<super::FinalizeUpgradeRequest>
-                    for FinalizeUpgradeSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::FinalizeUpgradeRequest>
+                        for FinalizeUpgradeSvc<T>
+                    {
                         type Response = super::FinalizeUpgradeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::FinalizeUpgradeRequest>,
@@ -9125,21 +8247,16 @@ pub mod admin_server {
                 "/weir.v1.Admin/SetLogLevel" => {
                     #[allow(non_camel_case_types)]
                     struct SetLogLevelSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::SetLogLevelRequest>
-                    for SetLogLevelSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::SetLogLevelRequest> for SetLogLevelSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::SetLogLevelRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::set_log_level(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Admin>::set_log_level(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -9165,25 +8282,16 @@ pub mod admin_server {
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(
+                        tonic::Status::GRPC_STATUS,
+                        (tonic::Code::Unimplemented as i32).into(),
+                    );
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -9212,10 +8320,10 @@ pub mod exchanges_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
-    use tonic::codegen::*;
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     /// Exchanges route the messages of queue protocols to topics, and store none. An exchange is
     /// authorized as the topic of its name. Every namespace has the exchanges amq.direct, amq.fanout,
     /// amq.topic, amq.headers and amq.match, which take bindings but cannot be applied or deleted. All
@@ -9258,14 +8366,13 @@ pub mod exchanges_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<
+                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    >,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             ExchangesClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -9305,21 +8412,13 @@ pub mod exchanges_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ApplyExchangeRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Exchanges/ApplyExchange",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Exchanges/ApplyExchange");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Exchanges", "ApplyExchange"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Exchanges", "ApplyExchange"));
             self.inner.unary(req, path, codec).await
         }
         /// Deletes an exchange with the bindings from it and to it.
@@ -9327,21 +8426,13 @@ pub mod exchanges_client {
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Exchanges/DeleteExchange",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Exchanges/DeleteExchange");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Exchanges", "DeleteExchange"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Exchanges", "DeleteExchange"));
             self.inner.unary(req, path, codec).await
         }
         /// Adds one binding, as a client does. Both of its ends must exist.
@@ -9349,14 +8440,9 @@ pub mod exchanges_client {
             &mut self,
             request: impl tonic::IntoRequest<super::Binding>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Exchanges/Bind");
             let mut req = request.into_request();
@@ -9368,14 +8454,9 @@ pub mod exchanges_client {
             &mut self,
             request: impl tonic::IntoRequest<super::Binding>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Exchanges/Unbind");
             let mut req = request.into_request();
@@ -9387,21 +8468,13 @@ pub mod exchanges_client {
             &mut self,
             request: impl tonic::IntoRequest<super::GetExchangeRequest>,
         ) -> std::result::Result<tonic::Response<super::Exchange>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Exchanges/GetExchange",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Exchanges/GetExchange");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Exchanges", "GetExchange"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Exchanges", "GetExchange"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists the exchanges that the caller may describe, by name. A predefined one is listed while it
@@ -9409,50 +8482,30 @@ pub mod exchanges_client {
         pub async fn list_exchanges(
             &mut self,
             request: impl tonic::IntoRequest<super::ListExchangesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListExchangesResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::ListExchangesResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Exchanges/ListExchanges",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Exchanges/ListExchanges");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Exchanges", "ListExchanges"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Exchanges", "ListExchanges"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists the bindings from an exchange, by key and destination.
         pub async fn list_bindings(
             &mut self,
             request: impl tonic::IntoRequest<super::ListBindingsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListBindingsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::ListBindingsResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Exchanges/ListBindings",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Exchanges/ListBindings");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Exchanges", "ListBindings"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Exchanges", "ListBindings"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -9464,7 +8517,7 @@ pub mod exchanges_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ExchangesServer.
@@ -9500,18 +8553,12 @@ pub mod exchanges_server {
         async fn list_exchanges(
             &self,
             request: tonic::Request<super::ListExchangesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListExchangesResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListExchangesResponse>, tonic::Status>;
         /// Lists the bindings from an exchange, by key and destination.
         async fn list_bindings(
             &self,
             request: tonic::Request<super::ListBindingsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListBindingsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListBindingsResponse>, tonic::Status>;
     }
     /// Exchanges route the messages of queue protocols to topics, and store none. An exchange is
     /// authorized as the topic of its name. Every namespace has the exchanges amq.direct, amq.fanout,
@@ -9538,10 +8585,7 @@ pub mod exchanges_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -9596,15 +8640,11 @@ pub mod exchanges_server {
                 "/weir.v1.Exchanges/ApplyExchange" => {
                     #[allow(non_camel_case_types)]
                     struct ApplyExchangeSvc<T: Exchanges>(pub Arc<T>);
-                    impl<
-                        T: Exchanges,
-                    > tonic::server::UnaryService<super::ApplyExchangeRequest>
-                    for ApplyExchangeSvc<T> {
+                    impl<T: Exchanges> tonic::server::UnaryService<super::ApplyExchangeRequest>
+                        for ApplyExchangeSvc<T>
+                    {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ApplyExchangeRequest>,
@@ -9641,13 +8681,9 @@ pub mod exchanges_server {
                 "/weir.v1.Exchanges/DeleteExchange" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteExchangeSvc<T: Exchanges>(pub Arc<T>);
-                    impl<T: Exchanges> tonic::server::UnaryService<super::DeleteRequest>
-                    for DeleteExchangeSvc<T> {
+                    impl<T: Exchanges> tonic::server::UnaryService<super::DeleteRequest> for DeleteExchangeSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeleteRequest>,
@@ -9684,21 +8720,15 @@ pub mod exchanges_server {
                 "/weir.v1.Exchanges/Bind" => {
                     #[allow(non_camel_case_types)]
                     struct BindSvc<T: Exchanges>(pub Arc<T>);
-                    impl<T: Exchanges> tonic::server::UnaryService<super::Binding>
-                    for BindSvc<T> {
+                    impl<T: Exchanges> tonic::server::UnaryService<super::Binding> for BindSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::Binding>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Exchanges>::bind(&inner, request).await
-                            };
+                            let fut = async move { <T as Exchanges>::bind(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -9727,21 +8757,16 @@ pub mod exchanges_server {
                 "/weir.v1.Exchanges/Unbind" => {
                     #[allow(non_camel_case_types)]
                     struct UnbindSvc<T: Exchanges>(pub Arc<T>);
-                    impl<T: Exchanges> tonic::server::UnaryService<super::Binding>
-                    for UnbindSvc<T> {
+                    impl<T: Exchanges> tonic::server::UnaryService<super::Binding> for UnbindSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::Binding>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Exchanges>::unbind(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Exchanges>::unbind(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -9770,15 +8795,9 @@ pub mod exchanges_server {
                 "/weir.v1.Exchanges/GetExchange" => {
                     #[allow(non_camel_case_types)]
                     struct GetExchangeSvc<T: Exchanges>(pub Arc<T>);
-                    impl<
-                        T: Exchanges,
-                    > tonic::server::UnaryService<super::GetExchangeRequest>
-                    for GetExchangeSvc<T> {
+                    impl<T: Exchanges> tonic::server::UnaryService<super::GetExchangeRequest> for GetExchangeSvc<T> {
                         type Response = super::Exchange;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::GetExchangeRequest>,
@@ -9815,15 +8834,11 @@ pub mod exchanges_server {
                 "/weir.v1.Exchanges/ListExchanges" => {
                     #[allow(non_camel_case_types)]
                     struct ListExchangesSvc<T: Exchanges>(pub Arc<T>);
-                    impl<
-                        T: Exchanges,
-                    > tonic::server::UnaryService<super::ListExchangesRequest>
-                    for ListExchangesSvc<T> {
+                    impl<T: Exchanges> tonic::server::UnaryService<super::ListExchangesRequest>
+                        for ListExchangesSvc<T>
+                    {
                         type Response = super::ListExchangesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListExchangesRequest>,
@@ -9860,15 +8875,9 @@ pub mod exchanges_server {
                 "/weir.v1.Exchanges/ListBindings" => {
                     #[allow(non_camel_case_types)]
                     struct ListBindingsSvc<T: Exchanges>(pub Arc<T>);
-                    impl<
-                        T: Exchanges,
-                    > tonic::server::UnaryService<super::ListBindingsRequest>
-                    for ListBindingsSvc<T> {
+                    impl<T: Exchanges> tonic::server::UnaryService<super::ListBindingsRequest> for ListBindingsSvc<T> {
                         type Response = super::ListBindingsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListBindingsRequest>,
@@ -9902,25 +8911,16 @@ pub mod exchanges_server {
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(
+                        tonic::Status::GRPC_STATUS,
+                        (tonic::Code::Unimplemented as i32).into(),
+                    );
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -9949,10 +8949,10 @@ pub mod queues_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
-    use tonic::codegen::*;
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     /// Queues as the clients of queue protocols declare them, and their policies. All calls are
     /// idempotent, and any broker accepts them.
     #[derive(Debug, Clone)]
@@ -9993,14 +8993,13 @@ pub mod queues_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<
+                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    >,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             QueuesClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -10041,21 +9040,13 @@ pub mod queues_client {
             &mut self,
             request: impl tonic::IntoRequest<super::DeclareDefinitionsRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Queues/DeclareDefinitions",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Queues/DeclareDefinitions");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Queues", "DeclareDefinitions"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Queues", "DeclareDefinitions"));
             self.inner.unary(req, path, codec).await
         }
         /// Creates or replaces a policy. It needs Manage, Read and Publish on all topics of its namespace,
@@ -10064,21 +9055,13 @@ pub mod queues_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ApplyQueuePolicyRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Queues/ApplyQueuePolicy",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Queues/ApplyQueuePolicy");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Queues", "ApplyQueuePolicy"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Queues", "ApplyQueuePolicy"));
             self.inner.unary(req, path, codec).await
         }
         /// Deletes a policy, with the same grants, or fails with NOT_FOUND.
@@ -10086,21 +9069,13 @@ pub mod queues_client {
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Queues/DeleteQueuePolicy",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Queues/DeleteQueuePolicy");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Queues", "DeleteQueuePolicy"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Queues", "DeleteQueuePolicy"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns a policy, or fails with NOT_FOUND.
@@ -10108,46 +9083,28 @@ pub mod queues_client {
             &mut self,
             request: impl tonic::IntoRequest<super::GetQueuePolicyRequest>,
         ) -> std::result::Result<tonic::Response<super::QueuePolicy>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Queues/GetQueuePolicy",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Queues/GetQueuePolicy");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Queues", "GetQueuePolicy"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Queues", "GetQueuePolicy"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists the policies of the namespaces in which the caller may describe all topics, by name.
         pub async fn list_queue_policies(
             &mut self,
             request: impl tonic::IntoRequest<super::ListQueuePoliciesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListQueuePoliciesResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::ListQueuePoliciesResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Queues/ListQueuePolicies",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Queues/ListQueuePolicies");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Queues", "ListQueuePolicies"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Queues", "ListQueuePolicies"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -10159,7 +9116,7 @@ pub mod queues_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with QueuesServer.
@@ -10191,10 +9148,7 @@ pub mod queues_server {
         async fn list_queue_policies(
             &self,
             request: tonic::Request<super::ListQueuePoliciesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListQueuePoliciesResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListQueuePoliciesResponse>, tonic::Status>;
     }
     /// Queues as the clients of queue protocols declare them, and their policies. All calls are
     /// idempotent, and any broker accepts them.
@@ -10219,10 +9173,7 @@ pub mod queues_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -10277,15 +9228,11 @@ pub mod queues_server {
                 "/weir.v1.Queues/DeclareDefinitions" => {
                     #[allow(non_camel_case_types)]
                     struct DeclareDefinitionsSvc<T: Queues>(pub Arc<T>);
-                    impl<
-                        T: Queues,
-                    > tonic::server::UnaryService<super::DeclareDefinitionsRequest>
-                    for DeclareDefinitionsSvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::DeclareDefinitionsRequest>
+                        for DeclareDefinitionsSvc<T>
+                    {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeclareDefinitionsRequest>,
@@ -10322,15 +9269,11 @@ pub mod queues_server {
                 "/weir.v1.Queues/ApplyQueuePolicy" => {
                     #[allow(non_camel_case_types)]
                     struct ApplyQueuePolicySvc<T: Queues>(pub Arc<T>);
-                    impl<
-                        T: Queues,
-                    > tonic::server::UnaryService<super::ApplyQueuePolicyRequest>
-                    for ApplyQueuePolicySvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::ApplyQueuePolicyRequest>
+                        for ApplyQueuePolicySvc<T>
+                    {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ApplyQueuePolicyRequest>,
@@ -10367,13 +9310,9 @@ pub mod queues_server {
                 "/weir.v1.Queues/DeleteQueuePolicy" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteQueuePolicySvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::DeleteRequest>
-                    for DeleteQueuePolicySvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::DeleteRequest> for DeleteQueuePolicySvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeleteRequest>,
@@ -10410,15 +9349,9 @@ pub mod queues_server {
                 "/weir.v1.Queues/GetQueuePolicy" => {
                     #[allow(non_camel_case_types)]
                     struct GetQueuePolicySvc<T: Queues>(pub Arc<T>);
-                    impl<
-                        T: Queues,
-                    > tonic::server::UnaryService<super::GetQueuePolicyRequest>
-                    for GetQueuePolicySvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::GetQueuePolicyRequest> for GetQueuePolicySvc<T> {
                         type Response = super::QueuePolicy;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::GetQueuePolicyRequest>,
@@ -10455,15 +9388,11 @@ pub mod queues_server {
                 "/weir.v1.Queues/ListQueuePolicies" => {
                     #[allow(non_camel_case_types)]
                     struct ListQueuePoliciesSvc<T: Queues>(pub Arc<T>);
-                    impl<
-                        T: Queues,
-                    > tonic::server::UnaryService<super::ListQueuePoliciesRequest>
-                    for ListQueuePoliciesSvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::ListQueuePoliciesRequest>
+                        for ListQueuePoliciesSvc<T>
+                    {
                         type Response = super::ListQueuePoliciesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListQueuePoliciesRequest>,
@@ -10497,25 +9426,16 @@ pub mod queues_server {
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(
+                        tonic::Status::GRPC_STATUS,
+                        (tonic::Code::Unimplemented as i32).into(),
+                    );
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -10544,10 +9464,10 @@ pub mod peer_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
-    use tonic::codegen::*;
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     /// Internal calls between brokers.
     #[derive(Debug, Clone)]
     pub struct PeerClient<T> {
@@ -10579,22 +9499,18 @@ pub mod peer_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> PeerClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> PeerClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<
+                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    >,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             PeerClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -10634,14 +9550,9 @@ pub mod peer_client {
             &mut self,
             request: impl tonic::IntoRequest<super::HelloRequest>,
         ) -> std::result::Result<tonic::Response<super::HelloResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/Hello");
             let mut req = request.into_request();
@@ -10655,14 +9566,9 @@ pub mod peer_client {
             &mut self,
             request: impl tonic::IntoRequest<super::FormRequest>,
         ) -> std::result::Result<tonic::Response<super::FormResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/Prepare");
             let mut req = request.into_request();
@@ -10675,14 +9581,9 @@ pub mod peer_client {
             &mut self,
             request: impl tonic::IntoRequest<super::FormRequest>,
         ) -> std::result::Result<tonic::Response<super::FormResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/Activate");
             let mut req = request.into_request();
@@ -10694,14 +9595,9 @@ pub mod peer_client {
             &mut self,
             request: impl tonic::IntoRequest<super::JoinRequest>,
         ) -> std::result::Result<tonic::Response<super::JoinResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/Join");
             let mut req = request.into_request();
@@ -10712,18 +9608,10 @@ pub mod peer_client {
         pub async fn propose(
             &mut self,
             request: impl tonic::IntoRequest<super::ProposeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ProposeResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::ProposeResponse>, tonic::Status> {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/Propose");
             let mut req = request.into_request();
@@ -10735,14 +9623,9 @@ pub mod peer_client {
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::PeerFrame>,
         ) -> std::result::Result<tonic::Response<super::PeerDone>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/Exchange");
             let mut req = request.into_streaming_request();
@@ -10754,18 +9637,10 @@ pub mod peer_client {
         pub async fn forward(
             &mut self,
             request: impl tonic::IntoRequest<super::ForwardRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ForwardResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::ForwardResponse>, tonic::Status> {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/Forward");
             let mut req = request.into_request();
@@ -10778,14 +9653,9 @@ pub mod peer_client {
             &mut self,
             request: impl tonic::IntoRequest<super::PassReplyRequest>,
         ) -> std::result::Result<tonic::Response<super::ReplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/PassReply");
             let mut req = request.into_request();
@@ -10797,18 +9667,10 @@ pub mod peer_client {
         pub async fn committed(
             &mut self,
             request: impl tonic::IntoRequest<super::CommittedRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CommittedResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::CommittedResponse>, tonic::Status> {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/Committed");
             let mut req = request.into_request();
@@ -10819,18 +9681,11 @@ pub mod peer_client {
         pub async fn positioned(
             &mut self,
             request: impl tonic::IntoRequest<super::PositionedRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PositionedResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::PositionedResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/Positioned");
             let mut req = request.into_request();
@@ -10842,25 +9697,15 @@ pub mod peer_client {
         pub async fn group_positions(
             &mut self,
             request: impl tonic::IntoRequest<super::GroupPositionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GroupPositionsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::GroupPositionsResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Peer/GroupPositions",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/GroupPositions");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Peer", "GroupPositions"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Peer", "GroupPositions"));
             self.inner.unary(req, path, codec).await
         }
         /// Reports the caller's demand for quotas, by which brokers divide them. It is called every 250 ms
@@ -10868,22 +9713,13 @@ pub mod peer_client {
         pub async fn report_demand(
             &mut self,
             request: impl tonic::IntoRequest<super::ReportDemandRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReportDemandResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::ReportDemandResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Peer/ReportDemand",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/ReportDemand");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Peer", "ReportDemand"));
             self.inner.unary(req, path, codec).await
@@ -10893,18 +9729,10 @@ pub mod peer_client {
         pub async fn transact(
             &mut self,
             request: impl tonic::IntoRequest<super::TransactRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransactResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::TransactResponse>, tonic::Status> {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/Transact");
             let mut req = request.into_request();
@@ -10916,22 +9744,13 @@ pub mod peer_client {
         pub async fn await_version(
             &mut self,
             request: impl tonic::IntoRequest<super::AwaitVersionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AwaitVersionResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::AwaitVersionResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Peer/AwaitVersion",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/AwaitVersion");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Peer", "AwaitVersion"));
             self.inner.unary(req, path, codec).await
@@ -10942,18 +9761,27 @@ pub mod peer_client {
             &mut self,
             request: impl tonic::IntoRequest<super::SurveyRequest>,
         ) -> std::result::Result<tonic::Response<super::SurveyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/Survey");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Peer", "Survey"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Asks the called broker for its part in a point of the archive. Requires feature level 11.
+        pub async fn archive(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ArchiveRequest>,
+        ) -> std::result::Result<tonic::Response<super::ArchiveResponse>, tonic::Status> {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/Archive");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Peer", "Archive"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -10965,7 +9793,7 @@ pub mod peer_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PeerServer.
@@ -11021,60 +9849,47 @@ pub mod peer_server {
         async fn committed(
             &self,
             request: tonic::Request<super::CommittedRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CommittedResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::CommittedResponse>, tonic::Status>;
         /// Returns the partitions that the receiver leads and in which a subscription has a position.
         async fn positioned(
             &self,
             request: tonic::Request<super::PositionedRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PositionedResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::PositionedResponse>, tonic::Status>;
         /// Returns the offsets that the consumer groups of the receiver's coordinators have committed in
         /// the partitions that the caller leads.
         async fn group_positions(
             &self,
             request: tonic::Request<super::GroupPositionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::GroupPositionsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::GroupPositionsResponse>, tonic::Status>;
         /// Reports the caller's demand for quotas, by which brokers divide them. It is called every 250 ms
         /// while quotas are used, and replaces the previous report.
         async fn report_demand(
             &self,
             request: tonic::Request<super::ReportDemandRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReportDemandResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ReportDemandResponse>, tonic::Status>;
         /// Passes an authorized request about a transaction to the leader of its coordinator, or of a
         /// partition in which it reserves messages. Requires feature level 9.
         async fn transact(
             &self,
             request: tonic::Request<super::TransactRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransactResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::TransactResponse>, tonic::Status>;
         /// Waits up to two seconds until the receiver has applied a version of the metadata. Requires
         /// feature level 10.
         async fn await_version(
             &self,
             request: tonic::Request<super::AwaitVersionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AwaitVersionResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::AwaitVersionResponse>, tonic::Status>;
         /// Returns the counts of queues that the called broker leads, or its connections. The metadata
         /// leader also reports the balance of the cluster, and begins manual moves.
         async fn survey(
             &self,
             request: tonic::Request<super::SurveyRequest>,
         ) -> std::result::Result<tonic::Response<super::SurveyResponse>, tonic::Status>;
+        /// Asks the called broker for its part in a point of the archive. Requires feature level 11.
+        async fn archive(
+            &self,
+            request: tonic::Request<super::ArchiveRequest>,
+        ) -> std::result::Result<tonic::Response<super::ArchiveResponse>, tonic::Status>;
     }
     /// Internal calls between brokers.
     #[derive(Debug)]
@@ -11098,10 +9913,7 @@ pub mod peer_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -11156,21 +9968,15 @@ pub mod peer_server {
                 "/weir.v1.Peer/Hello" => {
                     #[allow(non_camel_case_types)]
                     struct HelloSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::HelloRequest>
-                    for HelloSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::HelloRequest> for HelloSvc<T> {
                         type Response = super::HelloResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::HelloRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::hello(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::hello(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -11199,21 +10005,15 @@ pub mod peer_server {
                 "/weir.v1.Peer/Prepare" => {
                     #[allow(non_camel_case_types)]
                     struct PrepareSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::FormRequest>
-                    for PrepareSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::FormRequest> for PrepareSvc<T> {
                         type Response = super::FormResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::FormRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::prepare(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::prepare(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -11242,21 +10042,15 @@ pub mod peer_server {
                 "/weir.v1.Peer/Activate" => {
                     #[allow(non_camel_case_types)]
                     struct ActivateSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::FormRequest>
-                    for ActivateSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::FormRequest> for ActivateSvc<T> {
                         type Response = super::FormResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::FormRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::activate(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::activate(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -11285,21 +10079,15 @@ pub mod peer_server {
                 "/weir.v1.Peer/Join" => {
                     #[allow(non_camel_case_types)]
                     struct JoinSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::JoinRequest>
-                    for JoinSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::JoinRequest> for JoinSvc<T> {
                         type Response = super::JoinResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::JoinRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::join(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::join(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -11328,21 +10116,15 @@ pub mod peer_server {
                 "/weir.v1.Peer/Propose" => {
                     #[allow(non_camel_case_types)]
                     struct ProposeSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ProposeRequest>
-                    for ProposeSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::ProposeRequest> for ProposeSvc<T> {
                         type Response = super::ProposeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ProposeRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::propose(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::propose(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -11371,21 +10153,15 @@ pub mod peer_server {
                 "/weir.v1.Peer/Exchange" => {
                     #[allow(non_camel_case_types)]
                     struct ExchangeSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::ClientStreamingService<super::PeerFrame>
-                    for ExchangeSvc<T> {
+                    impl<T: Peer> tonic::server::ClientStreamingService<super::PeerFrame> for ExchangeSvc<T> {
                         type Response = super::PeerDone;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<tonic::Streaming<super::PeerFrame>>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::exchange(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::exchange(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -11414,21 +10190,15 @@ pub mod peer_server {
                 "/weir.v1.Peer/Forward" => {
                     #[allow(non_camel_case_types)]
                     struct ForwardSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ForwardRequest>
-                    for ForwardSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::ForwardRequest> for ForwardSvc<T> {
                         type Response = super::ForwardResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ForwardRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::forward(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::forward(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -11457,21 +10227,15 @@ pub mod peer_server {
                 "/weir.v1.Peer/PassReply" => {
                     #[allow(non_camel_case_types)]
                     struct PassReplySvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::PassReplyRequest>
-                    for PassReplySvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::PassReplyRequest> for PassReplySvc<T> {
                         type Response = super::ReplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::PassReplyRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::pass_reply(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::pass_reply(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -11500,21 +10264,15 @@ pub mod peer_server {
                 "/weir.v1.Peer/Committed" => {
                     #[allow(non_camel_case_types)]
                     struct CommittedSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::CommittedRequest>
-                    for CommittedSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::CommittedRequest> for CommittedSvc<T> {
                         type Response = super::CommittedResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::CommittedRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::committed(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::committed(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -11543,21 +10301,15 @@ pub mod peer_server {
                 "/weir.v1.Peer/Positioned" => {
                     #[allow(non_camel_case_types)]
                     struct PositionedSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::PositionedRequest>
-                    for PositionedSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::PositionedRequest> for PositionedSvc<T> {
                         type Response = super::PositionedResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::PositionedRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::positioned(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::positioned(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -11586,23 +10338,16 @@ pub mod peer_server {
                 "/weir.v1.Peer/GroupPositions" => {
                     #[allow(non_camel_case_types)]
                     struct GroupPositionsSvc<T: Peer>(pub Arc<T>);
-                    impl<
-                        T: Peer,
-                    > tonic::server::UnaryService<super::GroupPositionsRequest>
-                    for GroupPositionsSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::GroupPositionsRequest> for GroupPositionsSvc<T> {
                         type Response = super::GroupPositionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::GroupPositionsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::group_positions(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Peer>::group_positions(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -11631,21 +10376,16 @@ pub mod peer_server {
                 "/weir.v1.Peer/ReportDemand" => {
                     #[allow(non_camel_case_types)]
                     struct ReportDemandSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ReportDemandRequest>
-                    for ReportDemandSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::ReportDemandRequest> for ReportDemandSvc<T> {
                         type Response = super::ReportDemandResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ReportDemandRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::report_demand(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Peer>::report_demand(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -11674,21 +10414,15 @@ pub mod peer_server {
                 "/weir.v1.Peer/Transact" => {
                     #[allow(non_camel_case_types)]
                     struct TransactSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::TransactRequest>
-                    for TransactSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::TransactRequest> for TransactSvc<T> {
                         type Response = super::TransactResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::TransactRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::transact(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::transact(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -11717,21 +10451,16 @@ pub mod peer_server {
                 "/weir.v1.Peer/AwaitVersion" => {
                     #[allow(non_camel_case_types)]
                     struct AwaitVersionSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::AwaitVersionRequest>
-                    for AwaitVersionSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::AwaitVersionRequest> for AwaitVersionSvc<T> {
                         type Response = super::AwaitVersionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AwaitVersionRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::await_version(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Peer>::await_version(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -11760,21 +10489,15 @@ pub mod peer_server {
                 "/weir.v1.Peer/Survey" => {
                     #[allow(non_camel_case_types)]
                     struct SurveySvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::SurveyRequest>
-                    for SurveySvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::SurveyRequest> for SurveySvc<T> {
                         type Response = super::SurveyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::SurveyRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Peer>::survey(&inner, request).await
-                            };
+                            let fut = async move { <T as Peer>::survey(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -11800,25 +10523,53 @@ pub mod peer_server {
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
+                "/weir.v1.Peer/Archive" => {
+                    #[allow(non_camel_case_types)]
+                    struct ArchiveSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::ArchiveRequest> for ArchiveSvc<T> {
+                        type Response = super::ArchiveResponse;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ArchiveRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move { <T as Peer>::archive(&inner, request).await };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ArchiveSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
                             );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
                 }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(
+                        tonic::Status::GRPC_STATUS,
+                        (tonic::Code::Unimplemented as i32).into(),
+                    );
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -11923,9 +10674,7 @@ pub struct AccessRule {
     /// Beginnings of transactional ids, without a namespace or wildcards. They grant nothing on
     /// topics or producer groups. Needs feature level 11.
     #[prost(string, repeated, tag = "5")]
-    pub transactional_id_prefixes: ::prost::alloc::vec::Vec<
-        ::prost::alloc::string::String,
-    >,
+    pub transactional_id_prefixes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Unless this is true, the rule also lets its subjects create server-named exclusive queues in the
     /// policy's namespace. Needs feature level 11.
     #[prost(bool, tag = "6")]
@@ -12090,10 +10839,7 @@ pub struct SecurityReport {
     /// Open connections to the peer and admin ports, by the fingerprint of the CA of the caller's
     /// certificate. The key of those without TLS is empty.
     #[prost(map = "string, uint32", tag = "7")]
-    pub internal_connections: ::std::collections::HashMap<
-        ::prost::alloc::string::String,
-        u32,
-    >,
+    pub internal_connections: ::std::collections::HashMap<::prost::alloc::string::String, u32>,
     /// Listeners that accept connections.
     #[prost(message, repeated, tag = "8")]
     pub listeners: ::prost::alloc::vec::Vec<LoadedListener>,
@@ -12108,10 +10854,8 @@ pub struct SecurityReport {
     pub unknown_key_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// ServiceAccounts of recent valid tokens: `namespace/name` by uid.
     #[prost(map = "string, string", tag = "12")]
-    pub service_accounts: ::std::collections::HashMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
+    pub service_accounts:
+        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LoadedListener {
@@ -12312,10 +11056,10 @@ pub mod session_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
-    use tonic::codegen::*;
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     /// A session begins with the first call that has a credential, and ends when the credential expires
     /// or is revoked. Its open streams then end with UNAUTHENTICATED and the reason EXPIRED or REVOKED.
     /// Responses of a session that can expire have its id in the metadata `weir-session`.
@@ -12357,14 +11101,13 @@ pub mod session_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<
+                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    >,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             SessionClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -12404,14 +11147,9 @@ pub mod session_client {
             &mut self,
             request: impl tonic::IntoRequest<super::WhoAmIRequest>,
         ) -> std::result::Result<tonic::Response<super::WhoAmIResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Session/WhoAmI");
             let mut req = request.into_request();
@@ -12425,14 +11163,9 @@ pub mod session_client {
             &mut self,
             request: impl tonic::IntoRequest<super::RenewRequest>,
         ) -> std::result::Result<tonic::Response<super::RenewResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Session/Renew");
             let mut req = request.into_request();
@@ -12448,21 +11181,13 @@ pub mod session_client {
             tonic::Response<tonic::codec::Streaming<super::SaslResponse>>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Session/Authenticate",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Session/Authenticate");
             let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Session", "Authenticate"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Session", "Authenticate"));
             self.inner.streaming(req, path, codec).await
         }
     }
@@ -12474,7 +11199,7 @@ pub mod session_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with SessionServer.
@@ -12495,18 +11220,14 @@ pub mod session_server {
         /// Server streaming response type for the Authenticate method.
         type AuthenticateStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::SaslResponse, tonic::Status>,
-            >
-            + std::marker::Send
+            > + std::marker::Send
             + 'static;
         /// Proves a password with SCRAM (RFC 5802), and returns a token for the calls to this broker. It
         /// needs no other credential.
         async fn authenticate(
             &self,
             request: tonic::Request<tonic::Streaming<super::SaslRequest>>,
-        ) -> std::result::Result<
-            tonic::Response<Self::AuthenticateStream>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<Self::AuthenticateStream>, tonic::Status>;
     }
     /// A session begins with the first call that has a credential, and ends when the credential expires
     /// or is revoked. Its open streams then end with UNAUTHENTICATED and the reason EXPIRED or REVOKED.
@@ -12532,10 +11253,7 @@ pub mod session_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -12590,21 +11308,16 @@ pub mod session_server {
                 "/weir.v1.Session/WhoAmI" => {
                     #[allow(non_camel_case_types)]
                     struct WhoAmISvc<T: Session>(pub Arc<T>);
-                    impl<T: Session> tonic::server::UnaryService<super::WhoAmIRequest>
-                    for WhoAmISvc<T> {
+                    impl<T: Session> tonic::server::UnaryService<super::WhoAmIRequest> for WhoAmISvc<T> {
                         type Response = super::WhoAmIResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::WhoAmIRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Session>::who_am_i(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Session>::who_am_i(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -12633,21 +11346,15 @@ pub mod session_server {
                 "/weir.v1.Session/Renew" => {
                     #[allow(non_camel_case_types)]
                     struct RenewSvc<T: Session>(pub Arc<T>);
-                    impl<T: Session> tonic::server::UnaryService<super::RenewRequest>
-                    for RenewSvc<T> {
+                    impl<T: Session> tonic::server::UnaryService<super::RenewRequest> for RenewSvc<T> {
                         type Response = super::RenewResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::RenewRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Session>::renew(&inner, request).await
-                            };
+                            let fut = async move { <T as Session>::renew(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -12676,22 +11383,18 @@ pub mod session_server {
                 "/weir.v1.Session/Authenticate" => {
                     #[allow(non_camel_case_types)]
                     struct AuthenticateSvc<T: Session>(pub Arc<T>);
-                    impl<T: Session> tonic::server::StreamingService<super::SaslRequest>
-                    for AuthenticateSvc<T> {
+                    impl<T: Session> tonic::server::StreamingService<super::SaslRequest> for AuthenticateSvc<T> {
                         type Response = super::SaslResponse;
                         type ResponseStream = T::AuthenticateStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
+                        type Future =
+                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<tonic::Streaming<super::SaslRequest>>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Session>::authenticate(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Session>::authenticate(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -12717,25 +11420,16 @@ pub mod session_server {
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(
+                        tonic::Status::GRPC_STATUS,
+                        (tonic::Code::Unimplemented as i32).into(),
+                    );
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -12764,10 +11458,10 @@ pub mod security_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
-    use tonic::codegen::*;
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     /// Stores policies, users, token issuers and revocations. All calls need the action Administer, and
     /// changes need feature level 3.
     #[derive(Debug, Clone)]
@@ -12808,14 +11502,13 @@ pub mod security_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<
+                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    >,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             SecurityClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -12855,21 +11548,13 @@ pub mod security_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ApplyPolicyRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Security/ApplyPolicy",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/ApplyPolicy");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Security", "ApplyPolicy"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Security", "ApplyPolicy"));
             self.inner.unary(req, path, codec).await
         }
         /// Checks that policies are valid and fit the limits together, and changes nothing.
@@ -12877,42 +11562,26 @@ pub mod security_client {
             &mut self,
             request: impl tonic::IntoRequest<super::CheckPoliciesRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Security/CheckPolicies",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/CheckPolicies");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Security", "CheckPolicies"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Security", "CheckPolicies"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn delete_policy(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Security/DeletePolicy",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/DeletePolicy");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Security", "DeletePolicy"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Security", "DeletePolicy"));
             self.inner.unary(req, path, codec).await
         }
         /// Creates or changes a user.
@@ -12920,42 +11589,26 @@ pub mod security_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ApplyUserRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Security/ApplyUser",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/ApplyUser");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Security", "ApplyUser"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Security", "ApplyUser"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn delete_user(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Security/DeleteUser",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/DeleteUser");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Security", "DeleteUser"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Security", "DeleteUser"));
             self.inner.unary(req, path, codec).await
         }
         /// Creates or changes an issuer of tokens.
@@ -12963,42 +11616,26 @@ pub mod security_client {
             &mut self,
             request: impl tonic::IntoRequest<super::Issuer>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Security/ApplyIssuer",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/ApplyIssuer");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Security", "ApplyIssuer"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Security", "ApplyIssuer"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn delete_issuer(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Security/DeleteIssuer",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/DeleteIssuer");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Security", "DeleteIssuer"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Security", "DeleteIssuer"));
             self.inner.unary(req, path, codec).await
         }
         /// Refuses credentials that are otherwise valid, and ends their sessions.
@@ -13006,14 +11643,9 @@ pub mod security_client {
             &mut self,
             request: impl tonic::IntoRequest<super::Revocation>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/Revoke");
             let mut req = request.into_request();
@@ -13024,43 +11656,25 @@ pub mod security_client {
         pub async fn get_policy(
             &mut self,
             request: impl tonic::IntoRequest<super::GetRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ApplyPolicyRequest>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::ApplyPolicyRequest>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Security/GetPolicy",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/GetPolicy");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Security", "GetPolicy"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Security", "GetPolicy"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns a user as it was applied. Fails with NOT_FOUND if it does not exist.
         pub async fn get_user(
             &mut self,
             request: impl tonic::IntoRequest<super::GetRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ApplyUserRequest>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::ApplyUserRequest>, tonic::Status> {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/GetUser");
             let mut req = request.into_request();
@@ -13071,50 +11685,30 @@ pub mod security_client {
         pub async fn list_objects(
             &mut self,
             request: impl tonic::IntoRequest<super::ListObjectsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListObjectsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::ListObjectsResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Security/ListObjects",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/ListObjects");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Security", "ListObjects"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Security", "ListObjects"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns all issuers.
         pub async fn list_issuers(
             &mut self,
             request: impl tonic::IntoRequest<super::ListIssuersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListIssuersResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::ListIssuersResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Security/ListIssuers",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/ListIssuers");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Security", "ListIssuers"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Security", "ListIssuers"));
             self.inner.unary(req, path, codec).await
         }
         /// Reports what the called broker has loaded and enforces.
@@ -13122,21 +11716,13 @@ pub mod security_client {
             &mut self,
             request: impl tonic::IntoRequest<super::GetSecurityRequest>,
         ) -> std::result::Result<tonic::Response<super::SecurityReport>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Security/GetSecurity",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/GetSecurity");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Security", "GetSecurity"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Security", "GetSecurity"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -13148,7 +11734,7 @@ pub mod security_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with SecurityServer.
@@ -13195,34 +11781,22 @@ pub mod security_server {
         async fn get_policy(
             &self,
             request: tonic::Request<super::GetRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ApplyPolicyRequest>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ApplyPolicyRequest>, tonic::Status>;
         /// Returns a user as it was applied. Fails with NOT_FOUND if it does not exist.
         async fn get_user(
             &self,
             request: tonic::Request<super::GetRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ApplyUserRequest>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ApplyUserRequest>, tonic::Status>;
         /// Lists the names and owners of policies and users.
         async fn list_objects(
             &self,
             request: tonic::Request<super::ListObjectsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListObjectsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListObjectsResponse>, tonic::Status>;
         /// Returns all issuers.
         async fn list_issuers(
             &self,
             request: tonic::Request<super::ListIssuersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListIssuersResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListIssuersResponse>, tonic::Status>;
         /// Reports what the called broker has loaded and enforces.
         async fn get_security(
             &self,
@@ -13252,10 +11826,7 @@ pub mod security_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -13310,23 +11881,16 @@ pub mod security_server {
                 "/weir.v1.Security/ApplyPolicy" => {
                     #[allow(non_camel_case_types)]
                     struct ApplyPolicySvc<T: Security>(pub Arc<T>);
-                    impl<
-                        T: Security,
-                    > tonic::server::UnaryService<super::ApplyPolicyRequest>
-                    for ApplyPolicySvc<T> {
+                    impl<T: Security> tonic::server::UnaryService<super::ApplyPolicyRequest> for ApplyPolicySvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ApplyPolicyRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Security>::apply_policy(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Security>::apply_policy(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13355,15 +11919,9 @@ pub mod security_server {
                 "/weir.v1.Security/CheckPolicies" => {
                     #[allow(non_camel_case_types)]
                     struct CheckPoliciesSvc<T: Security>(pub Arc<T>);
-                    impl<
-                        T: Security,
-                    > tonic::server::UnaryService<super::CheckPoliciesRequest>
-                    for CheckPoliciesSvc<T> {
+                    impl<T: Security> tonic::server::UnaryService<super::CheckPoliciesRequest> for CheckPoliciesSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::CheckPoliciesRequest>,
@@ -13400,13 +11958,9 @@ pub mod security_server {
                 "/weir.v1.Security/DeletePolicy" => {
                     #[allow(non_camel_case_types)]
                     struct DeletePolicySvc<T: Security>(pub Arc<T>);
-                    impl<T: Security> tonic::server::UnaryService<super::DeleteRequest>
-                    for DeletePolicySvc<T> {
+                    impl<T: Security> tonic::server::UnaryService<super::DeleteRequest> for DeletePolicySvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeleteRequest>,
@@ -13443,23 +11997,16 @@ pub mod security_server {
                 "/weir.v1.Security/ApplyUser" => {
                     #[allow(non_camel_case_types)]
                     struct ApplyUserSvc<T: Security>(pub Arc<T>);
-                    impl<
-                        T: Security,
-                    > tonic::server::UnaryService<super::ApplyUserRequest>
-                    for ApplyUserSvc<T> {
+                    impl<T: Security> tonic::server::UnaryService<super::ApplyUserRequest> for ApplyUserSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ApplyUserRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Security>::apply_user(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Security>::apply_user(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13488,21 +12035,16 @@ pub mod security_server {
                 "/weir.v1.Security/DeleteUser" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteUserSvc<T: Security>(pub Arc<T>);
-                    impl<T: Security> tonic::server::UnaryService<super::DeleteRequest>
-                    for DeleteUserSvc<T> {
+                    impl<T: Security> tonic::server::UnaryService<super::DeleteRequest> for DeleteUserSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeleteRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Security>::delete_user(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Security>::delete_user(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13531,21 +12073,13 @@ pub mod security_server {
                 "/weir.v1.Security/ApplyIssuer" => {
                     #[allow(non_camel_case_types)]
                     struct ApplyIssuerSvc<T: Security>(pub Arc<T>);
-                    impl<T: Security> tonic::server::UnaryService<super::Issuer>
-                    for ApplyIssuerSvc<T> {
+                    impl<T: Security> tonic::server::UnaryService<super::Issuer> for ApplyIssuerSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::Issuer>,
-                        ) -> Self::Future {
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        fn call(&mut self, request: tonic::Request<super::Issuer>) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Security>::apply_issuer(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Security>::apply_issuer(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13574,13 +12108,9 @@ pub mod security_server {
                 "/weir.v1.Security/DeleteIssuer" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteIssuerSvc<T: Security>(pub Arc<T>);
-                    impl<T: Security> tonic::server::UnaryService<super::DeleteRequest>
-                    for DeleteIssuerSvc<T> {
+                    impl<T: Security> tonic::server::UnaryService<super::DeleteRequest> for DeleteIssuerSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeleteRequest>,
@@ -13617,21 +12147,15 @@ pub mod security_server {
                 "/weir.v1.Security/Revoke" => {
                     #[allow(non_camel_case_types)]
                     struct RevokeSvc<T: Security>(pub Arc<T>);
-                    impl<T: Security> tonic::server::UnaryService<super::Revocation>
-                    for RevokeSvc<T> {
+                    impl<T: Security> tonic::server::UnaryService<super::Revocation> for RevokeSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::Revocation>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Security>::revoke(&inner, request).await
-                            };
+                            let fut = async move { <T as Security>::revoke(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13660,21 +12184,16 @@ pub mod security_server {
                 "/weir.v1.Security/GetPolicy" => {
                     #[allow(non_camel_case_types)]
                     struct GetPolicySvc<T: Security>(pub Arc<T>);
-                    impl<T: Security> tonic::server::UnaryService<super::GetRequest>
-                    for GetPolicySvc<T> {
+                    impl<T: Security> tonic::server::UnaryService<super::GetRequest> for GetPolicySvc<T> {
                         type Response = super::ApplyPolicyRequest;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::GetRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Security>::get_policy(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Security>::get_policy(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13703,21 +12222,16 @@ pub mod security_server {
                 "/weir.v1.Security/GetUser" => {
                     #[allow(non_camel_case_types)]
                     struct GetUserSvc<T: Security>(pub Arc<T>);
-                    impl<T: Security> tonic::server::UnaryService<super::GetRequest>
-                    for GetUserSvc<T> {
+                    impl<T: Security> tonic::server::UnaryService<super::GetRequest> for GetUserSvc<T> {
                         type Response = super::ApplyUserRequest;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::GetRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Security>::get_user(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Security>::get_user(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13746,23 +12260,16 @@ pub mod security_server {
                 "/weir.v1.Security/ListObjects" => {
                     #[allow(non_camel_case_types)]
                     struct ListObjectsSvc<T: Security>(pub Arc<T>);
-                    impl<
-                        T: Security,
-                    > tonic::server::UnaryService<super::ListObjectsRequest>
-                    for ListObjectsSvc<T> {
+                    impl<T: Security> tonic::server::UnaryService<super::ListObjectsRequest> for ListObjectsSvc<T> {
                         type Response = super::ListObjectsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListObjectsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Security>::list_objects(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Security>::list_objects(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13791,23 +12298,16 @@ pub mod security_server {
                 "/weir.v1.Security/ListIssuers" => {
                     #[allow(non_camel_case_types)]
                     struct ListIssuersSvc<T: Security>(pub Arc<T>);
-                    impl<
-                        T: Security,
-                    > tonic::server::UnaryService<super::ListIssuersRequest>
-                    for ListIssuersSvc<T> {
+                    impl<T: Security> tonic::server::UnaryService<super::ListIssuersRequest> for ListIssuersSvc<T> {
                         type Response = super::ListIssuersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListIssuersRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Security>::list_issuers(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Security>::list_issuers(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13836,23 +12336,16 @@ pub mod security_server {
                 "/weir.v1.Security/GetSecurity" => {
                     #[allow(non_camel_case_types)]
                     struct GetSecuritySvc<T: Security>(pub Arc<T>);
-                    impl<
-                        T: Security,
-                    > tonic::server::UnaryService<super::GetSecurityRequest>
-                    for GetSecuritySvc<T> {
+                    impl<T: Security> tonic::server::UnaryService<super::GetSecurityRequest> for GetSecuritySvc<T> {
                         type Response = super::SecurityReport;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::GetSecurityRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Security>::get_security(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Security>::get_security(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -13878,25 +12371,16 @@ pub mod security_server {
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(
+                        tonic::Status::GRPC_STATUS,
+                        (tonic::Code::Unimplemented as i32).into(),
+                    );
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -13925,10 +12409,10 @@ pub mod access_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
-    use tonic::codegen::*;
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     /// Answers questions about grants.
     #[derive(Debug, Clone)]
     pub struct AccessClient<T> {
@@ -13968,14 +12452,13 @@ pub mod access_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<
+                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    >,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             AccessClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -14015,18 +12498,11 @@ pub mod access_client {
         pub async fn check(
             &mut self,
             request: impl tonic::IntoRequest<super::CheckAccessRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CheckAccessResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::CheckAccessResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Access/Check");
             let mut req = request.into_request();
@@ -14038,14 +12514,9 @@ pub mod access_client {
             &mut self,
             request: impl tonic::IntoRequest<super::Permission>,
         ) -> std::result::Result<tonic::Response<super::WhoCanResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Access/WhoCan");
             let mut req = request.into_request();
@@ -14057,25 +12528,15 @@ pub mod access_client {
         pub async fn list_denials(
             &mut self,
             request: impl tonic::IntoRequest<super::ListDenialsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListDenialsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::ListDenialsResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Access/ListDenials",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Access/ListDenials");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Access", "ListDenials"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Access", "ListDenials"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -14087,7 +12548,7 @@ pub mod access_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with AccessServer.
@@ -14098,10 +12559,7 @@ pub mod access_server {
         async fn check(
             &self,
             request: tonic::Request<super::CheckAccessRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CheckAccessResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::CheckAccessResponse>, tonic::Status>;
         /// Lists the subjects that may take an action. The caller needs Manage on the object.
         async fn who_can(
             &self,
@@ -14112,10 +12570,7 @@ pub mod access_server {
         async fn list_denials(
             &self,
             request: tonic::Request<super::ListDenialsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListDenialsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListDenialsResponse>, tonic::Status>;
     }
     /// Answers questions about grants.
     #[derive(Debug)]
@@ -14139,10 +12594,7 @@ pub mod access_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -14197,23 +12649,15 @@ pub mod access_server {
                 "/weir.v1.Access/Check" => {
                     #[allow(non_camel_case_types)]
                     struct CheckSvc<T: Access>(pub Arc<T>);
-                    impl<
-                        T: Access,
-                    > tonic::server::UnaryService<super::CheckAccessRequest>
-                    for CheckSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::CheckAccessRequest> for CheckSvc<T> {
                         type Response = super::CheckAccessResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::CheckAccessRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::check(&inner, request).await
-                            };
+                            let fut = async move { <T as Access>::check(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -14242,21 +12686,15 @@ pub mod access_server {
                 "/weir.v1.Access/WhoCan" => {
                     #[allow(non_camel_case_types)]
                     struct WhoCanSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::Permission>
-                    for WhoCanSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::Permission> for WhoCanSvc<T> {
                         type Response = super::WhoCanResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::Permission>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::who_can(&inner, request).await
-                            };
+                            let fut = async move { <T as Access>::who_can(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -14285,23 +12723,16 @@ pub mod access_server {
                 "/weir.v1.Access/ListDenials" => {
                     #[allow(non_camel_case_types)]
                     struct ListDenialsSvc<T: Access>(pub Arc<T>);
-                    impl<
-                        T: Access,
-                    > tonic::server::UnaryService<super::ListDenialsRequest>
-                    for ListDenialsSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::ListDenialsRequest> for ListDenialsSvc<T> {
                         type Response = super::ListDenialsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListDenialsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Access>::list_denials(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Access>::list_denials(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -14327,25 +12758,16 @@ pub mod access_server {
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(
+                        tonic::Status::GRPC_STATUS,
+                        (tonic::Code::Unimplemented as i32).into(),
+                    );
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -14568,10 +12990,10 @@ pub mod backup_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
-    use tonic::codegen::*;
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     /// All calls need an administrator, and can be repeated. A backup reads records with Log.Fetch. A
     /// restore, which requires feature level 7, writes them to staged topics that only administrators
     /// see, and then commits those. Calls about a partition or a group are answered by its leader.
@@ -14613,14 +13035,13 @@ pub mod backup_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<
+                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    >,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             BackupClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -14659,47 +13080,28 @@ pub mod backup_client {
         pub async fn read_positions(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadPositionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReadPositionsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::ReadPositionsResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Backup/ReadPositions",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Backup/ReadPositions");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Backup", "ReadPositions"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "ReadPositions"));
             self.inner.unary(req, path, codec).await
         }
         /// As Groups.ListGroups, for any namespace.
         pub async fn read_groups(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadGroupsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListGroupsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::ListGroupsResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Backup/ReadGroups",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Backup/ReadGroups");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "ReadGroups"));
             self.inner.unary(req, path, codec).await
@@ -14708,25 +13110,15 @@ pub mod backup_client {
         pub async fn await_transactions(
             &mut self,
             request: impl tonic::IntoRequest<super::AwaitTransactionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AwaitTransactionsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::AwaitTransactionsResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Backup/AwaitTransactions",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Backup/AwaitTransactions");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Backup", "AwaitTransactions"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "AwaitTransactions"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns where the transactions of Kafka's producers end in a partition. A transactional batch
@@ -14734,72 +13126,42 @@ pub mod backup_client {
         pub async fn read_transaction_ends(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadTransactionEndsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReadTransactionEndsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::ReadTransactionEndsResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Backup/ReadTransactionEnds",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Backup/ReadTransactionEnds");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Backup", "ReadTransactionEnds"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "ReadTransactionEnds"));
             self.inner.unary(req, path, codec).await
         }
         /// Opens a restore. It aborts an earlier one that is still open.
         pub async fn begin_restore(
             &mut self,
             request: impl tonic::IntoRequest<super::BeginRestoreRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RestoreResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::RestoreResponse>, tonic::Status> {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Backup/BeginRestore",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Backup/BeginRestore");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Backup", "BeginRestore"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "BeginRestore"));
             self.inner.unary(req, path, codec).await
         }
         /// Creates a staged topic.
         pub async fn stage_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::StageTopicRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::StageTopicResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::StageTopicResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Backup/StageTopic",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Backup/StageTopic");
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "StageTopic"));
             self.inner.unary(req, path, codec).await
@@ -14808,50 +13170,30 @@ pub mod backup_client {
         pub async fn restore_part(
             &mut self,
             request: impl tonic::IntoRequest<super::RestorePartRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RestorePartResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::RestorePartResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Backup/RestorePart",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Backup/RestorePart");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Backup", "RestorePart"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "RestorePart"));
             self.inner.unary(req, path, codec).await
         }
         /// As Groups.ResetGroup, with the names of staged topics. The group may have members.
         pub async fn restore_group(
             &mut self,
             request: impl tonic::IntoRequest<super::ResetGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ResetGroupResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::ResetGroupResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Backup/RestoreGroup",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Backup/RestoreGroup");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Backup", "RestoreGroup"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "RestoreGroup"));
             self.inner.unary(req, path, codec).await
         }
         /// Makes a partition that the restore replaces refuse publishes until the restore has ended. Fails
@@ -14859,25 +13201,15 @@ pub mod backup_client {
         pub async fn seal_partition(
             &mut self,
             request: impl tonic::IntoRequest<super::SealPartitionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SealPartitionResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::SealPartitionResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Backup/SealPartition",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Backup/SealPartition");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Backup", "SealPartition"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "SealPartition"));
             self.inner.unary(req, path, codec).await
         }
         /// Gives staged topics their names and creates subscriptions, all or none. Fails with the reason
@@ -14886,71 +13218,42 @@ pub mod backup_client {
             &mut self,
             request: impl tonic::IntoRequest<super::CommitRestoreRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Backup/CommitRestore",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Backup/CommitRestore");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Backup", "CommitRestore"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "CommitRestore"));
             self.inner.unary(req, path, codec).await
         }
         /// Creates an exchange as a client declares it, unless it exists. Requires feature level 10.
         pub async fn restore_exchange(
             &mut self,
             request: impl tonic::IntoRequest<super::RestoreExchangeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RestoreExchangeResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::RestoreExchangeResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Backup/RestoreExchange",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Backup/RestoreExchange");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Backup", "RestoreExchange"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "RestoreExchange"));
             self.inner.unary(req, path, codec).await
         }
         /// Deletes the staged topics of a restore that is not committed.
         pub async fn abort_restore(
             &mut self,
             request: impl tonic::IntoRequest<super::AbortRestoreRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RestoreResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::RestoreResponse>, tonic::Status> {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Backup/AbortRestore",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Backup/AbortRestore");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Backup", "AbortRestore"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "AbortRestore"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -14962,7 +13265,7 @@ pub mod backup_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with BackupServer.
@@ -14972,35 +13275,23 @@ pub mod backup_server {
         async fn read_positions(
             &self,
             request: tonic::Request<super::ReadPositionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReadPositionsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ReadPositionsResponse>, tonic::Status>;
         /// As Groups.ListGroups, for any namespace.
         async fn read_groups(
             &self,
             request: tonic::Request<super::ReadGroupsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListGroupsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListGroupsResponse>, tonic::Status>;
         /// Waits until every transaction that is decided now has taken effect in all its partitions.
         async fn await_transactions(
             &self,
             request: tonic::Request<super::AwaitTransactionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AwaitTransactionsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::AwaitTransactionsResponse>, tonic::Status>;
         /// Returns where the transactions of Kafka's producers end in a partition. A transactional batch
         /// belongs to the first end of its producer that follows it.
         async fn read_transaction_ends(
             &self,
             request: tonic::Request<super::ReadTransactionEndsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReadTransactionEndsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ReadTransactionEndsResponse>, tonic::Status>;
         /// Opens a restore. It aborts an earlier one that is still open.
         async fn begin_restore(
             &self,
@@ -15010,35 +13301,23 @@ pub mod backup_server {
         async fn stage_topic(
             &self,
             request: tonic::Request<super::StageTopicRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::StageTopicResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::StageTopicResponse>, tonic::Status>;
         /// Appends to a partition of a staged topic.
         async fn restore_part(
             &self,
             request: tonic::Request<super::RestorePartRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RestorePartResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::RestorePartResponse>, tonic::Status>;
         /// As Groups.ResetGroup, with the names of staged topics. The group may have members.
         async fn restore_group(
             &self,
             request: tonic::Request<super::ResetGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ResetGroupResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ResetGroupResponse>, tonic::Status>;
         /// Makes a partition that the restore replaces refuse publishes until the restore has ended. Fails
         /// with the reason CONFLICT if it has records.
         async fn seal_partition(
             &self,
             request: tonic::Request<super::SealPartitionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SealPartitionResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::SealPartitionResponse>, tonic::Status>;
         /// Gives staged topics their names and creates subscriptions, all or none. Fails with the reason
         /// STALE if one of the names belongs to a topic that is not sealed.
         async fn commit_restore(
@@ -15049,10 +13328,7 @@ pub mod backup_server {
         async fn restore_exchange(
             &self,
             request: tonic::Request<super::RestoreExchangeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RestoreExchangeResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::RestoreExchangeResponse>, tonic::Status>;
         /// Deletes the staged topics of a restore that is not committed.
         async fn abort_restore(
             &self,
@@ -15083,10 +13359,7 @@ pub mod backup_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -15141,23 +13414,16 @@ pub mod backup_server {
                 "/weir.v1.Backup/ReadPositions" => {
                     #[allow(non_camel_case_types)]
                     struct ReadPositionsSvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<super::ReadPositionsRequest>
-                    for ReadPositionsSvc<T> {
+                    impl<T: Backup> tonic::server::UnaryService<super::ReadPositionsRequest> for ReadPositionsSvc<T> {
                         type Response = super::ReadPositionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ReadPositionsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::read_positions(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Backup>::read_positions(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -15186,21 +13452,16 @@ pub mod backup_server {
                 "/weir.v1.Backup/ReadGroups" => {
                     #[allow(non_camel_case_types)]
                     struct ReadGroupsSvc<T: Backup>(pub Arc<T>);
-                    impl<T: Backup> tonic::server::UnaryService<super::ReadGroupsRequest>
-                    for ReadGroupsSvc<T> {
+                    impl<T: Backup> tonic::server::UnaryService<super::ReadGroupsRequest> for ReadGroupsSvc<T> {
                         type Response = super::ListGroupsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ReadGroupsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::read_groups(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Backup>::read_groups(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -15229,15 +13490,11 @@ pub mod backup_server {
                 "/weir.v1.Backup/AwaitTransactions" => {
                     #[allow(non_camel_case_types)]
                     struct AwaitTransactionsSvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<super::AwaitTransactionsRequest>
-                    for AwaitTransactionsSvc<T> {
+                    impl<T: Backup> tonic::server::UnaryService<super::AwaitTransactionsRequest>
+                        for AwaitTransactionsSvc<T>
+                    {
                         type Response = super::AwaitTransactionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AwaitTransactionsRequest>,
@@ -15274,15 +13531,11 @@ pub mod backup_server {
                 "/weir.v1.Backup/ReadTransactionEnds" => {
                     #[allow(non_camel_case_types)]
                     struct ReadTransactionEndsSvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<super::ReadTransactionEndsRequest>
-                    for ReadTransactionEndsSvc<T> {
+                    impl<T: Backup> tonic::server::UnaryService<super::ReadTransactionEndsRequest>
+                        for ReadTransactionEndsSvc<T>
+                    {
                         type Response = super::ReadTransactionEndsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ReadTransactionEndsRequest>,
@@ -15319,23 +13572,16 @@ pub mod backup_server {
                 "/weir.v1.Backup/BeginRestore" => {
                     #[allow(non_camel_case_types)]
                     struct BeginRestoreSvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<super::BeginRestoreRequest>
-                    for BeginRestoreSvc<T> {
+                    impl<T: Backup> tonic::server::UnaryService<super::BeginRestoreRequest> for BeginRestoreSvc<T> {
                         type Response = super::RestoreResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::BeginRestoreRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::begin_restore(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Backup>::begin_restore(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -15364,21 +13610,16 @@ pub mod backup_server {
                 "/weir.v1.Backup/StageTopic" => {
                     #[allow(non_camel_case_types)]
                     struct StageTopicSvc<T: Backup>(pub Arc<T>);
-                    impl<T: Backup> tonic::server::UnaryService<super::StageTopicRequest>
-                    for StageTopicSvc<T> {
+                    impl<T: Backup> tonic::server::UnaryService<super::StageTopicRequest> for StageTopicSvc<T> {
                         type Response = super::StageTopicResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::StageTopicRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::stage_topic(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Backup>::stage_topic(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -15407,23 +13648,16 @@ pub mod backup_server {
                 "/weir.v1.Backup/RestorePart" => {
                     #[allow(non_camel_case_types)]
                     struct RestorePartSvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<super::RestorePartRequest>
-                    for RestorePartSvc<T> {
+                    impl<T: Backup> tonic::server::UnaryService<super::RestorePartRequest> for RestorePartSvc<T> {
                         type Response = super::RestorePartResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::RestorePartRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::restore_part(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Backup>::restore_part(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -15452,21 +13686,16 @@ pub mod backup_server {
                 "/weir.v1.Backup/RestoreGroup" => {
                     #[allow(non_camel_case_types)]
                     struct RestoreGroupSvc<T: Backup>(pub Arc<T>);
-                    impl<T: Backup> tonic::server::UnaryService<super::ResetGroupRequest>
-                    for RestoreGroupSvc<T> {
+                    impl<T: Backup> tonic::server::UnaryService<super::ResetGroupRequest> for RestoreGroupSvc<T> {
                         type Response = super::ResetGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ResetGroupRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::restore_group(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Backup>::restore_group(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -15495,23 +13724,16 @@ pub mod backup_server {
                 "/weir.v1.Backup/SealPartition" => {
                     #[allow(non_camel_case_types)]
                     struct SealPartitionSvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<super::SealPartitionRequest>
-                    for SealPartitionSvc<T> {
+                    impl<T: Backup> tonic::server::UnaryService<super::SealPartitionRequest> for SealPartitionSvc<T> {
                         type Response = super::SealPartitionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::SealPartitionRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::seal_partition(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Backup>::seal_partition(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -15540,23 +13762,16 @@ pub mod backup_server {
                 "/weir.v1.Backup/CommitRestore" => {
                     #[allow(non_camel_case_types)]
                     struct CommitRestoreSvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<super::CommitRestoreRequest>
-                    for CommitRestoreSvc<T> {
+                    impl<T: Backup> tonic::server::UnaryService<super::CommitRestoreRequest> for CommitRestoreSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::CommitRestoreRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::commit_restore(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Backup>::commit_restore(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -15585,15 +13800,11 @@ pub mod backup_server {
                 "/weir.v1.Backup/RestoreExchange" => {
                     #[allow(non_camel_case_types)]
                     struct RestoreExchangeSvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<super::RestoreExchangeRequest>
-                    for RestoreExchangeSvc<T> {
+                    impl<T: Backup> tonic::server::UnaryService<super::RestoreExchangeRequest>
+                        for RestoreExchangeSvc<T>
+                    {
                         type Response = super::RestoreExchangeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::RestoreExchangeRequest>,
@@ -15630,23 +13841,16 @@ pub mod backup_server {
                 "/weir.v1.Backup/AbortRestore" => {
                     #[allow(non_camel_case_types)]
                     struct AbortRestoreSvc<T: Backup>(pub Arc<T>);
-                    impl<
-                        T: Backup,
-                    > tonic::server::UnaryService<super::AbortRestoreRequest>
-                    for AbortRestoreSvc<T> {
+                    impl<T: Backup> tonic::server::UnaryService<super::AbortRestoreRequest> for AbortRestoreSvc<T> {
                         type Response = super::RestoreResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AbortRestoreRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Backup>::abort_restore(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Backup>::abort_restore(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -15672,25 +13876,16 @@ pub mod backup_server {
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(
+                        tonic::Status::GRPC_STATUS,
+                        (tonic::Code::Unimplemented as i32).into(),
+                    );
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -15968,10 +14163,10 @@ pub mod transactions_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
-    use tonic::codegen::*;
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     /// Any broker answers these calls. They require feature level 9. After UNAVAILABLE or a timeout the
     /// outcome is unknown: repeat the call unchanged. Transactional ids and producer groups are named
     /// and granted like topics; the calls need Publish on that name, and Describe to list or get.
@@ -16013,14 +14208,13 @@ pub mod transactions_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<
+                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    >,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             TransactionsClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -16059,22 +14253,14 @@ pub mod transactions_client {
         pub async fn init_transactions(
             &mut self,
             request: impl tonic::IntoRequest<super::InitTransactionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::InitTransactionsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::InitTransactionsResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Transactions/InitTransactions",
-            );
+            let path =
+                http::uri::PathAndQuery::from_static("/weir.v1.Transactions/InitTransactions");
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("weir.v1.Transactions", "InitTransactions"));
@@ -16086,46 +14272,27 @@ pub mod transactions_client {
             &mut self,
             request: impl tonic::IntoRequest<super::CommitRequest>,
         ) -> std::result::Result<tonic::Response<super::CommitResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Transactions/Commit",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Transactions/Commit");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Transactions", "Commit"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Transactions", "Commit"));
             self.inner.unary(req, path, codec).await
         }
         /// Stores a half message: messages that no reader sees until Decide commits them.
         pub async fn prepare(
             &mut self,
             request: impl tonic::IntoRequest<super::PrepareRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PrepareResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::PrepareResponse>, tonic::Status> {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Transactions/Prepare",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Transactions/Prepare");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Transactions", "Prepare"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Transactions", "Prepare"));
             self.inner.unary(req, path, codec).await
         }
         /// Commits a half message, rolls it back, or answers a check without a decision. Fails with the
@@ -16134,21 +14301,13 @@ pub mod transactions_client {
             &mut self,
             request: impl tonic::IntoRequest<super::DecideRequest>,
         ) -> std::result::Result<tonic::Response<super::DecideResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Transactions/Decide",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Transactions/Decide");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Transactions", "Decide"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Transactions", "Decide"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns undecided half messages of a producer group that are due for a check. Answer each with
@@ -16157,43 +14316,27 @@ pub mod transactions_client {
             &mut self,
             request: impl tonic::IntoRequest<super::CheckRequest>,
         ) -> std::result::Result<tonic::Response<super::CheckResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Transactions/Check",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Transactions/Check");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Transactions", "Check"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Transactions", "Check"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists the transactions of the caller's namespace, by name.
         pub async fn list_transactions(
             &mut self,
             request: impl tonic::IntoRequest<super::ListTransactionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListTransactionsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::ListTransactionsResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Transactions/ListTransactions",
-            );
+            let path =
+                http::uri::PathAndQuery::from_static("/weir.v1.Transactions/ListTransactions");
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("weir.v1.Transactions", "ListTransactions"));
@@ -16202,25 +14345,14 @@ pub mod transactions_client {
         pub async fn get_transaction(
             &mut self,
             request: impl tonic::IntoRequest<super::TransactionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransactionStatus>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::TransactionStatus>, tonic::Status> {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Transactions/GetTransaction",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Transactions/GetTransaction");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Transactions", "GetTransaction"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Transactions", "GetTransaction"));
             self.inner.unary(req, path, codec).await
         }
         /// Aborts the open transaction of a Kafka producer, as its timeout would.
@@ -16228,18 +14360,12 @@ pub mod transactions_client {
             &mut self,
             request: impl tonic::IntoRequest<super::TransactionRequest>,
         ) -> std::result::Result<tonic::Response<super::DecideResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Transactions/AbortTransaction",
-            );
+            let path =
+                http::uri::PathAndQuery::from_static("/weir.v1.Transactions/AbortTransaction");
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("weir.v1.Transactions", "AbortTransaction"));
@@ -16250,18 +14376,12 @@ pub mod transactions_client {
             &mut self,
             request: impl tonic::IntoRequest<super::TransactionRequest>,
         ) -> std::result::Result<tonic::Response<super::DecideResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Transactions/ResumeTransaction",
-            );
+            let path =
+                http::uri::PathAndQuery::from_static("/weir.v1.Transactions/ResumeTransaction");
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("weir.v1.Transactions", "ResumeTransaction"));
@@ -16276,7 +14396,7 @@ pub mod transactions_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with TransactionsServer.
@@ -16286,10 +14406,7 @@ pub mod transactions_server {
         async fn init_transactions(
             &self,
             request: tonic::Request<super::InitTransactionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::InitTransactionsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::InitTransactionsResponse>, tonic::Status>;
         /// Publishes and acknowledges, all or nothing. The transaction is aborted if the call fails with
         /// the reason RESERVED, NOT_LEASED or ALREADY_ACKNOWLEDGED.
         async fn commit(
@@ -16317,17 +14434,11 @@ pub mod transactions_server {
         async fn list_transactions(
             &self,
             request: tonic::Request<super::ListTransactionsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListTransactionsResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::ListTransactionsResponse>, tonic::Status>;
         async fn get_transaction(
             &self,
             request: tonic::Request<super::TransactionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransactionStatus>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::TransactionStatus>, tonic::Status>;
         /// Aborts the open transaction of a Kafka producer, as its timeout would.
         async fn abort_transaction(
             &self,
@@ -16363,10 +14474,7 @@ pub mod transactions_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -16421,23 +14529,19 @@ pub mod transactions_server {
                 "/weir.v1.Transactions/InitTransactions" => {
                     #[allow(non_camel_case_types)]
                     struct InitTransactionsSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<super::InitTransactionsRequest>
-                    for InitTransactionsSvc<T> {
+                    impl<T: Transactions>
+                        tonic::server::UnaryService<super::InitTransactionsRequest>
+                        for InitTransactionsSvc<T>
+                    {
                         type Response = super::InitTransactionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::InitTransactionsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Transactions>::init_transactions(&inner, request)
-                                    .await
+                                <T as Transactions>::init_transactions(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -16467,23 +14571,16 @@ pub mod transactions_server {
                 "/weir.v1.Transactions/Commit" => {
                     #[allow(non_camel_case_types)]
                     struct CommitSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<super::CommitRequest>
-                    for CommitSvc<T> {
+                    impl<T: Transactions> tonic::server::UnaryService<super::CommitRequest> for CommitSvc<T> {
                         type Response = super::CommitResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::CommitRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Transactions>::commit(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Transactions>::commit(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -16512,23 +14609,16 @@ pub mod transactions_server {
                 "/weir.v1.Transactions/Prepare" => {
                     #[allow(non_camel_case_types)]
                     struct PrepareSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<super::PrepareRequest>
-                    for PrepareSvc<T> {
+                    impl<T: Transactions> tonic::server::UnaryService<super::PrepareRequest> for PrepareSvc<T> {
                         type Response = super::PrepareResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::PrepareRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Transactions>::prepare(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Transactions>::prepare(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -16557,23 +14647,16 @@ pub mod transactions_server {
                 "/weir.v1.Transactions/Decide" => {
                     #[allow(non_camel_case_types)]
                     struct DecideSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<super::DecideRequest>
-                    for DecideSvc<T> {
+                    impl<T: Transactions> tonic::server::UnaryService<super::DecideRequest> for DecideSvc<T> {
                         type Response = super::DecideResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DecideRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Transactions>::decide(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Transactions>::decide(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -16602,22 +14685,16 @@ pub mod transactions_server {
                 "/weir.v1.Transactions/Check" => {
                     #[allow(non_camel_case_types)]
                     struct CheckSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<super::CheckRequest> for CheckSvc<T> {
+                    impl<T: Transactions> tonic::server::UnaryService<super::CheckRequest> for CheckSvc<T> {
                         type Response = super::CheckResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::CheckRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Transactions>::check(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Transactions>::check(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -16646,23 +14723,19 @@ pub mod transactions_server {
                 "/weir.v1.Transactions/ListTransactions" => {
                     #[allow(non_camel_case_types)]
                     struct ListTransactionsSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<super::ListTransactionsRequest>
-                    for ListTransactionsSvc<T> {
+                    impl<T: Transactions>
+                        tonic::server::UnaryService<super::ListTransactionsRequest>
+                        for ListTransactionsSvc<T>
+                    {
                         type Response = super::ListTransactionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListTransactionsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Transactions>::list_transactions(&inner, request)
-                                    .await
+                                <T as Transactions>::list_transactions(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -16692,15 +14765,11 @@ pub mod transactions_server {
                 "/weir.v1.Transactions/GetTransaction" => {
                     #[allow(non_camel_case_types)]
                     struct GetTransactionSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<super::TransactionRequest>
-                    for GetTransactionSvc<T> {
+                    impl<T: Transactions> tonic::server::UnaryService<super::TransactionRequest>
+                        for GetTransactionSvc<T>
+                    {
                         type Response = super::TransactionStatus;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::TransactionRequest>,
@@ -16737,23 +14806,18 @@ pub mod transactions_server {
                 "/weir.v1.Transactions/AbortTransaction" => {
                     #[allow(non_camel_case_types)]
                     struct AbortTransactionSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<super::TransactionRequest>
-                    for AbortTransactionSvc<T> {
+                    impl<T: Transactions> tonic::server::UnaryService<super::TransactionRequest>
+                        for AbortTransactionSvc<T>
+                    {
                         type Response = super::DecideResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::TransactionRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Transactions>::abort_transaction(&inner, request)
-                                    .await
+                                <T as Transactions>::abort_transaction(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -16783,23 +14847,18 @@ pub mod transactions_server {
                 "/weir.v1.Transactions/ResumeTransaction" => {
                     #[allow(non_camel_case_types)]
                     struct ResumeTransactionSvc<T: Transactions>(pub Arc<T>);
-                    impl<
-                        T: Transactions,
-                    > tonic::server::UnaryService<super::TransactionRequest>
-                    for ResumeTransactionSvc<T> {
+                    impl<T: Transactions> tonic::server::UnaryService<super::TransactionRequest>
+                        for ResumeTransactionSvc<T>
+                    {
                         type Response = super::DecideResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::TransactionRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Transactions>::resume_transaction(&inner, request)
-                                    .await
+                                <T as Transactions>::resume_transaction(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -16826,25 +14885,16 @@ pub mod transactions_server {
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(
+                        tonic::Status::GRPC_STATUS,
+                        (tonic::Code::Unimplemented as i32).into(),
+                    );
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }
@@ -17007,10 +15057,10 @@ pub mod balancing_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
-    use tonic::codegen::*;
     use tonic::codegen::http::Uri;
+    use tonic::codegen::*;
     /// Any broker takes these calls, and passes them to the controller. They need the grant Administer.
     #[derive(Debug, Clone)]
     pub struct BalancingClient<T> {
@@ -17050,14 +15100,13 @@ pub mod balancing_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    http::Request<tonic::body::Body>,
+                    Response = http::Response<
+                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                    >,
                 >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
+                Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             BalancingClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -17097,21 +15146,13 @@ pub mod balancing_client {
             &mut self,
             request: impl tonic::IntoRequest<super::GetBalanceRequest>,
         ) -> std::result::Result<tonic::Response<super::Balance>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Balancing/GetBalance",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Balancing/GetBalance");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Balancing", "GetBalance"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Balancing", "GetBalance"));
             self.inner.unary(req, path, codec).await
         }
         /// Begins to move a replica, or the leadership, of one partition. Balancing then leaves the
@@ -17120,25 +15161,15 @@ pub mod balancing_client {
         pub async fn move_partition(
             &mut self,
             request: impl tonic::IntoRequest<super::MovePartitionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::MovePartitionResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::MovePartitionResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Balancing/MovePartition",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Balancing/MovePartition");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Balancing", "MovePartition"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Balancing", "MovePartition"));
             self.inner.unary(req, path, codec).await
         }
         /// Cancels the move of a replica, so that the partition keeps the replicas that it had. Balancing
@@ -17147,25 +15178,15 @@ pub mod balancing_client {
         pub async fn cancel_move(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelMoveRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CancelMoveResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
+        ) -> std::result::Result<tonic::Response<super::CancelMoveResponse>, tonic::Status>
+        {
+            self.inner.ready().await.map_err(|e| {
+                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
+            })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/weir.v1.Balancing/CancelMove",
-            );
+            let path = http::uri::PathAndQuery::from_static("/weir.v1.Balancing/CancelMove");
             let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("weir.v1.Balancing", "CancelMove"));
+            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Balancing", "CancelMove"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -17177,7 +15198,7 @@ pub mod balancing_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value,
+        clippy::let_unit_value
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with BalancingServer.
@@ -17194,20 +15215,14 @@ pub mod balancing_server {
         async fn move_partition(
             &self,
             request: tonic::Request<super::MovePartitionRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::MovePartitionResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::MovePartitionResponse>, tonic::Status>;
         /// Cancels the move of a replica, so that the partition keeps the replicas that it had. Balancing
         /// then leaves it alone for 24 hours. Fails with the reason MOVE_REFUSED if no replica is moving,
         /// if the move is a repair or a drain, or if its source is down. Requires feature level 11.
         async fn cancel_move(
             &self,
             request: tonic::Request<super::CancelMoveRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CancelMoveResponse>,
-            tonic::Status,
-        >;
+        ) -> std::result::Result<tonic::Response<super::CancelMoveResponse>, tonic::Status>;
     }
     /// Any broker takes these calls, and passes them to the controller. They need the grant Administer.
     #[derive(Debug)]
@@ -17231,10 +15246,7 @@ pub mod balancing_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -17289,23 +15301,16 @@ pub mod balancing_server {
                 "/weir.v1.Balancing/GetBalance" => {
                     #[allow(non_camel_case_types)]
                     struct GetBalanceSvc<T: Balancing>(pub Arc<T>);
-                    impl<
-                        T: Balancing,
-                    > tonic::server::UnaryService<super::GetBalanceRequest>
-                    for GetBalanceSvc<T> {
+                    impl<T: Balancing> tonic::server::UnaryService<super::GetBalanceRequest> for GetBalanceSvc<T> {
                         type Response = super::Balance;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::GetBalanceRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Balancing>::get_balance(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Balancing>::get_balance(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -17334,15 +15339,11 @@ pub mod balancing_server {
                 "/weir.v1.Balancing/MovePartition" => {
                     #[allow(non_camel_case_types)]
                     struct MovePartitionSvc<T: Balancing>(pub Arc<T>);
-                    impl<
-                        T: Balancing,
-                    > tonic::server::UnaryService<super::MovePartitionRequest>
-                    for MovePartitionSvc<T> {
+                    impl<T: Balancing> tonic::server::UnaryService<super::MovePartitionRequest>
+                        for MovePartitionSvc<T>
+                    {
                         type Response = super::MovePartitionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::MovePartitionRequest>,
@@ -17379,23 +15380,16 @@ pub mod balancing_server {
                 "/weir.v1.Balancing/CancelMove" => {
                     #[allow(non_camel_case_types)]
                     struct CancelMoveSvc<T: Balancing>(pub Arc<T>);
-                    impl<
-                        T: Balancing,
-                    > tonic::server::UnaryService<super::CancelMoveRequest>
-                    for CancelMoveSvc<T> {
+                    impl<T: Balancing> tonic::server::UnaryService<super::CancelMoveRequest> for CancelMoveSvc<T> {
                         type Response = super::CancelMoveResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
+                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::CancelMoveRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Balancing>::cancel_move(&inner, request).await
-                            };
+                            let fut =
+                                async move { <T as Balancing>::cancel_move(&inner, request).await };
                             Box::pin(fut)
                         }
                     }
@@ -17421,25 +15415,16 @@ pub mod balancing_server {
                     };
                     Box::pin(fut)
                 }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+                _ => Box::pin(async move {
+                    let mut response = http::Response::new(tonic::body::Body::default());
+                    let headers = response.headers_mut();
+                    headers.insert(
+                        tonic::Status::GRPC_STATUS,
+                        (tonic::Code::Unimplemented as i32).into(),
+                    );
+                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
+                    Ok(response)
+                }),
             }
         }
     }

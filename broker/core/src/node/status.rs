@@ -25,6 +25,12 @@ pub struct GroupStatus {
     pub term: u64,
     /// Offset of the first record that is kept.
     pub start_offset: u64,
+    /// Offset of the first record that is kept on the leader's disk.
+    pub local_start_offset: u64,
+    /// Offset after the last record in a segment of the archive; 0 without segments.
+    pub archived_offset: u64,
+    /// Bytes of the batches in those segments.
+    pub archived_bytes: u64,
     /// Offset after the last committed record.
     pub high_watermark: u64,
     /// Number of the offsets before it that an open transaction holds back from readers.
@@ -304,10 +310,16 @@ fn observe(group: &Replica) -> GroupStatus {
             oldest_failures: cursor.deliveries(position),
         }
     });
+
+    let oldest_stored = group.log().checkpoints().front().map_or(0, |c| c.next_offset);
+    let segments = group.machine().partition().map_or(&[][..], |state| state.segments.segments());
     GroupStatus {
         group: group.id(),
         term: group.term(),
         start_offset: tail.start_offset(),
+        local_start_offset: tail.start_offset().max(oldest_stored),
+        archived_offset: segments.last().map_or(0, |segment| segment.extent.end),
+        archived_bytes: segments.iter().map(|segment| segment.extent.bytes).sum(),
         high_watermark: tail.high_watermark(),
         held_back: tail.ends().1,
         log_bytes: group.kept_bytes(),

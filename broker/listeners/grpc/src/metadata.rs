@@ -186,6 +186,9 @@ async fn describe_page(
             subscriptions: Vec::new(),
             slowed_percent: status.slowed_percent,
             unrepaired_entries: status.unrepaired_entries,
+            local_start_offset: status.local_start_offset,
+            archived_offset: status.archived_offset,
+            archived_bytes: status.archived_bytes,
         };
         if let Some(digest) = healthy_digest
             && partition.replicas.iter().all(|replica| replica.voter && replica.in_sync)

@@ -1154,7 +1154,7 @@ class DescribeResponse(_message.Message):
     def __init__(self, broker: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[PartitionStatus, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., healthy_digest: _Optional[int] = ..., reload_error: _Optional[str] = ...) -> None: ...
 
 class PartitionStatus(_message.Message):
-    __slots__ = ("topic", "partition", "group", "term", "start_offset", "high_watermark", "log_bytes", "replicas", "subscriptions", "slowed_percent", "held_back", "unrepaired_entries")
+    __slots__ = ("topic", "partition", "group", "term", "start_offset", "high_watermark", "log_bytes", "replicas", "subscriptions", "slowed_percent", "held_back", "unrepaired_entries", "local_start_offset", "archived_offset", "archived_bytes")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
@@ -1167,6 +1167,9 @@ class PartitionStatus(_message.Message):
     SLOWED_PERCENT_FIELD_NUMBER: _ClassVar[int]
     HELD_BACK_FIELD_NUMBER: _ClassVar[int]
     UNREPAIRED_ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    LOCAL_START_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    ARCHIVED_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    ARCHIVED_BYTES_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     group: int
@@ -1179,7 +1182,10 @@ class PartitionStatus(_message.Message):
     slowed_percent: int
     held_back: int
     unrepaired_entries: int
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., group: _Optional[int] = ..., term: _Optional[int] = ..., start_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., log_bytes: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[ReplicaStatus, _Mapping]]] = ..., subscriptions: _Optional[_Iterable[_Union[SubscriptionStatus, _Mapping]]] = ..., slowed_percent: _Optional[int] = ..., held_back: _Optional[int] = ..., unrepaired_entries: _Optional[int] = ...) -> None: ...
+    local_start_offset: int
+    archived_offset: int
+    archived_bytes: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., group: _Optional[int] = ..., term: _Optional[int] = ..., start_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., log_bytes: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[ReplicaStatus, _Mapping]]] = ..., subscriptions: _Optional[_Iterable[_Union[SubscriptionStatus, _Mapping]]] = ..., slowed_percent: _Optional[int] = ..., held_back: _Optional[int] = ..., unrepaired_entries: _Optional[int] = ..., local_start_offset: _Optional[int] = ..., archived_offset: _Optional[int] = ..., archived_bytes: _Optional[int] = ...) -> None: ...
 
 class ReplicaStatus(_message.Message):
     __slots__ = ("broker", "in_sync", "voter", "entries_behind", "bytes_behind")
@@ -1378,7 +1384,7 @@ class Partition(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., group: _Optional[int] = ..., leader: _Optional[int] = ..., replicas: _Optional[_Iterable[int]] = ..., settled: bool = ..., leader_epoch: _Optional[int] = ..., leaving: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class TopicSpec(_message.Message):
-    __slots__ = ("partitions", "replicas", "retention_ms", "retention_bytes", "message_bytes_max", "quorum_memory", "publish_bytes_per_second", "cleanup", "log_append_time", "memory", "until_acknowledged")
+    __slots__ = ("partitions", "replicas", "retention_ms", "retention_bytes", "message_bytes_max", "quorum_memory", "publish_bytes_per_second", "cleanup", "log_append_time", "memory", "until_acknowledged", "local_retention_ms", "local_retention_bytes")
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     REPLICAS_FIELD_NUMBER: _ClassVar[int]
     RETENTION_MS_FIELD_NUMBER: _ClassVar[int]
@@ -1390,6 +1396,8 @@ class TopicSpec(_message.Message):
     LOG_APPEND_TIME_FIELD_NUMBER: _ClassVar[int]
     MEMORY_FIELD_NUMBER: _ClassVar[int]
     UNTIL_ACKNOWLEDGED_FIELD_NUMBER: _ClassVar[int]
+    LOCAL_RETENTION_MS_FIELD_NUMBER: _ClassVar[int]
+    LOCAL_RETENTION_BYTES_FIELD_NUMBER: _ClassVar[int]
     partitions: int
     replicas: int
     retention_ms: int
@@ -1401,7 +1409,9 @@ class TopicSpec(_message.Message):
     log_append_time: bool
     memory: bool
     until_acknowledged: bool
-    def __init__(self, partitions: _Optional[int] = ..., replicas: _Optional[int] = ..., retention_ms: _Optional[int] = ..., retention_bytes: _Optional[int] = ..., message_bytes_max: _Optional[int] = ..., quorum_memory: bool = ..., publish_bytes_per_second: _Optional[int] = ..., cleanup: _Optional[_Union[Cleanup, _Mapping]] = ..., log_append_time: bool = ..., memory: bool = ..., until_acknowledged: bool = ...) -> None: ...
+    local_retention_ms: int
+    local_retention_bytes: int
+    def __init__(self, partitions: _Optional[int] = ..., replicas: _Optional[int] = ..., retention_ms: _Optional[int] = ..., retention_bytes: _Optional[int] = ..., message_bytes_max: _Optional[int] = ..., quorum_memory: bool = ..., publish_bytes_per_second: _Optional[int] = ..., cleanup: _Optional[_Union[Cleanup, _Mapping]] = ..., log_append_time: bool = ..., memory: bool = ..., until_acknowledged: bool = ..., local_retention_ms: _Optional[int] = ..., local_retention_bytes: _Optional[int] = ...) -> None: ...
 
 class Cleanup(_message.Message):
     __slots__ = ("policy", "min_lag_ms", "max_lag_ms", "delete_retention_ms", "dirty_percent")
@@ -2075,6 +2085,20 @@ class ListQueuePoliciesResponse(_message.Message):
     policies: _containers.RepeatedCompositeFieldContainer[QueuePolicy]
     next_page_token: str
     def __init__(self, policies: _Optional[_Iterable[_Union[QueuePolicy, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+
+class ArchiveRequest(_message.Message):
+    __slots__ = ("hello", "question")
+    HELLO_FIELD_NUMBER: _ClassVar[int]
+    QUESTION_FIELD_NUMBER: _ClassVar[int]
+    hello: PeerHello
+    question: bytes
+    def __init__(self, hello: _Optional[_Union[PeerHello, _Mapping]] = ..., question: _Optional[bytes] = ...) -> None: ...
+
+class ArchiveResponse(_message.Message):
+    __slots__ = ("answer",)
+    ANSWER_FIELD_NUMBER: _ClassVar[int]
+    answer: bytes
+    def __init__(self, answer: _Optional[bytes] = ...) -> None: ...
 
 class SurveyRequest(_message.Message):
     __slots__ = ("hello", "question")

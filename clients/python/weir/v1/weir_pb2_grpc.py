@@ -3365,6 +3365,11 @@ class PeerStub(object):
                 request_serializer=weir_dot_v1_dot_weir__pb2.SurveyRequest.SerializeToString,
                 response_deserializer=weir_dot_v1_dot_weir__pb2.SurveyResponse.FromString,
                 _registered_method=True)
+        self.Archive = channel.unary_unary(
+                '/weir.v1.Peer/Archive',
+                request_serializer=weir_dot_v1_dot_weir__pb2.ArchiveRequest.SerializeToString,
+                response_deserializer=weir_dot_v1_dot_weir__pb2.ArchiveResponse.FromString,
+                _registered_method=True)
 
 
 class PeerServicer(object):
@@ -3487,6 +3492,13 @@ class PeerServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Archive(self, request, context):
+        """Asks the called broker for its part in a point of the archive. Requires feature level 11.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_PeerServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -3564,6 +3576,11 @@ def add_PeerServicer_to_server(servicer, server):
                     servicer.Survey,
                     request_deserializer=weir_dot_v1_dot_weir__pb2.SurveyRequest.FromString,
                     response_serializer=weir_dot_v1_dot_weir__pb2.SurveyResponse.SerializeToString,
+            ),
+            'Archive': grpc.unary_unary_rpc_method_handler(
+                    servicer.Archive,
+                    request_deserializer=weir_dot_v1_dot_weir__pb2.ArchiveRequest.FromString,
+                    response_serializer=weir_dot_v1_dot_weir__pb2.ArchiveResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -3972,6 +3989,33 @@ class Peer(object):
             '/weir.v1.Peer/Survey',
             weir_dot_v1_dot_weir__pb2.SurveyRequest.SerializeToString,
             weir_dot_v1_dot_weir__pb2.SurveyResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Archive(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/weir.v1.Peer/Archive',
+            weir_dot_v1_dot_weir__pb2.ArchiveRequest.SerializeToString,
+            weir_dot_v1_dot_weir__pb2.ArchiveResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -1321,6 +1321,8 @@ class PeerStub:
     """Returns the counts of queues that the called broker leads, or its connections. The metadata
     leader also reports the balance of the cluster, and begins manual moves.
     """
+    Archive: _grpc.UnaryUnaryMultiCallable[_weir_pb2.ArchiveRequest, _weir_pb2.ArchiveResponse]
+    """Asks the called broker for its part in a point of the archive. Requires feature level 11."""
 
 @_typing.type_check_only
 class PeerAsyncStub(PeerStub):
@@ -1378,6 +1380,8 @@ class PeerAsyncStub(PeerStub):
     """Returns the counts of queues that the called broker leads, or its connections. The metadata
     leader also reports the balance of the cluster, and begins manual moves.
     """
+    Archive: _aio.UnaryUnaryMultiCallable[_weir_pb2.ArchiveRequest, _weir_pb2.ArchiveResponse]  # type: ignore[assignment]
+    """Asks the called broker for its part in a point of the archive. Requires feature level 11."""
 
 class PeerServicer(metaclass=_abc_1.ABCMeta):
     """Internal calls between brokers."""
@@ -1522,5 +1526,13 @@ class PeerServicer(metaclass=_abc_1.ABCMeta):
         """Returns the counts of queues that the called broker leads, or its connections. The metadata
         leader also reports the balance of the cluster, and begins manual moves.
         """
+
+    @_abc_1.abstractmethod
+    def Archive(
+        self,
+        request: _weir_pb2.ArchiveRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_weir_pb2.ArchiveResponse, _abc.Awaitable[_weir_pb2.ArchiveResponse]]:
+        """Asks the called broker for its part in a point of the archive. Requires feature level 11."""
 
 def add_PeerServicer_to_server(servicer: PeerServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

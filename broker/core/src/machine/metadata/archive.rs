@@ -30,8 +30,19 @@ impl MetadataState {
 mod tests {
     use super::*;
     use crate::features::LEVEL_ARCHIVE;
-    use crate::machine::metadata::command::{Command, CommandKind};
+    use crate::machine::metadata::command::{ApplyTopic, Command, CommandKind};
+    use crate::machine::metadata::state::TopicSpec;
     use std::collections::BTreeMap;
+
+    #[test]
+    fn a_local_limit_requires_the_level_of_archives() {
+        let queue = TopicSpec { until_acknowledged: true, ..Default::default() };
+        let by_time = TopicSpec { local_retention_ms: 1_000, ..Default::default() };
+        for spec in [by_time, TopicSpec { local_retention_bytes: 1, ..queue }] {
+            let apply = CommandKind::ApplyTopic(ApplyTopic { spec, ..Default::default() });
+            assert_eq!(Command::from(apply).required_level(), LEVEL_ARCHIVE);
+        }
+    }
 
     /// The model is the last accepted claim to each archive.
     #[test]

@@ -6,8 +6,8 @@ use super::backlog::BacklogQuota;
 use super::cleanup::{Cleanup, CleanupPolicy};
 use super::queue::{DeadLetterExchange, QueueSettings};
 use crate::features::{
-    FeatureLevel, LEVEL_ADMINISTRATION, LEVEL_ADOPTION, LEVEL_BASE, LEVEL_KAFKA, LEVEL_KAFKA_NAMES,
-    LEVEL_PAUSE, LEVEL_QUEUES, LEVEL_REACH, LEVEL_SAFEGUARDS, LEVEL_SECURITY,
+    FeatureLevel, LEVEL_ADMINISTRATION, LEVEL_ADOPTION, LEVEL_ARCHIVE, LEVEL_BASE, LEVEL_KAFKA,
+    LEVEL_KAFKA_NAMES, LEVEL_PAUSE, LEVEL_QUEUES, LEVEL_REACH, LEVEL_SAFEGUARDS, LEVEL_SECURITY,
 };
 
 /// Declared properties of a topic.
@@ -50,6 +50,13 @@ pub struct TopicSpec {
     /// Whether each partition has one replica, in the memory of its broker; feature level 10.
     #[prost(bool, tag = "71")]
     pub memory: bool,
+    /// Age from which archived records leave the disks, ms; 0 for no limit. Feature level 11.
+    #[prost(uint64, tag = "80")]
+    pub local_retention_ms: u64,
+    /// Size from which the oldest archived records of a partition leave the disks, bytes; 0 for no
+    /// limit. Feature level 11.
+    #[prost(uint64, tag = "81")]
+    pub local_retention_bytes: u64,
     /// Settings that only the listener reads which declared the topic; feature level 4.
     #[prost(bytes = "bytes", tag = "45")]
     pub annotation: bytes::Bytes,
@@ -220,7 +227,12 @@ pub(crate) fn of_topic(spec: &TopicSpec) -> FeatureLevel {
         log_append_time,
         until_acknowledged,
         memory,
+        local_retention_ms,
+        local_retention_bytes,
     } = spec;
+    if *local_retention_ms > 0 || *local_retention_bytes > 0 {
+        return LEVEL_ARCHIVE;
+    }
     if *until_acknowledged || *memory {
         return LEVEL_QUEUES;
     }

@@ -211,6 +211,33 @@ spec:
                       rule: 'type(self) == string ? (!isQuantity(self) || (quantity(self).compareTo(quantity(''1'')) >= 0 && quantity(self).compareTo(quantity(''1024Ti'')) <= 0)) : (self >= 1 && self <= 1125899906842624)'
                     - message: use a size such as 512Mi or 10Gi; the units are Ki, Mi, Gi and Ti for powers of 1024, and k, M, G and T for powers of 1000
                       rule: type(self) != string || self.matches(r'^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$')
+                  localBytes:
+                    description: |-
+                      Size above which the oldest records of a partition leave the brokers' disks once the
+                      cluster's archive has them, such as `10Gi`; at most `1024Ti`. Default: they leave when a
+                      disk is 70% full. It has no effect without an archive or with compaction.
+                    maxLength: 64
+                    nullable: true
+                    pattern: ^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: retention.localBytes must be 1 to 1024Ti; omit it for no limit
+                      rule: 'type(self) == string ? (!isQuantity(self) || (quantity(self).compareTo(quantity(''1'')) >= 0 && quantity(self).compareTo(quantity(''1024Ti'')) <= 0)) : (self >= 1 && self <= 1125899906842624)'
+                    - message: use a size such as 512Mi or 10Gi; the units are Ki, Mi, Gi and Ti for powers of 1024, and k, M, G and T for powers of 1000
+                      rule: type(self) != string || self.matches(r'^[0-9]+( ?B|(\.[0-9]+)? ?([KMGT]iB?|[kMGT]))?$')
+                  localTime:
+                    description: |-
+                      Age after which records leave the brokers' disks once the cluster's archive has them, such
+                      as `2h`; `1s` to `36500d`. They are then read from the bucket, and subscriptions do not hold
+                      them back. Default: they leave when a disk is 70% full. It has no effect without an archive
+                      or with compaction.
+                    maxLength: 64
+                    nullable: true
+                    pattern: ^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)*(0*[1-9][0-9]*(\.[0-9]+)?|0+\.0*[1-9][0-9]*) ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)*$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: use a duration above zero, such as 30s, 1h30m or 7d
+                      rule: type(self) != string || self.matches(r'^([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)*(0*[1-9][0-9]*(\.[0-9]+)?|0+\.0*[1-9][0-9]*) ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?([0-9]+(\.[0-9]+)? ?(m|(?i:ms|[shdw]|(msec|millisecond|sec|second|min|minute|hr|hour|day|week)s?)) ?)*$')
                   time:
                     description: |-
                       Age after which records may be deleted, such as `7d` or `12h`; `1s` to `36500d`. Default: no
@@ -254,6 +281,8 @@ spec:
               rule: self.durability != 'memory' || !has(self.replicas) || self.replicas == 1
             - message: a topic with the durability memory is not compacted; use the policy delete
               rule: self.durability != 'memory' || !has(self.cleanup) || self.cleanup.policy == 'delete'
+            - message: a topic with the durability memory is not on disk; omit localTime and localBytes
+              rule: self.durability != 'memory' || !has(self.retention) || !(has(self.retention.localTime) || has(self.retention.localBytes))
             - message: 'durability cannot change to or from memory: create a new topic'
               rule: (self.durability == 'memory') == (oldSelf.durability == 'memory')
           status:

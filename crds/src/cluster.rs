@@ -10,7 +10,7 @@ mod rules;
 pub mod security;
 pub mod template;
 
-use crate::{DURATION_PATTERN, DeletionPolicy, Retention, VALUE_CHARS_MAX, quantity};
+use crate::{DURATION_PATTERN, DefaultRetention, DeletionPolicy, VALUE_CHARS_MAX, quantity};
 use k8s_openapi::api::core::v1::{LocalObjectReference, ResourceRequirements, Toleration};
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -402,7 +402,7 @@ pub struct TopicDefaults {
     pub replicas: Option<u32>,
     /// How long records are kept.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub retention: Option<Retention>,
+    pub retention: Option<DefaultRetention>,
 }
 
 /// Times of the transactions and consumer groups of Kafka's clients.

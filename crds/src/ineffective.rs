@@ -29,10 +29,16 @@ impl Ineffective for Topic {
             let why = "with the policy compact; set `policy: compactAndDelete`";
             return vec![("spec.untilAcknowledged", why)];
         }
-        let cleanup = self.spec.cleanup.as_ref();
-        let Some(cleanup) = cleanup.filter(|c| c.policy == CleanupPolicy::Delete) else {
-            return Vec::new();
-        };
+        let Some(cleanup) = &self.spec.cleanup else { return Vec::new() };
+        if cleanup.policy != CleanupPolicy::Delete {
+            let retention = self.spec.retention.clone().unwrap_or_default();
+            let why = "with compaction, which keeps all records on disk; omit it";
+            return those_that_hold([
+                (retention.local_time.is_some(), ("spec.retention.localTime", why)),
+                (retention.local_bytes.is_some(), ("spec.retention.localBytes", why)),
+            ]);
+        }
+
         let why = "with the policy delete; set `policy: compact` or `compactAndDelete`";
         those_that_hold([
             (cleanup.min_lag.is_some(), ("spec.cleanup.minLag", why)),

@@ -46,7 +46,9 @@ pub use subscription::{
     DeadLetter, Mode, Push, Rate, Redelivery, StartPosition, Subscription, SubscriptionSpec,
     ValidatedSubscription,
 };
-pub use topic::{Durability, Retention, Topic, TopicLimits, TopicSpec, ValidatedTopic};
+pub use topic::{
+    DefaultRetention, Durability, Retention, Topic, TopicLimits, TopicSpec, ValidatedTopic,
+};
 pub use weir_security::subject;
 pub use wire::Invalid;
 pub use yaml::crd_files;

@@ -15,6 +15,8 @@ use weir_proto::{limits, v1};
 const ONE_REPLICA: &str = "a topic with the durability memory has one replica; omit replicas";
 const NO_COMPACTION: &str =
     "a topic with the durability memory is not compacted; use the policy delete";
+const NO_LOCAL_LIMIT: &str =
+    "a topic with the durability memory is not on disk; omit localTime and localBytes";
 
 /// When a publish is acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -46,6 +48,45 @@ pub struct Retention {
     #[x_kube(validation = quantity::rule(limits::RETENTION_BYTES, "retention.bytes", OMIT))]
     #[serde(default, deserialize_with = "quantity::deserialize")]
     pub bytes: Option<String>,
+    /// Age after which records leave the brokers' disks once the cluster's archive has them, such
+    /// as `2h`; `1s` to `36500d`. They are then read from the bucket, and subscriptions do not hold
+    /// them back. Default: they leave when a disk is 70% full. It has no effect without an archive
+    /// or with compaction.
+    #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = DURATION_SET_PATTERN))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub local_time: Option<String>,
+    /// Size above which the oldest records of a partition leave the brokers' disks once the
+    /// cluster's archive has them, such as `10Gi`; at most `1024Ti`. Default: they leave when a
+    /// disk is 70% full. It has no effect without an archive or with compaction.
+    #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = SIZE_PATTERN))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[x_kube(validation = quantity::rule(limits::LOCAL_RETENTION_BYTES, "retention.localBytes", OMIT))]
+    #[serde(default, deserialize_with = "quantity::deserialize")]
+    pub local_bytes: Option<String>,
+}
+
+/// The retention of the Topics that have none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct DefaultRetention {
+    /// Age after which records may be deleted, such as `7d` or `12h`; `1s` to `36500d`. Default: no
+    /// limit by age.
+    #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = DURATION_SET_PATTERN))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub time: Option<String>,
+    /// Size above which a partition loses its oldest records, such as `10Gi`; at most `1024Ti`.
+    /// Default: no limit by size.
+    #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = SIZE_PATTERN))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[x_kube(validation = quantity::rule(limits::RETENTION_BYTES, "retention.bytes", OMIT))]
+    #[serde(default, deserialize_with = "quantity::deserialize")]
+    pub bytes: Option<String>,
+}
+
+impl From<DefaultRetention> for Retention {
+    fn from(DefaultRetention { time, bytes }: DefaultRetention) -> Self {
+        Self { time, bytes, ..Self::default() }
+    }
 }
 
 /// Limits of a topic's throughput.
@@ -104,6 +145,10 @@ pub struct TopicLimits {
 #[x_kube(validation = Rule::new(
     "self.durability != 'memory' || !has(self.cleanup) || self.cleanup.policy == 'delete'"
 ).message(NO_COMPACTION))]
+#[x_kube(validation = Rule::new(
+    "self.durability != 'memory' || !has(self.retention) || \
+     !(has(self.retention.localTime) || has(self.retention.localBytes))"
+).message(NO_LOCAL_LIMIT))]
 #[x_kube(validation = Rule::new("(self.durability == 'memory') == (oldSelf.durability == 'memory')")
     .message("durability cannot change to or from memory: create a new topic"))]
 pub struct TopicSpec {
@@ -176,6 +221,11 @@ impl TopicSpec {
         self.durability == Durability::Memory
     }
 
+    /// Returns true if it limits what stays on the brokers' disks.
+    pub fn has_local_limit(&self) -> bool {
+        self.retention.as_ref().is_some_and(|r| r.local_time.is_some() || r.local_bytes.is_some())
+    }
+
     /// Returns true if the cleanup policy allows a retention.
     pub fn has_retention(&self) -> bool {
         self.cleanup.as_ref().is_none_or(|cleanup| cleanup.policy != CleanupPolicy::Compact)
@@ -217,6 +267,8 @@ impl Topic {
             replicas,
             retention_ms: millis(limits::RETENTION, &retention.time)?,
             retention_bytes: bytes(limits::RETENTION_BYTES, &retention.bytes)?,
+            local_retention_ms: millis(limits::LOCAL_RETENTION, &retention.local_time)?,
+            local_retention_bytes: bytes(limits::LOCAL_RETENTION_BYTES, &retention.local_bytes)?,
             message_bytes_max: largest.map(|bytes| bytes as u32), // the limit fits into 32 bits
             quorum_memory: self.spec.durability == Durability::QuorumMemory,
             log_append_time: self.spec.timestamp_type == Some(TimestampType::LogAppendTime),

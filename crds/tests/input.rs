@@ -249,6 +249,22 @@ fn a_size_is_read_in_each_spelling_that_has_one_meaning() {
 }
 
 #[test]
+fn local_limits_are_read_and_get_a_note_with_compaction() {
+    let local = format!("{TOPIC}  retention: {{localTime: 2h, localBytes: 1Ki}}\n");
+    let (declared, _) = read(local.clone());
+    let spec = declared.topics[0].spec;
+    assert_eq!(
+        (spec.local_retention_ms, spec.local_retention_bytes),
+        (Some(7_200_000), Some(1024))
+    );
+    assert!(declared.notes.is_empty());
+
+    let (declared, _) = read(local + "  cleanup: {policy: compactAndDelete}\n");
+    let fields = declared.notes.iter().filter_map(|note| note.message.split(':').next());
+    assert_eq!(Vec::from_iter(fields), ["spec.retention.localTime", "spec.retention.localBytes"]);
+}
+
+#[test]
 fn the_definitions_accept_the_sizes_that_the_parser_accepts() {
     let retention = schema("topics", "retention.bytes");
     assert_eq!(retention["x-kubernetes-int-or-string"], true);
@@ -286,9 +302,11 @@ fn a_time_is_read_with_any_zone_but_not_without_one() {
 fn sizes_durations_and_times_have_a_rule_that_explains_their_pattern() {
     for (plural, path, advice) in [
         ("topics", "retention.bytes", "use a size such as"),
+        ("topics", "retention.localBytes", "use a size such as"),
         ("streamclusters", "storage.size", "use a size such as"),
         ("streamclusters", "finalizeAfter", "use a duration such as"),
         ("topics", "retention.time", "use a duration above zero"),
+        ("topics", "retention.localTime", "use a duration above zero"),
         ("subscriptions", "startTime", "use a time"),
     ] {
         let field = schema(plural, path);

@@ -21,6 +21,7 @@ fn a_memory_topic_has_one_replica_and_no_compaction() {
         refusal("cleanup: {policy: compactAndDelete}").unwrap().field,
         "spec.cleanup.policy"
     );
+    assert_eq!(refusal("retention: {localTime: 2h}").unwrap().field, "spec.retention.localTime");
 }
 
 #[test]

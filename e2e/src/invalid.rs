@@ -88,6 +88,7 @@ pub fn cases() -> Vec<(String, &'static str)> {
         (topic("bad", "retention: {time: 1month}"), "spec.retention.time"),
         (topic("bad", "retention: {bytes: '0'}"), "retention.bytes must be 1 to 1024Ti"),
         (topic("bad", "retention: {bytes: 99999999999Ti}"), "retention.bytes must be 1 to 1024Ti"),
+        (topic("bad", "retention: {localBytes: '0'}"), "retention.localBytes must be 1 to 1024Ti"),
         (topic("bad", "cleanup: {policy: compact}, retention: {time: 1h}"), "has no retention"),
         (topic("bad", "durability: hope"), "Unsupported value"),
         (topic("bad", "durability: memory, replicas: 3"), "has one replica"),

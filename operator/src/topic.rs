@@ -23,6 +23,9 @@ impl Declared for Topic {
     const FINALIZER: &'static str = "weir.dev/topic";
 
     fn level_needed(&self) -> u32 {
+        if self.spec.has_local_limit() {
+            return levels::ARCHIVE;
+        }
         if self.spec.is_in_memory() || self.spec.until_acknowledged { levels::QUEUES } else { 0 }
     }
 
@@ -51,7 +54,7 @@ impl Declared for Topic {
         used.validate().map_err(|e| invalid(format!("the StreamCluster's {e}")))?;
         let mut complete = self.clone();
         complete.spec.replicas = complete.spec.replicas.or(used.replicas);
-        complete.spec.retention = complete.spec.retention.or(used.retention);
+        complete.spec.retention = complete.spec.retention.or(used.retention.map(Into::into));
         let valid = complete.validate()?;
         Ok(Named { name: valid.name, spec: valid.spec })
     }
@@ -133,6 +136,17 @@ mod tests {
         let topic = Topic::new("a", serde_yaml_ng::from_str("durability: memory").unwrap());
         let valid = topic.validate_in(&StreamCluster::new("default", defaults));
         assert_eq!(valid.ok().map(|valid| valid.spec.replicas), Some(1));
+    }
+
+    #[test]
+    fn a_local_limit_waits_for_the_feature_level_of_archives() {
+        let level = |spec| Topic::new("a", serde_yaml_ng::from_str(spec).unwrap()).level_needed();
+        assert_eq!(level("retention: {time: 1d}"), 0);
+        assert_eq!(level("retention: {localTime: 2h}"), levels::ARCHIVE);
+        assert_eq!(
+            level("{retention: {localBytes: 1Gi}, untilAcknowledged: true}"),
+            levels::ARCHIVE
+        );
     }
 
     #[test]

@@ -172,6 +172,19 @@ fn queue_policies_and_the_settings_of_a_queue_need_the_third_format() {
 }
 
 #[test]
+fn local_limits_need_the_third_format() {
+    for limits in [(Some(1_000), None), (None, Some(1))] {
+        let (mut catalog, items) = read(FORMAT_1).unwrap();
+        let spec = &mut catalog.topics[0].spec;
+        (spec.local_retention_ms, spec.local_retention_bytes) = limits;
+
+        let file = write(&catalog, &items);
+        assert_eq!(file[8..12], [0, 0, 0, 3]);
+        assert_eq!(read(&file).unwrap().0.topics, catalog.topics);
+    }
+}
+
+#[test]
 fn queue_policies_and_the_settings_of_a_queue_are_read_from_the_third_format() {
     assert_eq!(FORMAT_3_POLICIES[8..12], [0, 0, 0, 3]);
     let (catalog, _) = read(FORMAT_3_POLICIES).unwrap();

@@ -128,10 +128,34 @@ impl Configs {
 
     /// Checks the spec, and converts it to its stored form.
     pub(crate) fn stored(&self) -> Result<TopicSpec, Error> {
+        self.check_local_limits()?;
+
         let cleanup = self.spec.cleanup.filter(|cleanup| *cleanup != v1::Cleanup::default());
         let spec = declare::topic(Some(v1::TopicSpec { cleanup, ..self.spec }))?;
         let annotation = declare::annotation(self.annotation.encode_to_vec().into())?;
         Ok(TopicSpec { annotation, ..spec })
+    }
+
+    /// Refuses a local limit above the whole one. As in Kafka, this needs `remote.storage.enable`.
+    fn check_local_limits(&self) -> Result<(), Error> {
+        let given = |name: &str| self.annotation.configs.get(name).map_or("", String::as_str);
+        if !given("remote.storage.enable").eq_ignore_ascii_case("true") {
+            return Ok(());
+        }
+
+        let spec = &self.spec;
+        for (name, whole, local) in [
+            ("retention.ms", spec.retention_ms, spec.local_retention_ms),
+            ("retention.bytes", spec.retention_bytes, spec.local_retention_bytes),
+        ] {
+            let is_unlimited = given(&format!("local.{name}")) == "-1";
+            if let Some(whole) = whole
+                && local.map_or(is_unlimited, |local| local > whole)
+            {
+                return invalid(format!("local.{name} exceeds {name}; use at most {whole}, or -2"));
+            }
+        }
+        Ok(())
     }
 
     /// Returns all configurations, with the values that are in effect.
@@ -144,6 +168,8 @@ impl Configs {
             let given = self.annotation.configs.get(name);
             let number = |value: Option<u64>| (value.map(|v| v.to_string()), default.to_owned());
             let or = |value: Option<u64>, default: u64| (number(value).0, default.to_string());
+            let unlimited = given.filter(|given| *given == "-1");
+            let local = |value| (number(value).0.or(unlimited.cloned()), default.to_owned());
             let (value, default) = match name {
                 "cleanup.policy" => match cleanup.policy() {
                     CleanupPolicy::Delete => number(None),
@@ -152,6 +178,8 @@ impl Configs {
                 },
                 "retention.ms" => number(spec.retention_ms),
                 "retention.bytes" => number(spec.retention_bytes),
+                "local.retention.ms" => local(spec.local_retention_ms),
+                "local.retention.bytes" => local(spec.local_retention_bytes),
                 "max.message.bytes" => {
                     or(spec.message_bytes_max.map(u64::from), BATCH_BYTES_DEFAULT.into())
                 }
@@ -209,10 +237,6 @@ impl Configs {
             "compression.type" if !CODECS.contains(&value) => {
                 return refuse(&format!("use one of {}", CODECS.join(", ")));
             }
-            // its retention would be meant for another storage, and could fill the brokers' disks
-            "remote.storage.enable" if value.eq_ignore_ascii_case("true") => {
-                return refuse("there is no tiered storage; use false, and a retention that fits");
-            }
             "message.timestamp.type" if !["CreateTime", "LogAppendTime"].contains(&value) => {
                 return refuse("use CreateTime or LogAppendTime");
             }
@@ -220,6 +244,15 @@ impl Configs {
             "retention.ms" if number < -1 => return refuse("use -1 for no limit"),
             "retention.ms" => self.spec.retention_ms = limit(number, limits::RETENTION),
             "retention.bytes" => self.spec.retention_bytes = limit(number, limits::RETENTION_BYTES),
+            "local.retention.ms" | "local.retention.bytes" if number < -2 => {
+                return refuse("use -2 for the default");
+            }
+            "local.retention.ms" => {
+                self.spec.local_retention_ms = limit(number, limits::LOCAL_RETENTION);
+            }
+            "local.retention.bytes" => {
+                self.spec.local_retention_bytes = limit(number, limits::LOCAL_RETENTION_BYTES);
+            }
             "min.insync.replicas" | "max.compaction.lag.ms" if number < 1 => {
                 return refuse("use at least 1");
             }
@@ -251,6 +284,8 @@ impl Configs {
             "cleanup.policy" => cleanup.set_policy(CleanupPolicy::Delete),
             "retention.ms" => self.spec.retention_ms = defaults.retention_ms,
             "retention.bytes" => self.spec.retention_bytes = defaults.retention_bytes,
+            "local.retention.ms" => self.spec.local_retention_ms = None,
+            "local.retention.bytes" => self.spec.local_retention_bytes = None,
             "max.message.bytes" => self.spec.message_bytes_max = None,
             "message.timestamp.type" => self.spec.log_append_time = false,
             "min.compaction.lag.ms" => cleanup.min_lag_ms = None,
@@ -290,6 +325,11 @@ mod tests {
             ("retention.ms", "-1", "-1"),
             ("retention.ms", UNLIMITED, "-1"),
             ("retention.bytes", "1000", "1000"),
+            ("local.retention.ms", "7200000", "7200000"),
+            ("local.retention.ms", "0", "1000"),
+            ("local.retention.ms", "-2", "-2"),
+            ("local.retention.bytes", "1000", "1000"),
+            ("local.retention.bytes", "-1", "-1"),
             ("max.message.bytes", "2000000", "2000000"),
             ("message.timestamp.type", "LogAppendTime", "LogAppendTime"),
             ("message.timestamp.type", "CreateTime", "CreateTime"),
@@ -305,6 +345,7 @@ mod tests {
             ("max.message.bytes", "50000000", "33554432"),
             ("max.message.bytes", "0", "64"),
             ("remote.storage.enable", "false", "false"),
+            ("remote.storage.enable", "true", "true"),
             ("remote.log.delete.on.disable", "true", "true"),
             ("message.format.version", "3.0-IV1", "3.0-IV1"),
         ] {
@@ -326,6 +367,28 @@ mod tests {
     }
 
     #[test]
+    fn only_remote_storage_refuses_a_local_limit_above_the_whole_one() {
+        for name in ["retention.ms", "retention.bytes"] {
+            for (whole, local, fits) in [
+                ("5000", "5000", true),
+                ("5000", "-2", true),
+                ("-1", "-1", true),
+                ("-1", "5001", true),
+                ("5000", "5001", false),
+                ("5000", "-1", false),
+            ] {
+                let mut configs = new();
+                configs.set(name, whole).unwrap();
+                configs.set(&format!("local.{name}"), local).unwrap();
+                assert!(configs.stored().is_ok());
+
+                configs.set("remote.storage.enable", "TRUE").unwrap();
+                assert_eq!(configs.stored().is_ok(), fits, "{name}: {local} of {whole}");
+            }
+        }
+    }
+
+    #[test]
     fn what_is_unknown_or_cannot_be_done_is_refused() {
         for (name, value) in [
             ("retention", "1"),
@@ -333,7 +396,7 @@ mod tests {
             ("retention.ms", "1d"),
             ("cleanup.policy", ""),
             ("compression.type", "brotli"),
-            ("remote.storage.enable", "TRUE"),
+            ("local.retention.ms", "-3"),
             ("message.timestamp.type", "logappendtime"),
             ("min.cleanable.dirty.ratio", "NaN"),
             ("max.message.bytes", "-1"),

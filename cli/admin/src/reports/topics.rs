@@ -54,14 +54,24 @@ struct LogState {
     start_offset: u64,
     high_watermark: u64,
     log_bytes: u64,
+    local_start_offset: u64,
+    archived_offset: u64,
 }
 
 impl LogState {
     fn new(log: &v1::PartitionStatus) -> Self {
-        let v1::PartitionStatus { term, start_offset, high_watermark, log_bytes, .. } = *log;
         let in_sync = log.replicas.iter().filter(|replica| replica.in_sync && replica.voter);
         let in_sync = in_sync.map(|replica| replica.broker).collect();
-        Self { in_sync, term, start_offset, high_watermark, log_bytes }
+        Self {
+            in_sync,
+            term: log.term,
+            start_offset: log.start_offset,
+            high_watermark: log.high_watermark,
+            log_bytes: log.log_bytes,
+            // Older brokers do not report it, and have all records on disk.
+            local_start_offset: log.local_start_offset.max(log.start_offset),
+            archived_offset: log.archived_offset,
+        }
     }
 }
 
@@ -145,6 +155,23 @@ impl<'a> TopicDescription<'a> {
         Self { topic: TopicRow::new(topic, logs), brokers, flags }
     }
 
+    /// Returns a table of the partitions with segments in the archive; nothing if there are none.
+    fn archive_lines(&self, layout: Layout) -> Vec<String> {
+        let mut table = Table::new([
+            Column::right("PARTITION", 9),
+            Column::right("LOCAL START", 12),
+            Column::right("ARCHIVED", 12),
+        ]);
+        let mut has_rows = false;
+        for row in &self.topic.assignment {
+            if let Some(log) = row.log.as_ref().filter(|log| log.archived_offset > 0) {
+                table.add_row(&[&row.partition, &log.local_start_offset, &log.archived_offset]);
+                has_rows = true;
+            }
+        }
+        if has_rows { table.lines(layout) } else { Vec::new() }
+    }
+
     /// Returns a leader's id. A terminal also gets the broker's name, which logs and pods use.
     fn leader_cell(&self, id: u64, layout: Layout) -> String {
         if id == 0 {
@@ -187,6 +214,7 @@ impl Report for TopicDescription<'_> {
 
         let mut lines = vec![self.topic.heading()];
         lines.extend(table.lines(layout));
+        lines.extend(self.archive_lines(layout));
 
         let origin = if self.topic.declared { ", declared by a resource" } else { "" };
         lines.push(format!("SETTINGS{origin}"));
@@ -258,6 +286,23 @@ mod tests {
 
         let sorted = r#"[{"leader":0,"partition":0,"replicas":[1,2],"settled":false}]"#;
         assert_eq!(report.json()["assignment"].to_string(), sorted);
+    }
+
+    #[test]
+    fn the_text_has_the_offsets_of_the_archive_only_for_a_partition_with_segments() {
+        let topic = v1::Topic { partitions: vec![Default::default()], ..Default::default() };
+        let describe = |log| TopicDescription::new(&topic, &[log], &[], Vec::new());
+
+        let local = describe(v1::PartitionStatus { start_offset: 2, ..Default::default() });
+        assert_eq!(local.json()["assignment"][0]["localStartOffset"], 2);
+        assert!(!local.lines(Layout::Fixed).concat().contains("ARCHIVED"));
+
+        let log =
+            v1::PartitionStatus { local_start_offset: 5, archived_offset: 7, ..Default::default() };
+        let archived = describe(log);
+        assert_eq!(archived.json()["assignment"][0]["archivedOffset"], 7);
+        let lines = archived.lines(Layout::Fixed);
+        assert_eq!(Vec::from_iter(lines[4].split_whitespace()), ["0", "5", "7"]);
     }
 
     #[test]

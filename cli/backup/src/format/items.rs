@@ -349,7 +349,10 @@ impl Catalog {
     /// The oldest format that can hold it.
     pub(super) fn format_version(&self) -> u32 {
         let mut kinds = self.exchanges.iter().map(|exchange| exchange.spec.r#type());
-        if kinds.any(|kind| kind == v1::ExchangeType::ConsistentHash) || self.has_queue_settings() {
+        if kinds.any(|kind| kind == v1::ExchangeType::ConsistentHash)
+            || self.has_queue_settings()
+            || self.topic_with_local_limit().is_some()
+        {
             return 3;
         }
         if self.needs_queues() { 2 } else { 1 }
@@ -361,6 +364,14 @@ impl Catalog {
         !self.queue_policies.is_empty()
             || queues.any(|queue| !queue.earlier_lifetimes.is_empty())
             || self.subscriptions.iter().any(|subscription| subscription.spec.queue.is_some())
+    }
+
+    /// The first topic that limits what stays on the brokers' disks.
+    pub(crate) fn topic_with_local_limit(&self) -> Option<&Topic> {
+        let has_limit = |spec: &v1::TopicSpec| {
+            spec.local_retention_ms.is_some() || spec.local_retention_bytes.is_some()
+        };
+        self.topics.iter().find(|topic| has_limit(&topic.spec))
     }
 
     /// Adds queue policies without their owners.

@@ -21,7 +21,8 @@
 //! new version, and so does a new field that readers must not ignore.
 //!
 //! Format 2 adds exchanges, bindings, queues and memory topics. A backup without any has format 1.
-//! Format 3 adds consistent-hash exchanges, queue policies, and the field `queue` of a subscription.
+//! Format 3 adds consistent-hash exchanges, queue policies, the field `queue` of a subscription, and
+//! the local limits of a topic.
 
 mod items;
 mod reader;

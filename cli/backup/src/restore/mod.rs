@@ -2,6 +2,7 @@
 //! are committed only after the last checksum, and deleted after any error.
 
 mod as_of;
+mod generated;
 mod parts;
 mod paused;
 mod policies;
@@ -12,14 +13,17 @@ mod subscriptions;
 #[cfg(test)]
 mod tests;
 
+pub use generated::{Pipe, restore_generated};
+
 use crate::calls::{self, has_reason, service};
-use crate::format::{Catalog, LogId, Subscription};
+use crate::format::{Catalog, LogId, Reader, Subscription};
 use crate::location::{Location, on_thread};
 use crate::{SharedObserver, Summary};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use parts::{Outcome, Part};
 use paused::Paused;
 use std::collections::{BTreeSet, HashMap};
+use std::io::{PipeReader, Read};
 use std::sync::Arc;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
@@ -57,6 +61,18 @@ pub async fn restore(
     observer: SharedObserver,
     stop: impl Future<Output = ()>,
 ) -> anyhow::Result<Summary> {
+    restore_from(client, backups, None, options, observer, stop).await
+}
+
+/// `piped` replaces the contents of the last backup.
+async fn restore_from(
+    client: &Client,
+    backups: &[Location],
+    piped: Option<PipeReader>,
+    options: &RestoreOptions,
+    observer: SharedObserver,
+    stop: impl Future<Output = ()>,
+) -> anyhow::Result<Summary> {
     let mut stop = std::pin::pin!(stop);
     let interrupted = || anyhow!("interrupted; nothing was restored");
     let last = backups.last().context("name a backup")?.clone();
@@ -65,7 +81,11 @@ pub async fn restore(
             let (catalog, base) = as_of::catalog(backups, time_ms, &observer).await?;
             return Ok((catalog, None, Some(base)));
         }
-        let (catalog, input) = on_thread(move |runtime| last.open(runtime)).await?;
+        let opened = on_thread(move |runtime| match piped {
+            Some(pipe) => Ok(Reader::open(Box::new(pipe) as Box<dyn Read + Send>)?),
+            None => last.open(runtime),
+        });
+        let (catalog, input) = opened.await?;
         anyhow::Ok((catalog, Some(input), None))
     };
     let (mut catalog, input, base) = tokio::select! {
@@ -461,6 +481,16 @@ impl Restore<'_> {
 
 /// Refuses what the brokers would refuse only after all messages have been copied.
 fn check_features(catalog: &Catalog, feature_level: u32) -> anyhow::Result<()> {
+    if let Some(topic) = catalog.topic_with_local_limit() {
+        ensure!(
+            feature_level >= levels::ARCHIVE,
+            "topic {} has a local retention, which needs feature level {}; upgrade all brokers, \
+             and finalize the upgrade",
+            topic.name,
+            levels::ARCHIVE
+        );
+    }
+
     if feature_level >= levels::SAFEGUARDS {
         return Ok(());
     }

@@ -122,7 +122,7 @@ fn partitions(visit: &Visit, topic: &v1::Topic) -> Result<Markup, Failure> {
         survey.status(partition).map_or(f64::NAN, |status| of(status) as f64)
     };
     let messages = Address::of("topic", &topic.name).at("/messages");
-    Table::new("partitions", Vec::from_iter(&topic.partitions))
+    let mut table = Table::new("partitions", Vec::from_iter(&topic.partitions))
         .text(
             "Partition",
             |p| html! { a href=(messages.with("partition", p.partition)) { (p.partition) } },
@@ -139,8 +139,16 @@ fn partitions(visit: &Visit, topic: &v1::Topic) -> Result<Markup, Failure> {
         .number("Start", |p| figure(p, |status| status.start_offset), format::plain)
         .minor()
         .number("End", |p| figure(p, |status| status.high_watermark), format::plain)
-        .number("Size", |p| figure(p, |status| status.log_bytes), format::bytes)
-        .paged(&visit.address, "")
+        .number("Size", |p| figure(p, |status| status.log_bytes), format::bytes);
+
+    if topic.partitions.iter().filter_map(|p| survey.status(p)).any(|s| s.archived_offset > 0) {
+        table = table
+            .number("Local start", |p| figure(p, |s| s.local_start_offset), format::plain)
+            .minor()
+            .number("Archived", |p| figure(p, |s| s.archived_offset), format::plain)
+            .minor();
+    }
+    table.paged(&visit.address, "")
 }
 
 fn settings(spec: &v1::TopicSpec) -> Markup {

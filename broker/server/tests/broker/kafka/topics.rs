@@ -260,7 +260,9 @@ async fn deleting_an_unknown_configuration_does_not_refuse_the_other_changes() {
     assert_eq!(client.call(1, &request).await.responses[0].error_code, Code::NONE);
     assert_eq!(own_configs(&mut client).await, "retention.ms=60000");
     let setting = client.call(1, &edit(0, "remote.storage.enable", "true")).await;
-    assert_eq!(setting.responses[0].error_code, Code::INVALID_CONFIG);
+    assert_eq!(setting.responses[0].error_code, Code::NONE);
+    let above = client.call(1, &edit(0, "local.retention.ms", "60001")).await;
+    assert_eq!(above.responses[0].error_code, Code::INVALID_CONFIG);
     broker.running.stop().await;
 }
 
